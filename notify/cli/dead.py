@@ -45,7 +45,7 @@ from notify.operations.deadstory import (
     story_facts,
     tell,
 )
-from notify.providers.codes import meaning
+from notify.providers.explanations import meaning
 
 # More are not counted for a list: people do not need to know, and a million takes a while.
 _COUNTED: Final = 10_000

@@ -294,7 +294,7 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
 
 def _show_webhook(context: Context, notification: Notification) -> None:
     """The body of the request that the first provider for this URL would make."""
-    from notify.providers.request_composer import RequestComposer
+    from notify.providers.http_provider import RequestComposer
 
     found = candidates(context.settings.channel("webhook").providers, notification)
     provider = next((each for each in found if isinstance(each, ProfileProvider)), None)

@@ -6,8 +6,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
-from notify.providers.explanations import explain
-from notify.providers.protocolcodes import enhanced_code, enhanced_meaning
+from notify.providers.explanations import enhanced_code, enhanced_meaning, explain
 from notify.telemetry.logs import mask
 
 Meaning = Callable[[str | None, str, str], str]

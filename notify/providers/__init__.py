@@ -41,7 +41,7 @@ def build_provider(
     """
     # A worker imports no more than its providers are made of: libcurl, or what mails need.
     if isinstance(settings, SmtpProvider):
-        from notify.providers.mail import MailProvider
+        from notify.providers.smtp import MailProvider
 
         return MailProvider(settings, attachments)
     if isinstance(settings, ProfileProvider):

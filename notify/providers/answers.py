@@ -7,9 +7,10 @@ included; where it means "perhaps", the table can say ``outcome = "unknown"``.
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
 from typing import Any, Final
 
 from notify.config.profiles import REASONS, Answers, Code
@@ -22,7 +23,6 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.providers.http import Response
-from notify.providers.retry_after import date_of, read_wait, wait_asked
 
 _PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
 # A code that is all of an answer, or stands as a text where a number does.
@@ -43,6 +43,18 @@ _TEMPORARY: Final = {
     **dict.fromkeys((429, 503), Reason.PROVIDER_BUSY),
 }
 
+LONGEST: Final = 86400.0
+
+_SECONDS: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?)(?: *(?:s|secs?|seconds?))?", re.IGNORECASE)
+_RESETS: Final = (
+    *("ratelimit-reset", "x-ratelimit-reset", "x-rate-limit-reset"),
+    "x-ogw-ratelimit-reset",  # Feishu and Lark
+)
+# Nobody asks for 30 years: a number like that is an instant, in seconds since 1970, or in
+# milliseconds where in seconds it would be in the year 5138.
+_EPOCH: Final = 1e9
+_EPOCH_MS: Final = 1e11
+
 
 class TokenRefused(TemporaryFailure):
     """The message was not taken, for its token; another token may do."""
@@ -56,57 +68,6 @@ class ParsedBody:
     message: str = ""
     id: str = ""
     wait: str = ""
-
-
-def read_body(response: Response, answers: Answers) -> ParsedBody:
-    """What is said where ``answers`` looks for it; nothing, where the body is broken off."""
-    if not response.whole:
-        return ParsedBody()
-    if answers.format == "text":
-        text = response.body.decode(errors="replace").strip()
-        if len(text) > 2 and text[0] == text[-1] == '"':
-            text = text[1:-1]
-        return ParsedBody(code=text or None, message=text)
-    try:
-        value = read_json(response.body)
-    except ValueError:
-        return ParsedBody()
-    code, message = _first(value, answers.code), _first(value, answers.message)
-    if code is None and answers.code:
-        code = _plain_code(value)
-    found = find(value, answers.id) if answers.id else None
-    id = str(found) if isinstance(found, str | int) and not isinstance(found, bool) else ""
-    wait = find(value, answers.retry_after) if answers.retry_after else None
-    return ParsedBody(
-        code=code,
-        message=message if isinstance(message, str) else "",
-        id=id if _PROVIDER_ID.fullmatch(id) else "",
-        wait=str(wait) if isinstance(wait, str | int | float) else "",
-    )
-
-
-def find(value: Any, path: str) -> Any:
-    """What stands at a path such as ``messages.0.id``; None if nothing does."""
-    for step in path.split("."):
-        if isinstance(value, dict):
-            value = value.get(step)
-        elif isinstance(value, list) and step.isascii() and step.isdecimal():
-            value = value[int(step)] if int(step) < len(value) else None
-        else:
-            return None
-    return value
-
-
-def _first(value: Any, paths: Sequence[str]) -> Any:
-    found = (find(value, path) for path in paths)
-    return next((item for item in found if item is not None), None)
-
-
-def _plain_code(value: Any) -> Any:
-    """An answer that is nothing but a number, or a text of digits, is a code; else None."""
-    number = isinstance(value, int | float) and not isinstance(value, bool)
-    digits = isinstance(value, str) and _NUMBER.fullmatch(value.strip())
-    return value if number or digits else None
 
 
 def judge(
@@ -147,19 +108,6 @@ def lookup(answers: Answers, status: int, parsed: ParsedBody) -> Code | None:
     return next(filter(holds, answers.codes), None)
 
 
-def _same(value: Any, wanted: bool | int | float | str) -> bool:
-    """Gateways write a code as a number or as text: ``"0"`` is 0. But 1 is not true."""
-    if isinstance(value, bool) or isinstance(wanted, bool):
-        return value is wanted
-    return isinstance(value, int | float | str) and _as_text(value) == _as_text(wanted)
-
-
-def _as_text(value: int | float | str) -> str:
-    text = str(int(value) if isinstance(value, float) and value.is_integer() else value).strip()
-    whole = _WHOLE.fullmatch(text)
-    return whole[1] if whole else text
-
-
 def _by_code(
     listed: Code, response: Response, parsed: ParsedBody, now: datetime
 ) -> DeliveryFailure | None:
@@ -181,22 +129,6 @@ def _by_code(
         slow_down=too_much,
         suppress=listed.action == "suppress",
     )
-
-
-def _clock(response: Response, now: datetime) -> str:
-    """Why a signature with a time in it was refused."""
-    theirs = date_of(response.headers)
-    if theirs is None:
-        return "the signing secret is wrong, or the clock"
-    apart = abs((now - theirs).total_seconds())
-    return (
-        f"the clock differs by {apart:.0f} s" if apart > _CLOSE else "the signing secret is wrong"
-    )
-
-
-def _wait(response: Response, parsed: ParsedBody, now: datetime, *, too_much: bool) -> float | None:
-    asked = wait_asked(response.headers, now, too_much=too_much)
-    return read_wait(parsed.wait, now) if asked is None else asked
 
 
 def _unlisted(
@@ -230,3 +162,135 @@ def _unlisted(
     # A server that is down for a while says 503, too: with a time it asks for patience.
     slow_down = status == 429 or (status == 503 and wait is not None)
     return TemporaryFailure(reason, detail, code=code, retry_after=wait, slow_down=slow_down)
+
+
+def _clock(response: Response, now: datetime) -> str:
+    """Why a signature with a time in it was refused."""
+    theirs = _parse_date(response.headers.get("date", ""))
+    if theirs is None:
+        return "the signing secret is wrong, or the clock"
+    apart = abs((now - theirs).total_seconds())
+    return (
+        f"the clock differs by {apart:.0f} s" if apart > _CLOSE else "the signing secret is wrong"
+    )
+
+
+def _same(value: Any, wanted: bool | int | float | str) -> bool:
+    """Gateways write a code as a number or as text: ``"0"`` is 0. But 1 is not true."""
+    if isinstance(value, bool) or isinstance(wanted, bool):
+        return value is wanted
+    return isinstance(value, int | float | str) and _as_text(value) == _as_text(wanted)
+
+
+def _as_text(value: int | float | str) -> str:
+    text = str(int(value) if isinstance(value, float) and value.is_integer() else value).strip()
+    whole = _WHOLE.fullmatch(text)
+    return whole[1] if whole else text
+
+
+# Reading the body.
+
+
+def read_body(response: Response, answers: Answers) -> ParsedBody:
+    """What is said where ``answers`` looks for it; nothing, where the body is broken off."""
+    if not response.whole:
+        return ParsedBody()
+    if answers.format == "text":
+        text = response.body.decode(errors="replace").strip()
+        if len(text) > 2 and text[0] == text[-1] == '"':
+            text = text[1:-1]
+        return ParsedBody(code=text or None, message=text)
+    try:
+        value = read_json(response.body)
+    except ValueError:
+        return ParsedBody()
+    code, message = _first(value, answers.code), _first(value, answers.message)
+    if code is None and answers.code:
+        # A body that is only a number, or a string of digits, is itself the code.
+        number = isinstance(value, int | float) and not isinstance(value, bool)
+        if number or (isinstance(value, str) and _NUMBER.fullmatch(value.strip())):
+            code = value
+    found = find(value, answers.id) if answers.id else None
+    id = str(found) if isinstance(found, str | int) and not isinstance(found, bool) else ""
+    wait = find(value, answers.retry_after) if answers.retry_after else None
+    return ParsedBody(
+        code=code,
+        message=message if isinstance(message, str) else "",
+        id=id if _PROVIDER_ID.fullmatch(id) else "",
+        wait=str(wait) if isinstance(wait, str | int | float) else "",
+    )
+
+
+def find(value: Any, path: str) -> Any:
+    """What stands at a path such as ``messages.0.id``; None if nothing does."""
+    for step in path.split("."):
+        if isinstance(value, dict):
+            value = value.get(step)
+        elif isinstance(value, list) and step.isascii() and step.isdecimal():
+            value = value[int(step)] if int(step) < len(value) else None
+        else:
+            return None
+    return value
+
+
+def _first(value: Any, paths: Sequence[str]) -> Any:
+    found = (find(value, path) for path in paths)
+    return next((item for item in found if item is not None), None)
+
+
+# Reading how long the server asks us to wait.
+
+
+def _wait(response: Response, parsed: ParsedBody, now: datetime, *, too_much: bool) -> float | None:
+    asked = wait_asked(response.headers, now, too_much=too_much)
+    return read_wait(parsed.wait, now) if asked is None else asked
+
+
+def wait_asked(
+    headers: Mapping[str, str], now: datetime, *, too_much: bool = False
+) -> float | None:
+    """Seconds to wait according to ``Retry-After``, at most a day; None if it says nothing.
+
+    Who gets ``too_much`` may name the end of its rate limit instead. Instants count from the
+    answer's own ``Date``, so that a wrong clock does not matter.
+    """
+    base = _parse_date(headers.get("date", "")) or now
+    names = ("retry-after", *(_RESETS if too_much else ()))
+    found = (read_wait(headers.get(name, ""), base) for name in names)
+    return next((seconds for seconds in found if seconds is not None), None)
+
+
+def read_wait(text: str, now: datetime) -> float | None:
+    """Seconds from a number of them or an instant; None where it is neither, or has passed."""
+    text = text.strip()
+    until = _parse_date(text)
+    if until is not None and not _SECONDS.fullmatch(text):
+        return _ahead((until - now).total_seconds())
+    # Repeated headers arrive as a list: the longest wait satisfies all of them.
+    waits: list[float | None] = []
+    for part in text.split(","):
+        number = _SECONDS.fullmatch(part.strip())
+        if number is not None:
+            seconds = float(number[1])
+            if seconds > _EPOCH_MS:
+                seconds /= 1000
+            instant = seconds > _EPOCH
+            waits.append(_ahead(seconds - now.timestamp()) if instant else min(seconds, LONGEST))
+    return max((wait for wait in waits if wait is not None), default=None)
+
+
+def _ahead(seconds: float) -> float | None:
+    """An instant that has passed asks for nothing."""
+    return min(seconds, LONGEST) if seconds > 0 else None
+
+
+def _parse_date(text: str) -> datetime | None:
+    """The three forms of HTTP (RFC 9110, 5.6.7), and ISO 8601, which some send instead."""
+    for parse in (parsedate_to_datetime, datetime.fromisoformat):
+        try:
+            parsed = parse(text.strip())
+            zoned = parsed if parsed.tzinfo else parsed.replace(tzinfo=UTC)
+            return zoned.astimezone(UTC)
+        except (ValueError, TypeError, IndexError, OverflowError):
+            continue
+    return None

@@ -1,15 +1,19 @@
-"""What reasons mean, and what to do about a dead letter. Pure."""
+"""Explains the reasons of failures and the codes of providers to people. Pure."""
 
-from dataclasses import dataclass
-from typing import Final
+import re
+from http import HTTPStatus
+from typing import Final, NamedTuple
 
+from notify.config import Settings
+from notify.config.profiles import Answers
+from notify.config.providers import ProfileProvider
 from notify.core.outcomes import Reason
 
+_ENHANCED: Final = re.compile(r"(?<![0-9.])[245]\.[0-9]{1,3}\.[0-9]{1,3}(?![0-9.])")
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Explanation:
-    """For a person who does not know Notify: what it means, and what to do next; ``runbook`` is
-    the name of the one that tells more."""
+
+class Explanation(NamedTuple):
+    """What a reason means, what to do about it, and the name of the runbook that says more."""
 
     means: str
     todo: str
@@ -17,16 +21,71 @@ class Explanation:
 
 
 def explain(reason: str) -> Explanation:
-    """A reason of a later version is not known, and says so."""
-    known = {str(name): explanation for name, explanation in EXPLANATIONS.items()}
-    return known.get(reason, _UNKNOWN)
+    """Explain a reason, which may have been archived by a later version of Notify."""
+    try:
+        return EXPLANATIONS[Reason(reason)]
+    except ValueError:
+        return _UNKNOWN
 
 
-def _both(means: str, todo: str, runbook: str = "dead-letters") -> Explanation:
-    return Explanation(means=means, todo=todo, runbook=runbook)
+def meaning(settings: Settings, channel: str | None, provider: str, code: str) -> str:
+    """Explain a provider's code by its profile, or else by its protocol; "" if neither knows it.
+
+    The provider may have been removed from the configuration since it answered.
+    """
+    if not code or channel not in settings.channels:
+        return ""
+    listed = ""
+    for configured in settings.channel(channel).providers:
+        if configured.name == provider and isinstance(configured, ProfileProvider):
+            listed = listed_meaning(configured.all_answers, code)
+    return listed or (smtp_meaning(code) if channel == "email" else http_meaning(code))
 
 
-_UNKNOWN: Final = _both(
+def listed_meaning(answers: Answers, code: str) -> str:
+    """The first entry: where the status or the text of an answer chose another, the attempt's
+    detail has that one's words."""
+    for each in answers.codes:
+        if str(each.status if each.code is None else each.code) == code:
+            return each.means
+    return ""
+
+
+def http_meaning(code: str) -> str:
+    """What a status of HTTP is called; "" for what is none."""
+    if not (code.isascii() and code.isdecimal()) or not 100 <= int(code) <= 599:
+        return ""
+    try:
+        return HTTPStatus(int(code)).phrase.lower()
+    except ValueError:
+        return ""
+
+
+def smtp_meaning(code: str) -> str:
+    """What a mail server means by its code; "" for what is no refusal."""
+    known = _SMTP.get(code)
+    if known or len(code) != 3 or not (code.isascii() and code.isdecimal()):
+        return known or ""
+    return {"4": "the mail server refused for the moment", "5": "the mail server refused"}.get(
+        code[0], ""
+    )
+
+
+def enhanced_code(text: str) -> str:
+    """The enhanced status code (RFC 3463) in what a mail server said; "" without one."""
+    found = _ENHANCED.search(text)
+    return found[0] if found else ""
+
+
+def enhanced_meaning(code: str) -> str:
+    """What an enhanced status code says, such as 5.1.1; "" where nobody has said."""
+    kind, _, rest = code.partition(".")
+    subject = rest.partition(".")[0]
+    means = _DETAILS.get(rest) or _SUBJECTS.get(subject, "")
+    return f"{means}{_KINDS.get(kind, '')}" if means else ""
+
+
+_UNKNOWN: Final = Explanation(
     "a reason that this version of Notify does not know", "update Notify, then look again"
 )
 _REPLAY_LATER: Final = "replay it when the provider works again (notify providers)"
@@ -37,145 +96,249 @@ _BROKEN: Final = "unexpected-letters"
 _TLS: Final = "let the certificate of the other side be mended, then replay it"
 
 EXPLANATIONS: Final[dict[Reason, Explanation]] = {
-    Reason.CONNECTION_FAILED: _both("the provider could not be reached", _REPLAY_LATER, _PROVIDER),
-    Reason.PROVIDER_BUSY: _both(
+    Reason.CONNECTION_FAILED: Explanation(
+        "the provider could not be reached", _REPLAY_LATER, _PROVIDER
+    ),
+    Reason.PROVIDER_BUSY: Explanation(
         "the provider had too much to do, or we sent too fast",
         "replay it later; if it happens often, lower the provider's rate",
         _PROVIDER,
     ),
-    Reason.PROVIDER_ERROR: _both("the provider had a fault of its own", _REPLAY_LATER, _PROVIDER),
-    Reason.PROVIDER_DENIED: _both(
+    Reason.PROVIDER_ERROR: Explanation(
+        "the provider had a fault of its own", _REPLAY_LATER, _PROVIDER
+    ),
+    Reason.PROVIDER_DENIED: Explanation(
         "the provider refused our account or server, not the recipient: login, token, credit,"
         " sender's address, blocklist",
         "mend the account, check it with notify providers test, then replay it",
         _PROVIDER,
     ),
-    Reason.GREYLISTED: _both(
+    Reason.GREYLISTED: Explanation(
         "the mail server wanted to be asked again later, and went on wanting it", "replay it", _ONE
     ),
-    Reason.TLS_FAILED: _both("no secure connection to the other side was possible", _TLS, _ONE),
-    Reason.TLS_EXPIRED: _both("the certificate of the other side has expired", _TLS, _ONE),
-    Reason.TLS_WRONG_HOST: _both(
+    Reason.TLS_FAILED: Explanation(
+        "no secure connection to the other side was possible", _TLS, _ONE
+    ),
+    Reason.TLS_EXPIRED: Explanation("the certificate of the other side has expired", _TLS, _ONE),
+    Reason.TLS_WRONG_HOST: Explanation(
         "the certificate of the other side is for another name", _TLS, _ONE
     ),
-    Reason.TLS_UNTRUSTED: _both(
+    Reason.TLS_UNTRUSTED: Explanation(
         "nobody whom we trust has signed the certificate of the other side",
         "let it be mended or, if it is your own, set ca_file; then replay it",
         _ONE,
     ),
-    Reason.RECIPIENT_UNAVAILABLE: _both(
+    Reason.RECIPIENT_UNAVAILABLE: Explanation(
         "the recipient could not be reached: mailbox full, phone off, endpoint failing",
         "replay it when the recipient can be reached again",
         _ONE,
     ),
-    Reason.REFUSED: _both(
+    Reason.REFUSED: Explanation(
         "the provider refused the message itself: its content, its form or its sender",
         "read the provider's answer, correct the cause and send it anew",
         _ONE,
     ),
-    Reason.RECIPIENT_REFUSED: _both(
+    Reason.RECIPIENT_REFUSED: Explanation(
         "the provider says that this recipient does not exist or takes nothing",
         "correct the recipient where it is kept and send it anew",
         _ONE,
     ),
-    Reason.ENDPOINT_GONE: _both(
+    Reason.ENDPOINT_GONE: Explanation(
         "the endpoint answered that it is gone for good",
         "ask its owner for the new URL; notify suppression remove webhook URL, if it is back",
         _ONE,
     ),
-    Reason.REDIRECTED: _both(
+    Reason.REDIRECTED: Explanation(
         "the endpoint wanted to send us to another address, where we do not go",
         "register the new URL and send it anew",
         _ONE,
     ),
-    Reason.ADDRESS_FORBIDDEN: _both(
+    Reason.ADDRESS_FORBIDDEN: Explanation(
         "the URL leads to an address, port or scheme that webhooks may not reach",
         "use a public https URL, or allow the network in channels/webhook.toml; then replay it",
         _ONE,
     ),
-    Reason.CONNECTION_LOST: _both(
+    Reason.CONNECTION_LOST: Explanation(
         "the connection broke after the message had left: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
         _MAYBE,
     ),
-    Reason.DEADLINE_PASSED: _both(
+    Reason.DEADLINE_PASSED: Explanation(
         "the provider did not answer in time: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
         _MAYBE,
     ),
-    Reason.WORKER_DIED: _both(
+    Reason.WORKER_DIED: Explanation(
         "our worker died while it was sending: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
         _MAYBE,
     ),
-    Reason.LEDGER_LOST: _both(
+    Reason.LEDGER_LOST: Explanation(
         "our own record of it was lost: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
         _MAYBE,
     ),
-    Reason.RETRIES_EXHAUSTED: _both(
+    Reason.RETRIES_EXHAUSTED: Explanation(
         "it was tried until its time was up, and failed each time",
         "see the last attempt for the cause, mend that, then replay it",
         _PROVIDER,
     ),
-    Reason.EXPIRED: _both(
+    Reason.EXPIRED: Explanation(
         "the time after which it must not be sent had passed",
         "nothing: it is too late. If it is still wanted, send it anew",
         _ONE,
     ),
-    Reason.CANCELLED: _both(
+    Reason.CANCELLED: Explanation(
         "somebody cancelled it while it waited in a queue, so nothing was sent",
         "nothing; notify dead replay --reason cancelled sends it all the same",
         _ONE,
     ),
-    Reason.CONFLICT: _both(
+    Reason.CONFLICT: Explanation(
         "its id had been used before with other content, so it was not sent",
         "let the sender use one id for each message, and send it anew with a new id",
         _BROKEN,
     ),
-    Reason.UNKNOWN_OUTCOME: _both(
+    Reason.UNKNOWN_OUTCOME: Explanation(
         "nobody knows whether it arrived, and this channel does not send twice",
         "ask the provider or the recipient; replay it only if it did not arrive",
         _MAYBE,
     ),
-    Reason.INTERNAL_ERROR: _both(
+    Reason.INTERNAL_ERROR: Explanation(
         "a fault in Notify or in a provider's code",
         "see the worker's log at that time and report it; replay it when it is mended",
         _BROKEN,
     ),
-    Reason.SUPPRESSED: _both(
+    Reason.SUPPRESSED: Explanation(
         "the recipient opted out, or was found not to exist, so nothing was sent",
         "nothing, or notify suppression remove if that was a mistake; then replay it",
         _ONE,
     ),
-    Reason.ENDPOINT_DISABLED: _both(
+    Reason.ENDPOINT_DISABLED: Explanation(
         "the endpoint has been given up because it only failed, so nothing was sent",
         "when it works again: notify suppression remove webhook URL, then replay it",
         _ONE,
     ),
-    Reason.INVALID: _both(
+    Reason.INVALID: Explanation(
         "it is not a valid notification; the detail names the field",
         "correct the program that published it, and send it anew",
         _BROKEN,
     ),
-    Reason.UNPARSEABLE: _both(
+    Reason.UNPARSEABLE: Explanation(
         "somebody published what is no notification; it is kept as it came",
         "find out who publishes to these exchanges",
         _BROKEN,
     ),
-    Reason.UNROUTABLE: _both(
+    Reason.UNROUTABLE: Explanation(
         "its queue was not there any more when it came back for a retry",
         "notify queues diff, declare what is missing, then replay it",
         _BROKEN,
     ),
-    Reason.DELIVERY_LIMIT: _both(
+    Reason.DELIVERY_LIMIT: Explanation(
         "workers took it and handed it back too many times",
         "look for workers that die in the log; then replay it",
         _BROKEN,
     ),
-    Reason.POISON: _both(
+    Reason.POISON: Explanation(
         "its worker died of it more than once",
         "report it together with the worker's log; do not replay it before that is mended",
         _BROKEN,
     ),
+}
+
+
+_SMTP: Final = {
+    "421": "the mail server is closing or too busy",
+    "450": "the mailbox is not available now",
+    "451": "the mail server had a fault, or greylists",
+    "452": "the mail server has no room, or too many recipients",
+    "432": "the mail server wants another password first",
+    "454": "the mail server cannot check the login now",
+    "455": "the mail server cannot take these parameters now",
+    "500": "the mail server did not understand a command",
+    "501": "the mail server did not understand an address",
+    "502": "the mail server does not do what was asked",
+    "503": "the mail server wanted the commands in another order",
+    "504": "the mail server does not know a parameter",
+    "521": "the host takes no mail at all",
+    "530": "the mail server wants a login first",
+    "534": "the way to log in is too weak for the mail server",
+    "535": "login refused",
+    "550": "the mailbox does not exist, or the mail is refused by policy",
+    "551": "the recipient is not at this server",
+    "552": "the mailbox is full, or the mail too large",
+    "553": "the address is not allowed",
+    "554": "the mail server refused the mail, or our server",
+    "555": "the mail server does not take an address like this",
+    "556": "the domain takes no mail",
+}
+
+# Not "for good" for 5: a full mailbox may be emptied, and a host be taken from a suppression_list.
+_KINDS: Final = {"4": ", for the moment"}
+_SUBJECTS: Final = {
+    "0": "no more is said",
+    "1": "something is wrong with an address",
+    "2": "something is wrong with the mailbox",
+    "3": "something is wrong with the mail system there",
+    "4": "something is wrong with the network or the route",
+    "5": "the mail servers did not understand each other",
+    "6": "the content of the mail is not taken",
+    "7": "refused by policy or for security",
+}
+# By subject and detail, whatever the class (RFC 3463 and what was registered since).
+_DETAILS: Final = {
+    "1.1": "there is no such mailbox",
+    "1.2": "the domain does not exist or takes no mail",
+    "1.3": "the address is not written as one",
+    "1.4": "the address fits more than one mailbox",
+    "1.6": "the mailbox has moved, nobody knows where to",
+    "1.7": "the sender's address is not written as one",
+    "1.8": "the sender's domain does not exist",
+    "1.10": "the domain says that it takes no mail",
+    "1.90": "our account has sent its share of the day",
+    "2.1": "the mailbox is disabled",
+    "2.2": "the mailbox is full",
+    "2.3": "the mail is too large for this mailbox",
+    "2.4": "the mailing list cannot be expanded",
+    "2.121": "this recipient had too much from us within the hour",
+    "2.122": "this recipient had too much within the hour",
+    "3.1": "the mail system has no room left",
+    "3.2": "the mail system takes nothing now",
+    "3.3": "the mail system cannot do what was asked",
+    "3.4": "the mail is too large for the mail system",
+    "3.5": "the mail system is set up wrongly",
+    "4.1": "the mail server there does not answer",
+    "4.2": "the connection broke",
+    "4.3": "a directory, such as DNS, does not answer",
+    "4.4": "no route leads there",
+    "4.5": "the mail system is congested, or our account has sent its share of the day",
+    "4.6": "the mail went in a circle",
+    "4.7": "the mail was too long on its way",
+    "5.1": "the command is not known there",
+    "5.2": "the command was not written as it should be",
+    "5.3": "too many recipients at once",
+    "5.4": "a parameter of the command is wrong",
+    "6.1": "the kind of content is not taken",
+    "6.7": "addresses beyond ASCII are not taken",
+    "7.1": "not allowed: our server, the sender, the recipient or the content",
+    "7.2": "this sender may not write to the mailing list",
+    "7.5": "a cryptographic check failed",
+    "7.7": "the mail was changed on its way",
+    "7.8": "the login is wrong",
+    "7.9": "the way to log in is too weak",
+    "7.10": "the connection must be encrypted",
+    "7.11": "the login must be encrypted",
+    "7.13": "the account is disabled",
+    "7.17": "the mailbox has another owner now",
+    "7.18": "the domain has another owner now",
+    "7.20": "no DKIM signature holds",
+    "7.21": "no DKIM signature is acceptable",
+    "7.22": "no DKIM signature is the author's",
+    "7.23": "SPF does not allow our server to send for the sender",
+    "7.24": "the sender's SPF record is wrong",
+    "7.25": "our server's address has no proper name (reverse DNS)",
+    "7.26": "neither SPF nor DKIM allow it",
+    "7.27": "the sender's domain takes no mail itself",
+    "7.28": "too much mail of this kind",
+    "7.708": "our server's address is not trusted yet",
+    "7.30": "the way there is not encrypted, which the mail asks for",
 }

@@ -4,7 +4,9 @@ What libcurl does by itself, and must not do here: it takes proxies from the env
 repeats a request whose kept connection ends without an answer, although the server may have it.
 """
 
+import codecs
 import errno
+import json
 import os
 import re
 import socket
@@ -62,6 +64,24 @@ _HOSTNAME_MISMATCH: Final = 62
 _SENT_AS_IS: Final = "!#$%&'()*+,/:;=?@[]~"
 _TLS_ERROR: Final = re.compile(r"::([a-z0-9 ]+)$")
 
+_USUAL_HEADERS: Final = {
+    "User-Agent": "notify/0.1",
+    "Accept": "application/json, */*;q=0.1",
+    "Accept-Encoding": "identity",
+}
+# The text encodings that servers name, and no other codec that Python has. Whatever is valid
+# UTF-8 is not taken for one of the last kind, in which everything is valid.
+_CHARSET: Final = re.compile(
+    r"""charset \s*=\s* ["']? (?:
+        (?P<gb> gb2312 | (?:x-)?gbk | gb-?18030 | cp936 )
+        | (?P<wide> big5(?:-hkscs)? | euc-(?:jp|kr) | shift[-_]jis | iso-2022-(?:jp|kr) )
+        | (?P<narrow> iso-8859-[0-9]{1,2} | windows-125[0-8] | koi8-[ru] )
+    ) (?![\w.:-])""",
+    re.IGNORECASE | re.VERBOSE,
+)
+# What only stands in a text of ASCII that is none: UTF-16 and 32, ISO 2022.
+_NOT_ASCII: Final = re.compile(rb"[\x00\x1b]")
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Request:
@@ -71,6 +91,13 @@ class Request:
     url: str = field(repr=False)
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     body: bytes = field(default=b"", repr=False)
+
+    @property
+    def all_headers(self) -> dict[str, str]:
+        """The default headers, overridden by those of this request."""
+        own = {name.lower() for name in self.headers}
+        defaults = {name: text for name, text in _USUAL_HEADERS.items() if name.lower() not in own}
+        return {**defaults, **self.headers}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -84,12 +111,6 @@ class Response:
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes = b""
     whole: bool = False
-
-
-def check_header(name: str, value: str) -> None:
-    """Raises ``ValueError`` unless it can be sent, on one line."""
-    if not _HEADER_LINE.fullmatch(f"{name}: {value}" if value else f"{name};"):
-        raise ValueError("not a header")
 
 
 class HttpClient:
@@ -116,7 +137,6 @@ class HttpClient:
             _QUICK_EXIT: 1,
             pycurl.PROTOCOLS: pycurl.PROTO_HTTP | pycurl.PROTO_HTTPS,
             pycurl.HTTP_VERSION: pycurl.CURL_HTTP_VERSION_1_1,
-            pycurl.USERAGENT: "",
             pycurl.PROXY: proxy or "",
             pycurl.NOPROXY: "",
             pycurl.MAXAGE_CONN: MAX_IDLE,
@@ -150,7 +170,7 @@ class HttpClient:
             own = {"content-length", "authorization" if "@" in urlsplit(url).netloc else ""}
             lines = [
                 f"{name}: {value}" if value else f"{name};"
-                for name, value in request.headers.items()
+                for name, value in request.all_headers.items()
                 if name.lower() not in own
             ]
             if not all(map(_HEADER_LINE.fullmatch, lines)):
@@ -204,7 +224,11 @@ class HttpClient:
         connecting: float = 0.0,
     ) -> Response:
         """``address`` is where a proxy is to connect to, within ``connecting`` seconds."""
-        curl, transfer = self._own_handle()
+        handle: _Handle | None = getattr(self._local, "handle", None)
+        if handle is None or handle.process != os.getpid():
+            guard = None if self._proxied else self._guard
+            handle = self._local.handle = _Handle(self._options, guard)
+        curl, transfer = handle.curl, handle.transfer
         curl.setopt(pycurl.URL, url)
         if request.body or request.method != "GET":
             curl.setopt(pycurl.POSTFIELDS, request.body)
@@ -226,26 +250,11 @@ class HttpClient:
                 error = int(caught.args[0])
             status = curl.getinfo(pycurl.RESPONSE_CODE)
             if status >= 200:
-                found = transfer.read_headers()
-                body = _unpack(bytes(transfer.body), found or {})
-                return Response(
-                    status=status,
-                    headers=found or {},
-                    body=body[:MAX_BODY],
-                    whole=error is None and found is not None and len(body) <= MAX_BODY,
-                )
+                return transfer.response(status, finished=error is None)
             if transfer.repeats and not curl.getinfo(pycurl.REQUEST_SIZE):
                 # A kept connection was closed before it took a single byte.
                 continue
             raise _failure(curl, error, transfer)
-
-    def _own_handle(self) -> "tuple[pycurl.Curl, _Transfer]":
-        """The handle of this thread and process, and what is told about its transfer."""
-        kept: _Handle | None = getattr(self._local, "handle", None)
-        if kept is None or kept.process != os.getpid():
-            guard = None if self._proxied else self._guard
-            kept = self._local.handle = _Handle(self._options, guard)
-        return kept.curl, kept.transfer
 
     def _look_up(self, url: str, guard: Guard, ends: float) -> list[str]:
         """The addresses of a host that are allowed, for a proxy to connect to.
@@ -298,20 +307,29 @@ class _Transfer:
         self._head_size = 0
         self._lines: list[bytes] = []
 
-    def read_headers(self) -> dict[str, str] | None:
-        """Those of the last head, without trailers; None if it broke off."""
-        found: dict[str, str] = {}
-        ended = False
+    def response(self, status: int, *, finished: bool) -> Response:
+        """Build the response from what was received. ``finished``: libcurl reported no error."""
+        # Only the last head counts, without the trailers, and only if it is complete.
+        headers: dict[str, str] = {}
+        head_ended = False
         for line in self._lines:
             if line.startswith(b"HTTP/"):
-                found, ended = {}, False
+                headers, head_ended = {}, False
             elif line in (b"\r\n", b"\n"):
-                ended = True
-            elif not ended:
+                head_ended = True
+            elif not head_ended:
                 name, _, value = line.decode("latin-1").partition(":")
                 name, value = name.rstrip().lower(), value.strip()
-                found[name] = f"{found[name]}, {value}" if name in found else value
-        return found if ended else None
+                headers[name] = f"{headers[name]}, {value}" if name in headers else value
+        if not head_ended:
+            headers = {}
+        body = _unpack(bytes(self.body), headers)
+        return Response(
+            status=status,
+            headers=headers,
+            body=to_utf8(body[:MAX_BODY], headers.get("content-type", "")),
+            whole=finished and head_ended and len(body) <= MAX_BODY,
+        )
 
     def open_socket(self, _: int, address: Any) -> int:
         """Called with each address of the host, right before it is connected to."""
@@ -427,6 +445,30 @@ def _unpack(body: bytes, headers: Mapping[str, str]) -> bytes:
         with suppress(zlib.error):
             return zlib.decompressobj(size).decompress(body, MAX_BODY + 1)
     return body
+
+
+def to_utf8(body: bytes, content_type: str) -> bytes:
+    """The body in UTF-8, without byte order marks; what is not valid becomes U+FFFD.
+
+    A mark counts first, then zero bytes as in JSON (RFC 4627, section 3), then the ``charset`` of
+    the Content-Type.
+    """
+    if body.isascii() and not _NOT_ASCII.search(body):
+        return body
+    found = _CHARSET.search(content_type)
+    wide = found and ("gb18030" if found["gb"] else found["wide"])
+    names = [wide, "utf-8", found and found["narrow"]]
+    while body.startswith(codecs.BOM_UTF8):
+        body = body.removeprefix(codecs.BOM_UTF8)
+        names.insert(0, "utf-8")
+    by_zeros = json.detect_encoding(body)
+    if by_zeros != "utf-8":
+        names.insert(0, by_zeros)
+    known = [name for name in names if name]
+    for name in known:
+        with suppress(UnicodeError, LookupError):
+            return body.decode(name).lstrip("\ufeff \t\r\n").encode(errors="replace")
+    return body.decode(known[0], errors="replace").lstrip("\ufeff \t\r\n").encode(errors="replace")
 
 
 def _milliseconds(seconds: float) -> int:

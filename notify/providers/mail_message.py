@@ -17,6 +17,7 @@ from urllib.parse import quote
 import idna
 
 from notify.config import AttachmentSettings
+from notify.config.dkim import DkimSettings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
 from notify.config.providers import SmtpProvider
 from notify.core.attachments import Attachment
@@ -24,7 +25,6 @@ from notify.core.fieldchecks import has_control
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import ConfigError
-from notify.providers.dkim_signature import DkimSigner
 
 _LONGEST_LINE: Final = 998
 # RFC 2045: the most that no server and no relay breaks.
@@ -37,24 +37,24 @@ _PLAIN_NAME: Final = re.compile(r"(?:[ !#-~](?<![\\%]))+")
 _NO_ADDRESS: Final = re.compile(r'[<>,;:"()\\]|=\?')
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 
-
-class _HeadersAsGiven(Compat32):
-    """Writes headers as they are given here: encoded, and folded where they may be.
-
-    ``email.policy.SMTP`` reads each one anew and folds what it understood. In supported versions of
-    Python an encoded word in a subject or in the name of a file becomes a header of its own
-    (python/cpython#121650), names lose their quotes (#80222) and encoded words the space between
-    them (#144156).
-    """
-
-    linesep = "\r\n"
-    content_manager = raw_data_manager
-
-    def fold_binary(self, name: str, value: str) -> bytes:
-        return f"{name}: {value}{self.linesep}".encode()
-
-
-_POLICY: Final = _HeadersAsGiven()
+# All that a reader sees or acts on, whether or not it is there: signing what is missing keeps
+# others from adding it. Each of ours stands once, and is signed once more than it stands.
+# RFC 8058 wants both headers about unsubscribing signed.
+_SIGNED: Final = (
+    b"from",
+    b"to",
+    b"cc",
+    b"reply-to",
+    b"subject",
+    b"date",
+    b"message-id",
+    b"mime-version",
+    b"content-type",
+    b"content-transfer-encoding",
+    b"list-unsubscribe",
+    b"list-unsubscribe-post",
+)
+_SIGNED_TWICE: Final = (b"from", b"to", b"reply-to", b"subject", b"date", b"content-type")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -156,6 +156,65 @@ class MailComposer:
             message.make_mixed(boundary=f"{boundary}.3")
             for other in others:
                 message.attach(other)
+
+
+class DkimSigner:
+    """One key of one domain. Raises ``ConfigError`` if the key cannot sign."""
+
+    def __init__(self, provider: str, settings: DkimSettings) -> None:
+        self._settings = settings
+        self._key = settings.key
+        try:
+            self._signature(b"From: probe@example.com\r\n\r\nprobe\r\n")
+        except Exception:
+            # What went wrong might quote the key.
+            raise ConfigError([f"provider {provider}: dkim: the key cannot sign"]) from None
+
+    def sign(self, mail: bytes) -> bytes:
+        """The mail with its signature. Raises ``PermanentFailure``: it is never sent without."""
+        try:
+            return self._signature(mail) + mail
+        except Exception:
+            raise PermanentFailure(
+                Reason.INTERNAL_ERROR, "the mail could not be signed (DKIM)"
+            ) from None
+
+    def _signature(self, mail: bytes) -> bytes:
+        # It brings a DNS client and a crypto library, which a worker that signs nothing spares.
+        import dkim
+
+        header: bytes = dkim.sign(
+            mail,
+            selector=self._settings.selector.encode(),
+            domain=self._settings.domain.encode(),
+            privkey=self._key.text.encode(),
+            signature_algorithm=self._key.algorithm.encode(),
+            canonicalize=(b"relaxed", b"relaxed"),
+            include_headers=[*_SIGNED, *_SIGNED_TWICE],
+        )
+        name, _, rest = header.partition(b":")
+        if name != b"DKIM-Signature" or not rest.endswith(b"\r\n") or b"\r\n\r\n" in rest:
+            raise ValueError("not a header")
+        return header
+
+
+class _HeadersAsGiven(Compat32):
+    """Writes headers as they are given here: encoded, and folded where they may be.
+
+    ``email.policy.SMTP`` reads each one anew and folds what it understood. In supported versions of
+    Python an encoded word in a subject or in the name of a file becomes a header of its own
+    (python/cpython#121650), names lose their quotes (#80222) and encoded words the space between
+    them (#144156).
+    """
+
+    linesep = "\r\n"
+    content_manager = raw_data_manager
+
+    def fold_binary(self, name: str, value: str) -> bytes:
+        return f"{name}: {value}{self.linesep}".encode()
+
+
+_POLICY: Final = _HeadersAsGiven()
 
 
 def _read_files(

@@ -15,17 +15,28 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from threading import Lock, Thread
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 
 import certifi
 
+from notify.config import AttachmentSettings
 from notify.config.certificates import tls_reason, verifying
 from notify.config.providers import SmtpProvider
-from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
-from notify.providers.mail_message import Mail
-from notify.providers.smtp_replies import Stage, lost, still_in_step
+from notify.core.notification import Notification
+from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure
+from notify.providers.mail_message import Mail, MailComposer
+from notify.providers.redaction import excerpt, private_to
+from notify.providers.smtp_replies import (
+    SmtpStage,
+    connection_failure,
+    is_reusable_after,
+    queue_id,
+    readable,
+    refusal,
+)
 
 if TYPE_CHECKING:
     from notify.providers.tokens import TokenCache
@@ -37,7 +48,38 @@ _LONGEST_REPLY: Final = 100_000
 _CHUNK: Final = 16_384
 
 
-class Refused(Exception):
+class MailProvider:
+    """Hands mails to one server. Used by many threads at once."""
+
+    def __init__(
+        self, settings: SmtpProvider, attachments: AttachmentSettings | None = None
+    ) -> None:
+        self.name = settings.name
+        self._composer = MailComposer(settings, attachments or AttachmentSettings())
+        self._pool = SmtpPool(settings, self._composer.domain)
+
+    def send(self, notification: Notification, *, deadline: float) -> Receipt:
+        """Hand one mail over. Raises ``DeliveryFailure``."""
+        # What a reply may quote.
+        recipient = subject = ""
+        try:
+            with self._pool.connection(deadline) as connection:
+                eight_bit = connection.has_extn("8bitmime")
+                mail = self._composer.compose(notification, datetime.now(UTC), eight_bit=eight_bit)
+                recipient, subject = mail.recipient, notification.subject or ""
+                code, text = connection.deliver(mail)
+        except SmtpRefusal as refused:
+            failure = refusal(
+                refused.stage, refused.code, refused.text, recipient=recipient, subject=subject
+            )
+            # The server was told the recipient with the domain in ASCII.
+            private = private_to(notification, (*refused.secrets, recipient))
+            failure.answer = excerpt(readable(refused.text).encode(), private)
+            raise failure from None
+        return Receipt(provider=self.name, provider_id=queue_id(text), code=str(code))
+
+
+class SmtpRefusal(Exception):
     """The server answered with another code than the one hoped for.
 
     ``text`` is what it said, which may quote the mail: it must not be kept as it is, nor may
@@ -45,7 +87,7 @@ class Refused(Exception):
     """
 
     def __init__(
-        self, stage: Stage, code: int, text: bytes | str, secrets: tuple[str, ...] = ()
+        self, stage: SmtpStage, code: int, text: bytes | str, secrets: tuple[str, ...] = ()
     ) -> None:
         super().__init__(f"{code} at {stage}")
         self.secrets = secrets
@@ -54,7 +96,7 @@ class Refused(Exception):
         self.text = text if isinstance(text, str) else text.decode(errors="replace")
 
 
-class SmtpServer:
+class SmtpPool:
     """One server, and the connections to it that rest between two mails.
 
     There are as many as there were mails under way at once. Used by many threads.
@@ -72,7 +114,7 @@ class SmtpServer:
         self._tokens: TokenCache | None = None
         if settings.oauth2 is not None:
             # It loads libcurl, which nobody else needs for mail.
-            from notify.providers.oauth2 import access_tokens
+            from notify.providers.tokens import access_tokens
 
             self._tokens = access_tokens(settings.oauth2)
         self._begin()
@@ -89,7 +131,7 @@ class SmtpServer:
         """A connection that takes a mail; it and what is done with it end after ``seconds``.
 
         Raises ``TemporaryFailure`` where the connection failed and the mail was surely not taken,
-        ``UnknownOutcome`` where it may have been, and ``Refused``.
+        ``UnknownOutcome`` where it may have been, and ``SmtpRefusal``.
         """
         ends = monotonic() + seconds
         connection = self._take(ends)
@@ -100,10 +142,10 @@ class SmtpServer:
         except OSError as error:
             # smtplib raises errors of its own, which quote the server, while it handles another.
             cause = error.__context__ if isinstance(error.__context__, OSError) else error
-            raise lost(
+            raise connection_failure(
                 connection.stage,
                 passed=monotonic() >= ends,
-                trouble=_described(cause),
+                error=_described(cause),
                 tls=tls_reason(cause),
             ) from None
         finally:
@@ -149,7 +191,7 @@ class SmtpConnection(smtplib.SMTP):
         super().__init__(local_hostname=own_name)
         self.ends = ends
         self.rests_since = 0.0
-        self.stage = Stage.CONNECT
+        self.stage = SmtpStage.CONNECT
         self.reusable = False
         self._settings = settings
         self._tokens = tokens
@@ -167,7 +209,7 @@ class SmtpConnection(smtplib.SMTP):
         self._check(self.connect(self._host, self._settings.port))
         self._greet()
         if self._settings.security == "starttls":
-            self.stage = Stage.TLS
+            self.stage = SmtpStage.TLS
             if not self.has_extn("starttls"):
                 raise TemporaryFailure(Reason.TLS_FAILED, "STARTTLS not offered")
             try:
@@ -176,7 +218,7 @@ class SmtpConnection(smtplib.SMTP):
                 raise self._refused(error.smtp_code, error.smtp_error) from None
             self._greet()
         if self._settings.username is not None:
-            self.stage = Stage.LOGIN
+            self.stage = SmtpStage.LOGIN
             self._log_in(self._settings.username)
         self.reusable = True
 
@@ -224,7 +266,7 @@ class SmtpConnection(smtplib.SMTP):
         One that died silently leaves half of the time for another.
         """
         self.ends = (monotonic() + ends) / 2
-        self.stage = Stage.CONNECT
+        self.stage = SmtpStage.CONNECT
         try:
             good = self.rset()[0] == 250
         except OSError:
@@ -236,15 +278,15 @@ class SmtpConnection(smtplib.SMTP):
         """Hand one mail over; the code and the text of the last reply.
 
         Raises ``PermanentFailure`` for a mail that the server has said it does not take,
-        ``Refused`` and ``OSError``.
+        ``SmtpRefusal`` and ``OSError``.
         """
         options = self._options(mail)
         self.reusable = False
-        self.stage = Stage.MAIL
+        self.stage = SmtpStage.MAIL
         self._check(self.docmd("MAIL", f"FROM:<{mail.sender}>{options}"))
-        self.stage = Stage.RCPT
+        self.stage = SmtpStage.RCPT
         self._check(self.docmd("RCPT", f"TO:<{mail.recipient}>"))
-        self.stage = Stage.DATA
+        self.stage = SmtpStage.DATA
         try:
             reply = self.data(mail.content)
         except smtplib.SMTPDataError as error:
@@ -275,20 +317,20 @@ class SmtpConnection(smtplib.SMTP):
         return options
 
     def _greet(self) -> None:
-        self.stage = Stage.HELLO
+        self.stage = SmtpStage.HELLO
         reply = self.ehlo()
         # 421: it closes the connection, and has said why.
         self._check(reply if reply[0] in (250, 421) else self.helo())
 
     def _check(self, reply: tuple[int, bytes]) -> None:
-        """Raises ``Refused`` unless the server has done what it was asked."""
+        """Raises ``SmtpRefusal`` unless the server has done what it was asked."""
         code, text = reply
         if code // 100 != 2:
             raise self._refused(code, text)
 
-    def _refused(self, code: int, text: bytes | str) -> Refused:
-        self.reusable = still_in_step(self.stage, code)
-        return Refused(self.stage, code, text, self._secrets)
+    def _refused(self, code: int, text: bytes | str) -> SmtpRefusal:
+        self.reusable = is_reusable_after(self.stage, code)
+        return SmtpRefusal(self.stage, code, text, self._secrets)
 
     def auth(
         self,
@@ -326,9 +368,9 @@ class SmtpConnection(smtplib.SMTP):
             raise failure
         if self._settings.security != "tls":
             return opened
-        self.stage = Stage.TLS
+        self.stage = SmtpStage.TLS
         secured = self._tls.wrap_socket(opened, server_hostname=host)
-        self.stage = Stage.CONNECT
+        self.stage = SmtpStage.CONNECT
         return secured
 
     def send(self, s: Any) -> None:
@@ -341,13 +383,13 @@ class SmtpConnection(smtplib.SMTP):
             raise smtplib.SMTPServerDisconnected("more replies than commands")
         data = memoryview(s.encode() if isinstance(s, str) else s)
         if not isinstance(s, str):
-            self.stage = Stage.CONTENT
+            self.stage = SmtpStage.CONTENT
         for start in range(0, len(data), _CHUNK):
             if self.sock is not None:
                 self.sock.settimeout(_remaining(self.ends))
             super().send(data[start : start + _CHUNK])
         if not isinstance(s, str):
-            self.stage = Stage.DOT
+            self.stage = SmtpStage.DOT
 
     def getreply(self) -> tuple[int, bytes]:
         """The next reply, whose end is there in time."""
@@ -356,7 +398,7 @@ class SmtpConnection(smtplib.SMTP):
         if self.file is not None:
             self.file.begin(self.ends)
         reply = super().getreply()
-        if self.stage is Stage.TLS and self.sock is not None:
+        if self.stage is SmtpStage.TLS and self.sock is not None:
             # For the handshake.
             self.sock.settimeout(_remaining(self.ends))
         return reply

@@ -29,7 +29,7 @@ from notify.core.outcomes import (
 _READ: Final = 2000
 
 
-class Stage(StrEnum):
+class SmtpStage(StrEnum):
     """Where in a conversation with a mail server we are."""
 
     CONNECT = "connect"
@@ -44,7 +44,7 @@ class Stage(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Verdict:
+class RefusalKind:
     """What a refusal means; temporary unless ``permanent``.
 
     ``slow_down`` and ``suppress`` are those of ``DeliveryFailure``.
@@ -57,30 +57,30 @@ class Verdict:
 
 
 # The recipient's: there is none, it does not take this, or not now.
-NOBODY: Final = Verdict(reason=Reason.RECIPIENT_REFUSED, permanent=True, suppress=True)
-NOT_TAKEN: Final = Verdict(reason=Reason.RECIPIENT_REFUSED, permanent=True)
-NOT_NOW: Final = Verdict(reason=Reason.RECIPIENT_UNAVAILABLE)
+NOBODY: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True, suppress=True)
+NOT_TAKEN: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True)
+NOT_NOW: Final = RefusalKind(reason=Reason.RECIPIENT_UNAVAILABLE)
 # This mail's: refused, or to be offered again after some minutes.
-BAD_MAIL: Final = Verdict(reason=Reason.REFUSED, permanent=True)
-ASK_AGAIN: Final = Verdict(reason=Reason.GREYLISTED)
+BAD_MAIL: Final = RefusalKind(reason=Reason.REFUSED, permanent=True)
+ASK_AGAIN: Final = RefusalKind(reason=Reason.GREYLISTED)
 # Our account's: a person must mend it, or it sends more than it may.
-DENIED: Final = Verdict(reason=Reason.PROVIDER_DENIED)
-PAUSED: Final = Verdict(reason=Reason.PROVIDER_DENIED, slow_down=True)
-TOO_MUCH: Final = Verdict(reason=Reason.PROVIDER_BUSY, slow_down=True)
+DENIED: Final = RefusalKind(reason=Reason.PROVIDER_DENIED)
+PAUSED: Final = RefusalKind(reason=Reason.PROVIDER_DENIED, slow_down=True)
+TOO_MUCH: Final = RefusalKind(reason=Reason.PROVIDER_BUSY, slow_down=True)
 # The server's.
-BUSY: Final = Verdict(reason=Reason.PROVIDER_BUSY)
-FAULT: Final = Verdict(reason=Reason.PROVIDER_ERROR)
-CLOSED: Final = Verdict(reason=Reason.CONNECTION_FAILED)
-NO_TLS: Final = Verdict(reason=Reason.TLS_FAILED)
+BUSY: Final = RefusalKind(reason=Reason.PROVIDER_BUSY)
+FAULT: Final = RefusalKind(reason=Reason.PROVIDER_ERROR)
+CLOSED: Final = RefusalKind(reason=Reason.CONNECTION_FAILED)
+NO_TLS: Final = RefusalKind(reason=Reason.TLS_FAILED)
 
 # RFC 5321, section 4.2.1: 4yz is never for good, whatever else a reply says.
 _FOR_NOW: Final = {NOBODY: NOT_NOW, NOT_TAKEN: NOT_NOW, BAD_MAIL: ASK_AGAIN}
 
-_ANY: Final = frozenset(Stage)
-_EARLY: Final = frozenset({Stage.CONNECT, Stage.HELLO})
-_IN_MAIL: Final = frozenset({Stage.MAIL, Stage.RCPT, Stage.DATA, Stage.DOT})
+_ANY: Final = frozenset(SmtpStage)
+_EARLY: Final = frozenset({SmtpStage.CONNECT, SmtpStage.HELLO})
+_IN_MAIL: Final = frozenset({SmtpStage.MAIL, SmtpStage.RCPT, SmtpStage.DATA, SmtpStage.DOT})
 # One mail has one recipient: what is said of a mailbox later is said of that one too.
-_FROM_RCPT: Final = frozenset({Stage.RCPT, Stage.DATA, Stage.DOT})
+_FROM_RCPT: Final = frozenset({SmtpStage.RCPT, SmtpStage.DATA, SmtpStage.DOT})
 
 
 def phrases(*each: str) -> re.Pattern[str]:
@@ -102,13 +102,13 @@ class Rule:
     5.2.2, "-" for none): regular expressions both. ``words`` are those of ``own_words``.
     """
 
-    verdict: Verdict
-    at: Collection[Stage] = _ANY
+    verdict: RefusalKind
+    at: Collection[SmtpStage] = _ANY
     code: str = ""
     status: str = ""
     words: re.Pattern[str] | None = None
 
-    def fits(self, stage: Stage, code: int, status: str, words: str) -> bool:
+    def fits(self, stage: SmtpStage, code: int, status: str, words: str) -> bool:
         return (
             stage in self.at
             and (not self.code or re.match(self.code, str(code)) is not None)
@@ -145,9 +145,9 @@ _RATE: Final = phrases(
 # The first that fits counts.
 RULES: Final = (
     # --- Before there is a mail.
-    Rule(at={Stage.TLS}, code="(?!421)", verdict=NO_TLS),
+    Rule(at={SmtpStage.TLS}, code="(?!421)", verdict=NO_TLS),
     # RFC 4954, sections 4 and 6: a login is wanted, too weak or wrong.
-    Rule(at={Stage.LOGIN}, code="5", verdict=DENIED),
+    Rule(at={SmtpStage.LOGIN}, code="5", verdict=DENIED),
     Rule(code="53[0458]", verdict=DENIED),
     #
     # --- This mail or its recipient, whatever else the reply sounds like.
@@ -406,7 +406,7 @@ RULES: Final = (
     #
     # --- By the code alone, for good.
     # RFC 5321, section 4.5.3.1.10: 552 at RCPT is to be taken for 452.
-    Rule(at={Stage.RCPT}, code="552", verdict=NOT_NOW),
+    Rule(at={SmtpStage.RCPT}, code="552", verdict=NOT_NOW),
     Rule(
         at=_FROM_RCPT,
         code="5",
@@ -417,30 +417,30 @@ RULES: Final = (
     # (X.1.6), disabled (X.2.1); RFC 7505: the domain takes no mail (X.1.10); RFC 7504: 556.
     Rule(at=_FROM_RCPT, code="5", status=r"1\.([1236]|10)|2\.1", verdict=NOBODY),
     Rule(at=_FROM_RCPT, code="556", verdict=NOBODY),
-    Rule(at={Stage.RCPT}, code="5", verdict=NOT_TAKEN),
+    Rule(at={SmtpStage.RCPT}, code="5", verdict=NOT_TAKEN),
     # RFC 5321, section 3.3: at MAIL a server knows who we are, and of the mail only its size and
     # its characters: 552, 555, 50z, X.5 and X.6 are about those.
-    Rule(at={Stage.MAIL}, code="552|555|50", verdict=BAD_MAIL),
-    Rule(at={Stage.MAIL}, code="5", status=r"[56]\.\d+", verdict=BAD_MAIL),
-    Rule(at={Stage.MAIL}, code="5", verdict=DENIED),
+    Rule(at={SmtpStage.MAIL}, code="552|555|50", verdict=BAD_MAIL),
+    Rule(at={SmtpStage.MAIL}, code="5", status=r"[56]\.\d+", verdict=BAD_MAIL),
+    Rule(at={SmtpStage.MAIL}, code="5", verdict=DENIED),
     Rule(code="5", verdict=BAD_MAIL),
     #
     # --- By the code alone, for the moment.
     # RFC 6647, section 2.7, asks for 451; 450 and 4.7.1 are as usual.
     Rule(code="45[01]", status=r"7\.1", verdict=ASK_AGAIN),
     Rule(at=_FROM_RCPT, status=r"2\.\d+|1\.[12346]", verdict=NOT_NOW),
-    Rule(at={Stage.RCPT}, code="45[02]", status="-", verdict=NOT_NOW),
+    Rule(at={SmtpStage.RCPT}, code="45[02]", status="-", verdict=NOT_NOW),
     Rule(verdict=FAULT),
 )
 
 
-def still_in_step(stage: Stage, code: int) -> bool:
+def is_reusable_after(stage: SmtpStage, code: int) -> bool:
     """Whether the connection is good for another mail after this refusal."""
     return stage in _IN_MAIL and 400 <= code <= 599 and code != 421
 
 
 def refusal(
-    stage: Stage, code: int, text: str, *, recipient: str = "", subject: str = ""
+    stage: SmtpStage, code: int, text: str, *, recipient: str = "", subject: str = ""
 ) -> DeliveryFailure:
     """The failure that a reply other than the hoped-for one means.
 
@@ -448,9 +448,9 @@ def refusal(
     has codes only.
     """
     if not 400 <= code <= 599:
-        if stage is Stage.DOT:
+        if stage is SmtpStage.DOT:
             return UnknownOutcome(Reason.CONNECTION_LOST, "no usable reply to the final dot")
-        reason = Reason.TLS_FAILED if stage is Stage.TLS else Reason.PROVIDER_ERROR
+        reason = Reason.TLS_FAILED if stage is SmtpStage.TLS else Reason.PROVIDER_ERROR
         return TemporaryFailure(reason, f"no usable reply at {stage}")
     text = _unquoted(text, recipient, subject)
     enhanced = enhanced_code(text)
@@ -465,7 +465,7 @@ def refusal(
     )
 
 
-def judge(stage: Stage, code: int, status: str, words: str) -> Verdict:
+def judge(stage: SmtpStage, code: int, status: str, words: str) -> RefusalKind:
     """The verdict of the first rule that fits."""
     verdict = next(rule.verdict for rule in RULES if rule.fits(stage, code, status, words))
     return _FOR_NOW.get(verdict, verdict) if code < 500 else verdict
@@ -546,18 +546,18 @@ def _decoded(found: re.Match[str]) -> str:
         return found[0]
 
 
-def lost(
-    stage: Stage, *, passed: bool, trouble: str, tls: Reason = Reason.TLS_FAILED
+def connection_failure(
+    stage: SmtpStage, *, passed: bool, error: str, tls: Reason = Reason.TLS_FAILED
 ) -> DeliveryFailure:
     """The failure that a broken connection means; ``passed`` if we broke it ourselves.
 
     ``tls`` is the reason if it broke in the handshake.
     """
-    if stage is Stage.DOT:
+    if stage is SmtpStage.DOT:
         reason = Reason.DEADLINE_PASSED if passed else Reason.CONNECTION_LOST
         return UnknownOutcome(reason, "no reply to the final dot")
-    detail = f"{'deadline passed' if passed else trouble} at {stage}"
-    handshake = stage is Stage.TLS and not passed
+    detail = f"{'deadline passed' if passed else error} at {stage}"
+    handshake = stage is SmtpStage.TLS and not passed
     return TemporaryFailure(tls if handshake else Reason.CONNECTION_FAILED, detail)
 
 

@@ -9,7 +9,8 @@ import hmac
 import json
 import re
 from base64 import b64decode
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -21,10 +22,6 @@ from notify.core.nesting import read_json
 TOLERANCE: Final = 300.0
 _SECONDS: Final = re.compile(r"[0-9]{1,11}")
 _DIGEST_SIZE: Final = 32
-# What a signature would be right for, and what was done to it since.
-_NEW_LINE: Final = "changed body: it has got a line break at its end"
-_REWRITTEN: Final = "changed body: it was read as JSON and written again; check the bytes received"
-_OTHER: Final = "wrong secret, or another id, timestamp or body: no signature matches"
 
 
 def headers(id: str, timestamp: int, body: bytes, secrets: Sequence[str]) -> dict[str, str]:
@@ -50,68 +47,55 @@ def problem(
     now: float,
     tolerance: float = TOLERANCE,
 ) -> str:
-    """Why a receiver must not believe this webhook; empty if it may. All but ``secret`` is foreign.
+    """Return why a receiver must reject this webhook, or "" if it is valid.
 
-    The signature comes first: that it is right, but old, is more than that it is old.
+    Headers and body are untrusted input. The signature is checked before the age, so that "too old"
+    also says that the signature is right.
     """
     if not _SECONDS.fullmatch(timestamp):
         return "malformed: the timestamp must be whole epoch seconds"
-    given = _given(signature)
-    if not given:
+    digests = _parse_signatures(signature)
+    if not digests:
         return 'malformed: the signature must have "v1," and base64 of 32 bytes'
-    signed_at = int(timestamp)
-    if not _matches(secret, id, signed_at, body, given):
-        return _difference(secret, id, signed_at, body, given)
-    return _untimely(now - signed_at, tolerance)
+
+    def is_signed(content: bytes) -> bool:
+        try:
+            expected = _sign(secret, id, int(timestamp), content.decode())
+        except UnicodeError:  # webhooks are text, so nobody has signed this
+            return False
+        digest = b64decode(expected.partition(",")[2])
+        return any(hmac.compare_digest(digest, each) for each in digests)
+
+    if not is_signed(body):
+        # Undo the two changes that receivers often make to a body by accident.
+        if is_signed(body.removesuffix(b"\n").removesuffix(b"\r")):
+            return "changed body: it has got a line break at its end"
+        with suppress(ValueError):
+            compact = json.dumps(read_json(body), ensure_ascii=False, separators=(",", ":"))
+            if is_signed(compact.encode()):
+                return (
+                    "changed body: it was read as JSON and written again; check the bytes received"
+                )
+        return "wrong secret, or another id, timestamp or body: no signature matches"
+
+    age = now - int(timestamp)
+    if age > tolerance:
+        return f"too old: signed {age:.0f} s ago, {tolerance:.0f} s are accepted"
+    if age < -tolerance:
+        return f"too new: signed {-age:.0f} s ahead, {tolerance:.0f} s are accepted"
+    return ""
 
 
 def _sign(secret: str, id: str, timestamp: int, body: str) -> str:
     return Webhook(secret).sign(id, datetime.fromtimestamp(timestamp, UTC), body)
 
 
-def _given(signature: str) -> list[bytes]:
-    """The digests in a header, without those of other versions, which others may add."""
-    parts = [part.partition(",") for part in signature.split()]
-    digests = [_decoded(coded) for version, _, coded in parts if version == "v1"]
+def _parse_signatures(header: str) -> list[bytes]:
+    """Return the digests of version 1. Senders may add other versions, which are ignored."""
+    digests = []
+    for signature in header.split():
+        version, _, encoded = signature.partition(",")
+        if version == "v1":
+            with suppress(ValueError):
+                digests.append(b64decode(encoded, validate=True))
     return [digest for digest in digests if len(digest) == _DIGEST_SIZE]
-
-
-def _decoded(coded: str) -> bytes:
-    try:
-        return b64decode(coded, validate=True)
-    except ValueError:
-        return b""
-
-
-def _matches(secret: str, id: str, timestamp: int, body: bytes, given: Sequence[bytes]) -> bool:
-    try:
-        _, _, coded = _sign(secret, id, timestamp, body.decode()).partition(",")
-    except UnicodeError:  # nobody signs that: webhooks are text
-        return False
-    expected = b64decode(coded)
-    return any(hmac.compare_digest(expected, digest) for digest in given)
-
-
-def _difference(secret: str, id: str, timestamp: int, body: bytes, given: Sequence[bytes]) -> str:
-    """What is wrong with the signature; the usual accidents of a body by their names."""
-    for what, before in _accidents(body):
-        if _matches(secret, id, timestamp, before, given):
-            return what
-    return _OTHER
-
-
-def _accidents(body: bytes) -> Iterator[tuple[str, bytes]]:
-    """What may have happened to a body, and what it would have been before."""
-    yield _NEW_LINE, body.removesuffix(b"\n").removesuffix(b"\r")
-    try:
-        value = read_json(body)
-        yield _REWRITTEN, json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode()
-    except ValueError:
-        return
-
-
-def _untimely(age: float, tolerance: float) -> str:
-    if abs(age) <= tolerance:
-        return ""
-    what = f"too old: signed {age:.0f} s ago" if age > 0 else f"too new: signed {-age:.0f} s ahead"
-    return f"{what}, {tolerance:.0f} s are accepted"

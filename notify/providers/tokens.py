@@ -1,15 +1,21 @@
 """Tokens that run out: got when first needed, shared by all threads, renewed shortly before."""
 
 import re
-from collections.abc import Callable, Mapping
+import subprocess
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
+from math import isnan
+from pathlib import Path
 from threading import Lock
 from time import monotonic
-from typing import Any, Final
+from typing import Final
+from urllib.parse import urlencode
 
 from notify.config import profiles
 from notify.config.profiles import Answers
+from notify.config.providers import OAuth2Settings
 from notify.core.nesting import read_json
 from notify.core.outcomes import (
     DeliveryFailure,
@@ -20,8 +26,6 @@ from notify.core.outcomes import (
 )
 from notify.providers.answers import find, judge, read_body
 from notify.providers.http import HttpClient, Request
-from notify.providers.http_exchange import exchange
-from notify.providers.request_composer import add_query, encode_body, fill_pairs, fill_url
 
 # What a URL, a header and a JSON text can carry, and what is long enough to be hidden.
 _TOKEN: Final = re.compile(r"[!-~]{3,8192}")
@@ -109,30 +113,27 @@ def _copy(failure: TemporaryFailure) -> TemporaryFailure:
 
 
 def fetch_token(
-    client: HttpClient, settings: profiles.Token, given: Mapping[str, Any], deadline: float
+    client: HttpClient,
+    request: Request,
+    settings: profiles.Token,
+    secrets: Collection[str],
+    deadline: float,
 ) -> Token:
-    """Ask a profile's endpoint for a token. ``given`` are the values and secrets by placeholder.
+    """Send the request for a token, and read the response as ``settings`` describe it.
 
-    Raises ``TemporaryFailure``: the message was not even sent. Nothing of the answer is kept, as it
-    is made for having a secret in it.
+    Every failure is a ``TemporaryFailure``, because the message itself has not been sent. The
+    response is meant to contain a secret, so a failure quotes only its code, and no code that is
+    among ``secrets``.
     """
-    kind, body = encode_body(given, content=settings.content, form=settings.form)
-    request = Request(
-        method=settings.method,
-        url=add_query(fill_url(settings.url, given), fill_pairs(settings.query, given)),
-        headers={"Content-Type": kind} if body else {},
-        body=body,
-    )
     asked = monotonic()
     try:
-        response = exchange(client, request, deadline)
+        response = client.send(request, deadline)
     except DeliveryFailure as error:
         # The reasons of an unknown outcome would say that the message may have arrived.
         unknown = isinstance(error, UnknownOutcome)
         reason = Reason.CONNECTION_FAILED if unknown else error.reason
         raise TemporaryFailure(reason, f"no token: {error.detail}") from None
     answers = Answers(code=settings.code, success=settings.success)
-    secrets = set(given.values())
     failure = judge(
         response,
         answers,
@@ -158,14 +159,64 @@ def fetch_token(
         status = str(response.status)
         problem = f"no token: HTTP {status} with an answer that has none"
         raise TemporaryFailure(Reason.PROVIDER_ERROR, problem, code=status)
-    said = find(value, settings.expires_field) if settings.expires_field else None
-    return Token.good_for(text, _seconds(said, settings.lifetime), since=asked)
+
+    lifetime = find(value, settings.expires_field) if settings.expires_field else None
+    if isinstance(lifetime, str) and re.fullmatch("[0-9]{1,10}", lifetime):
+        lifetime = int(lifetime)
+    if isinstance(lifetime, bool) or not isinstance(lifetime, int | float) or isnan(lifetime):
+        lifetime = settings.lifetime
+    return Token.good_for(text, lifetime, since=asked)
 
 
-def _seconds(said: object, otherwise: float) -> float:
-    """The lifetime that an answer says, as a number or as a text of digits."""
-    if isinstance(said, str) and said.isascii() and said.isdigit() and len(said) <= 10:
-        said = int(said)
-    if isinstance(said, bool) or not isinstance(said, int | float) or said != said:
-        return otherwise
-    return float(said)
+def access_tokens(settings: OAuth2Settings) -> TokenCache:
+    """Return the tokens that a mail server accepts instead of a password (XOAUTH2)."""
+    if settings.command is not None:
+        return TokenCache(partial(_from_command, settings.command, settings.lifetime))
+    if settings.token_file is not None:
+        return TokenCache(partial(_from_file, settings.token_file, settings.lifetime))
+    # The client credentials grant: RFC 6749, section 4.4.
+    secret = settings.client_secret_file
+    fields = {
+        "client_id": settings.client_id,
+        "client_secret": secret.get_secret_value() if secret else None,
+        "scope": settings.scope,
+    }
+    form = {name: text for name, text in fields.items() if text is not None}
+    endpoint = profiles.Token(
+        url=settings.token_url or "", code=("error",), lifetime=settings.lifetime
+    )
+    request = Request(
+        url=endpoint.url,
+        headers={"Content-Type": "application/x-www-form-urlencoded"},
+        body=urlencode({"grant_type": "client_credentials", **form}).encode(),
+    )
+    return TokenCache(partial(fetch_token, HttpClient(), request, endpoint, form.values()))
+
+
+def _from_command(command: tuple[str, ...], lifetime: float, deadline: float) -> Token:
+    """What the command prints, whose errors may quote a secret."""
+    started = monotonic()
+    try:
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, timeout=deadline, check=False
+        )
+    except subprocess.TimeoutExpired:
+        problem = "no token: the command took too long"
+        raise TemporaryFailure(Reason.CONNECTION_FAILED, problem) from None
+    except OSError as error:
+        problem = f"no token: the command cannot be run: {error.strerror}"
+        raise TemporaryFailure(Reason.PROVIDER_DENIED, problem) from None
+    if done.returncode != 0:
+        problem = f"no token: the command ended with {done.returncode}"
+        raise TemporaryFailure(Reason.PROVIDER_DENIED, problem)
+    return Token.good_for(done.stdout.decode(errors="replace").strip(), lifetime, since=started)
+
+
+def _from_file(path: Path, lifetime: float, deadline: float) -> Token:
+    """What stands in a file that somebody else keeps fresh."""
+    try:
+        text = path.read_text(encoding="utf-8", errors="replace")
+    except OSError as error:
+        problem = f"no token: its file cannot be read: {error.strerror}"
+        raise TemporaryFailure(Reason.PROVIDER_DENIED, problem) from None
+    return Token.good_for(text.strip(), lifetime, since=monotonic())

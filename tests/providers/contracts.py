@@ -14,8 +14,7 @@ from pydantic import SecretStr
 from notify.config.profiles import Profile, shipped
 from notify.config.providers import ProfileProvider
 from notify.core.notification import Notification
-from notify.providers.http_provider import HttpProvider
-from notify.providers.request_composer import RequestComposer
+from notify.providers.http_provider import HttpProvider, RequestComposer
 
 from .peers import Peer, Serve, answering, read_request
 from .values import HERE, LOOPBACK

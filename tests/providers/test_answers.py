@@ -16,8 +16,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.providers.answers import judge, read_body
-from notify.providers.http import Response
-from notify.providers.http_exchange import to_utf8
+from notify.providers.http import Response, to_utf8
 
 from .values import kind
 

@@ -21,7 +21,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.http import MAX_BODY, HttpClient, Request, Response, check_header
+from notify.providers.http import MAX_BODY, HttpClient, Request, Response
 from tests.providers.names import Resolver
 from tests.providers.peers import (
     OK,
@@ -94,7 +94,8 @@ def test_a_url_on_the_wire(
     assert first == f"POST {start} HTTP/1.1"
     assert sorted(headers) == sorted(
         [
-            *(f"Host: {host.replace('PORT', port)}", "Accept: */*"),
+            *(f"Host: {host.replace('PORT', port)}", "User-Agent: notify/0.1"),
+            *("Accept: application/json, */*;q=0.1", "Accept-Encoding: identity"),
             *("Content-Length: 2", "Content-Type: application/x-www-form-urlencoded", *login),
         ]
     )
@@ -114,16 +115,14 @@ def test_what_is_no_url(url: str) -> None:
 
 @pytest.mark.parametrize("value", ["a\r\nX: y", "a\n", "a\r", " a", "\ta", "a\x00b", "a\ud800"])
 def test_a_value_that_would_be_more_than_one_is_none(value: str) -> None:
-    with pytest.raises(ValueError, match="not a header"):
-        check_header("X", value)
     error = failure(HttpClient(), Request(url="http://127.0.0.1:1/", headers={"X": value}))
     assert kind(error) == (PermanentFailure, Reason.REFUSED)
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a:", "a\r\n", "ä", " a", "a\x00"])
 def test_a_name_that_is_none(name: str) -> None:
-    with pytest.raises(ValueError, match="not a header"):
-        check_header(name, "a")
+    error = failure(HttpClient(), Request(url="http://127.0.0.1:1/", headers={name: "a"}))
+    assert kind(error) == (PermanentFailure, Reason.REFUSED)
 
 
 def test_values_that_can_be_sent() -> None:

@@ -16,7 +16,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.errors import ConfigError
 from notify.providers.http import Request
-from notify.providers.request_composer import RequestComposer, add_query, fill_url
+from notify.providers.http_provider import RequestComposer, add_query, fill_url
 
 from .contracts import composer_of, described
 from .values import PHONE, hook, kind, sms

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.providers.retry_after import LONGEST, wait_asked
+from notify.providers.answers import LONGEST, wait_asked
 
 NOW = datetime(2026, 5, 1, 12, tzinfo=UTC)
 

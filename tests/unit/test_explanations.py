@@ -7,12 +7,14 @@ import pytest
 from notify.config import load_settings
 from notify.config.profiles import shipped, shipped_names
 from notify.core.outcomes import Reason
-from notify.providers.codes import listed_meaning, meaning
-from notify.providers.explanations import EXPLANATIONS, explain
-from notify.providers.protocolcodes import (
+from notify.providers.explanations import (
+    EXPLANATIONS,
     enhanced_code,
     enhanced_meaning,
+    explain,
     http_meaning,
+    listed_meaning,
+    meaning,
     smtp_meaning,
 )
 from tests.unit.test_architecture import ROOT

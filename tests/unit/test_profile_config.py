@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from notify.config import ProfileProvider
 from notify.config import profiles as models
 from notify.core.notification import Notification
-from notify.providers.request_composer import RequestComposer
+from notify.providers.http_provider import RequestComposer
 from tests.unit.configs import load, problems, write
 
 ROOT = Path(__file__).parents[2]

@@ -9,7 +9,7 @@ from pydantic import TypeAdapter, ValidationError
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from notify.providers.redaction import excerpt, private_to
-from notify.providers.smtp_replies import Stage, readable, refusal
+from notify.providers.smtp_replies import SmtpStage, readable, refusal
 from notify.recipients.phones import normalise
 from notify.templates.variables import Item
 
@@ -19,7 +19,7 @@ UNITS = ["a", "a1", "1 ", "aaaaaaaaaaab", "=?", "<", "a.", "client host ", "reci
 
 
 def _refuse(text: str) -> None:
-    refusal(Stage.RCPT, 550, text, recipient="aaaa@b.example", subject="aaaaaaaa")
+    refusal(SmtpStage.RCPT, 550, text, recipient="aaaa@b.example", subject="aaaaaaaa")
     readable(text)
 
 

@@ -23,7 +23,7 @@ UNNEEDED = {
     *(f"notify.{part}" for part in ("phones", "publish", "schedules", "templates")),
 }
 HTTP = {"notify.providers.http_provider", "notify.providers.http", "pycurl"}
-MAIL = {"notify.providers.mail", "notify.providers.mail_message", "notify.providers.smtp"}
+MAIL = {"notify.providers.mail_message", "notify.providers.smtp"}
 MAIL |= {"smtplib"}
 CASES = {
     "sms": (sms(), HTTP, MAIL | {"standardwebhooks"}),

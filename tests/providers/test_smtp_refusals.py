@@ -11,11 +11,17 @@ from typing import Any
 import pytest
 
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason, TemporaryFailure
-from notify.providers.smtp_replies import Stage, own_words, refusal
+from notify.providers.smtp_replies import SmtpStage, own_words, refusal
 
 from .values import ADDRESS
 
-RCPT, DOT, MAIL, CONNECT, AUTH = Stage.RCPT, Stage.DOT, Stage.MAIL, Stage.CONNECT, Stage.LOGIN
+RCPT, DOT, MAIL, CONNECT, AUTH = (
+    SmtpStage.RCPT,
+    SmtpStage.DOT,
+    SmtpStage.MAIL,
+    SmtpStage.CONNECT,
+    SmtpStage.LOGIN,
+)
 
 # Temporary or for good, the reason, whether all other mail slows down, whether the recipient gets
 # nothing more, and whether the next provider gets the mail at once (and the breaker hears of it).
@@ -32,7 +38,7 @@ BUSY: Meaning = (TemporaryFailure, Reason.PROVIDER_BUSY, False, False, True)
 FAULT: Meaning = (TemporaryFailure, Reason.PROVIDER_ERROR, False, False, True)
 CLOSED: Meaning = (TemporaryFailure, Reason.CONNECTION_FAILED, False, False, True)
 
-REPLIES: list[tuple[Stage, str, Meaning]] = [
+REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
     # Nobody is there.
     (RCPT, "550 5.1.1 The email account that you tried to reach does not exist. - gsmtp", NOBODY),
     (RCPT, "550 5.1.1 <{to}>: user does not exist", NOBODY),
@@ -447,7 +453,7 @@ REPLIES: list[tuple[Stage, str, Meaning]] = [
 ]
 
 
-def judged(stage: Stage, reply: str, **quotable: str) -> Meaning:
+def judged(stage: SmtpStage, reply: str, **quotable: str) -> Meaning:
     code, _, text = reply.partition(" ")
     error = refusal(stage, int(code), text, **quotable)
     assert text not in str(error)
@@ -456,7 +462,7 @@ def judged(stage: Stage, reply: str, **quotable: str) -> Meaning:
 
 
 @pytest.mark.parametrize(("stage", "reply", "meant"), REPLIES)
-def test_whose_fault_it_is(stage: Stage, reply: str, meant: Meaning) -> None:
+def test_whose_fault_it_is(stage: SmtpStage, reply: str, meant: Meaning) -> None:
     assert judged(stage, reply.format(to=ADDRESS), recipient=ADDRESS) == meant
 
 

@@ -10,18 +10,18 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.providers.smtp_replies import (
-    Stage,
+    SmtpStage,
+    connection_failure,
     enhanced_code,
-    lost,
+    is_reusable_after,
     queue_id,
     refusal,
-    still_in_step,
 )
 
-BEFORE_CONTENT = [Stage.MAIL, Stage.RCPT, Stage.DATA]
+BEFORE_CONTENT = [SmtpStage.MAIL, SmtpStage.RCPT, SmtpStage.DATA]
 
 
-@pytest.mark.parametrize("stage", [*Stage])
+@pytest.mark.parametrize("stage", [*SmtpStage])
 @pytest.mark.parametrize(
     ("code", "text", "reason"),
     [
@@ -34,11 +34,11 @@ BEFORE_CONTENT = [Stage.MAIL, Stage.RCPT, Stage.DATA]
     ],
 )
 def test_4xx_is_temporary_at_every_stage(
-    stage: Stage, code: int, text: str, reason: Reason
+    stage: SmtpStage, code: int, text: str, reason: Reason
 ) -> None:
     failure = refusal(stage, code, text)
     assert type(failure) is TemporaryFailure
-    expected = Reason.TLS_FAILED if stage is Stage.TLS and code != 421 else reason
+    expected = Reason.TLS_FAILED if stage is SmtpStage.TLS and code != 421 else reason
     assert (failure.reason, failure.code) == (expected, str(code))
 
 
@@ -56,12 +56,12 @@ UNAVAILABLE = [
 UNAVAILABLE_AT_RCPT = [(450, "unknown recipient"), (452, "insufficient system storage")]
 
 
-@pytest.mark.parametrize("stage", [*Stage])
+@pytest.mark.parametrize("stage", [*SmtpStage])
 @pytest.mark.parametrize(("code", "text"), [*UNAVAILABLE, *UNAVAILABLE_AT_RCPT])
-def test_a_recipient_can_be_unavailable_for_a_while(stage: Stage, code: int, text: str) -> None:
+def test_a_recipient_can_be_unavailable_for_a_while(stage: SmtpStage, code: int, text: str) -> None:
     failure = refusal(stage, code, text)
-    about = FROM_RCPT if (code, text) in UNAVAILABLE else (Stage.RCPT,)
-    wanted = {Stage.TLS: Reason.TLS_FAILED} | dict.fromkeys(about, Reason.RECIPIENT_UNAVAILABLE)
+    about = FROM_RCPT if (code, text) in UNAVAILABLE else (SmtpStage.RCPT,)
+    wanted = {SmtpStage.TLS: Reason.TLS_FAILED} | dict.fromkeys(about, Reason.RECIPIENT_UNAVAILABLE)
     reason = wanted.get(stage, Reason.PROVIDER_ERROR)
     assert (type(failure), failure.reason) == (TemporaryFailure, reason)
     assert not failure.slow_down
@@ -79,11 +79,11 @@ def test_a_recipient_can_be_unavailable_for_a_while(stage: Stage, code: int, tex
     ],
 )
 def test_what_is_not_about_the_recipient(code: int, text: str) -> None:
-    failure = refusal(Stage.RCPT, code, text)
+    failure = refusal(SmtpStage.RCPT, code, text)
     assert (failure.reason, failure.slow_down) == (Reason.PROVIDER_ERROR, False)
 
 
-@pytest.mark.parametrize("stage", [s for s in Stage if s is not Stage.TLS])
+@pytest.mark.parametrize("stage", [s for s in SmtpStage if s is not SmtpStage.TLS])
 @pytest.mark.parametrize(
     ("code", "text"),
     [
@@ -106,7 +106,7 @@ def test_what_is_not_about_the_recipient(code: int, text: str) -> None:
         (452, "4.3.1 You have exceeded your messaging limits"),
     ],
 )
-def test_a_server_that_gets_too_much(stage: Stage, code: int, text: str) -> None:
+def test_a_server_that_gets_too_much(stage: SmtpStage, code: int, text: str) -> None:
     failure = refusal(stage, code, text)
     assert (failure.reason, failure.slow_down) == (Reason.PROVIDER_BUSY, True)
 
@@ -123,25 +123,25 @@ def test_a_server_that_gets_too_much(stage: Stage, code: int, text: str) -> None
     ],
 )
 def test_a_server_that_wants_patience_only(code: int, text: str, reason: Reason) -> None:
-    failure = refusal(Stage.RCPT, code, text)
+    failure = refusal(SmtpStage.RCPT, code, text)
     assert (failure.reason, failure.slow_down) == (reason, False)
 
 
 @pytest.mark.parametrize(
     ("stage", "kind", "reason"),
     [
-        (Stage.CONNECT, TemporaryFailure, Reason.CONNECTION_FAILED),
-        (Stage.HELLO, TemporaryFailure, Reason.CONNECTION_FAILED),
-        (Stage.TLS, TemporaryFailure, Reason.TLS_FAILED),
-        (Stage.LOGIN, TemporaryFailure, Reason.PROVIDER_DENIED),
+        (SmtpStage.CONNECT, TemporaryFailure, Reason.CONNECTION_FAILED),
+        (SmtpStage.HELLO, TemporaryFailure, Reason.CONNECTION_FAILED),
+        (SmtpStage.TLS, TemporaryFailure, Reason.TLS_FAILED),
+        (SmtpStage.LOGIN, TemporaryFailure, Reason.PROVIDER_DENIED),
         # Nobody has said yet whom or what the mail is for.
-        (Stage.MAIL, TemporaryFailure, Reason.PROVIDER_DENIED),
-        (Stage.RCPT, PermanentFailure, Reason.RECIPIENT_REFUSED),
-        (Stage.DATA, PermanentFailure, Reason.REFUSED),
-        (Stage.DOT, PermanentFailure, Reason.REFUSED),
+        (SmtpStage.MAIL, TemporaryFailure, Reason.PROVIDER_DENIED),
+        (SmtpStage.RCPT, PermanentFailure, Reason.RECIPIENT_REFUSED),
+        (SmtpStage.DATA, PermanentFailure, Reason.REFUSED),
+        (SmtpStage.DOT, PermanentFailure, Reason.REFUSED),
     ],
 )
-def test_5xx(stage: Stage, kind: type[DeliveryFailure], reason: Reason) -> None:
+def test_5xx(stage: SmtpStage, kind: type[DeliveryFailure], reason: Reason) -> None:
     failure = refusal(stage, 554, "5.7.1 <a@b.c> no")
     assert (type(failure), failure.reason) == (kind, reason)
     assert failure.detail == f"554 5.7.1 at {stage}"
@@ -156,33 +156,33 @@ NOT_TAKEN = (PermanentFailure, Reason.RECIPIENT_REFUSED, False)
 NEVER = (PermanentFailure, Reason.RECIPIENT_REFUSED, True)
 LATER = (TemporaryFailure, Reason.RECIPIENT_UNAVAILABLE, False)
 USUAL = {
-    Stage.CONNECT: NO_CONNECTION,
-    Stage.HELLO: NO_CONNECTION,
-    Stage.TLS: NO_TLS,
-    Stage.LOGIN: DENIED,
-    Stage.MAIL: DENIED,
-    Stage.RCPT: NOT_TAKEN,
-    Stage.DATA: REFUSED,
-    Stage.CONTENT: REFUSED,
-    Stage.DOT: REFUSED,
+    SmtpStage.CONNECT: NO_CONNECTION,
+    SmtpStage.HELLO: NO_CONNECTION,
+    SmtpStage.TLS: NO_TLS,
+    SmtpStage.LOGIN: DENIED,
+    SmtpStage.MAIL: DENIED,
+    SmtpStage.RCPT: NOT_TAKEN,
+    SmtpStage.DATA: REFUSED,
+    SmtpStage.CONTENT: REFUSED,
+    SmtpStage.DOT: REFUSED,
 }
-FROM_RCPT = (Stage.RCPT, Stage.DATA, Stage.DOT)
+FROM_RCPT = (SmtpStage.RCPT, SmtpStage.DATA, SmtpStage.DOT)
 NOBODY = USUAL | dict.fromkeys(FROM_RCPT, NEVER)
 FULL = USUAL | dict.fromkeys(FROM_RCPT, LATER)
 # About the mail: its form, which MAIL tells, its size, its content.
-FORM = USUAL | {Stage.MAIL: REFUSED}
-SIZE = FORM | {Stage.RCPT: REFUSED}
-CONTENT = USUAL | {Stage.RCPT: REFUSED}
-OURS = dict.fromkeys(Stage, DENIED) | {Stage.TLS: NO_TLS}
-QUOTA = dict.fromkeys(Stage, BUSY) | {Stage.TLS: NO_TLS, Stage.LOGIN: DENIED}
+FORM = USUAL | {SmtpStage.MAIL: REFUSED}
+SIZE = FORM | {SmtpStage.RCPT: REFUSED}
+CONTENT = USUAL | {SmtpStage.RCPT: REFUSED}
+OURS = dict.fromkeys(SmtpStage, DENIED) | {SmtpStage.TLS: NO_TLS}
+QUOTA = dict.fromkeys(SmtpStage, BUSY) | {SmtpStage.TLS: NO_TLS, SmtpStage.LOGIN: DENIED}
 # What each stage makes of a reply: kind, reason, and whether the recipient is suppressed.
-PERMANENT: list[tuple[int, str, dict[Stage, Any]]] = [
+PERMANENT: list[tuple[int, str, dict[SmtpStage, Any]]] = [
     # Nobody is there, and nobody will be.
     (550, "5.1.1 <a@b.c>: Recipient address rejected: User unknown", NOBODY),
     (550, "5.1.1 RESOLVER.ADR.RecipNotFound; not found", NOBODY),
     (554, "5.1.1 no such user", NOBODY),
     (550, "5.1.2 host unknown", NOBODY),
-    (501, "5.1.3 Bad recipient address syntax", NOBODY | {Stage.MAIL: REFUSED}),
+    (501, "5.1.3 Bad recipient address syntax", NOBODY | {SmtpStage.MAIL: REFUSED}),
     (551, "5.1.6 has moved without a trace", NOBODY),
     (556, "5.1.10 Recipient address has null MX", NOBODY),
     (550, "5.1.10 null MX", NOBODY),
@@ -194,9 +194,9 @@ PERMANENT: list[tuple[int, str, dict[Stage, Any]]] = [
     (
         552,
         "requested mail action aborted: exceeded storage allocation",
-        FULL | {Stage.MAIL: REFUSED},
+        FULL | {SmtpStage.MAIL: REFUSED},
     ),
-    (552, "5.2.2 The recipient's inbox is out of storage space", FULL | {Stage.MAIL: REFUSED}),
+    (552, "5.2.2 The recipient's inbox is out of storage space", FULL | {SmtpStage.MAIL: REFUSED}),
     (550, "5.2.2 mailbox full", FULL),
     # What does not say that it is about the mailbox.
     (550, "no such user", USUAL),
@@ -231,10 +231,10 @@ PERMANENT: list[tuple[int, str, dict[Stage, Any]]] = [
 ]
 
 
-@pytest.mark.parametrize("stage", [*Stage])
+@pytest.mark.parametrize("stage", [*SmtpStage])
 @pytest.mark.parametrize(("code", "text", "meant"), PERMANENT)
 def test_every_5xx_at_every_stage(
-    stage: Stage, code: int, text: str, meant: dict[Stage, Any]
+    stage: SmtpStage, code: int, text: str, meant: dict[SmtpStage, Any]
 ) -> None:
     failure = refusal(stage, code, text)
     assert (type(failure), failure.reason, failure.suppress) == meant[stage]
@@ -243,44 +243,44 @@ def test_every_5xx_at_every_stage(
     assert text[6:] not in failure.detail
 
 
-@pytest.mark.parametrize("stage", [*Stage])
+@pytest.mark.parametrize("stage", [*SmtpStage])
 @pytest.mark.parametrize("code", [421, 450, 451, 452, 454, 455, 499])
 @pytest.mark.parametrize("text", ["4.1.1 unknown", "4.2.1 disabled", "4.2.2 full", "5.1.1 no", ""])
-def test_nothing_temporary_suppresses_anybody(stage: Stage, code: int, text: str) -> None:
+def test_nothing_temporary_suppresses_anybody(stage: SmtpStage, code: int, text: str) -> None:
     failure = refusal(stage, code, text)
     assert (type(failure), failure.suppress) == (TemporaryFailure, False)
 
 
 @pytest.mark.parametrize("stage", BEFORE_CONTENT)
-def test_a_login_that_is_wanted_is_a_problem_of_ours(stage: Stage) -> None:
+def test_a_login_that_is_wanted_is_a_problem_of_ours(stage: SmtpStage) -> None:
     failure = refusal(stage, 530, "5.7.0 Authentication required")
     assert (type(failure), failure.reason) == (TemporaryFailure, Reason.PROVIDER_DENIED)
 
 
 @pytest.mark.parametrize("code", [-1, 0, 199, 354, 600])
 def test_nonsense(code: int) -> None:
-    assert refusal(Stage.RCPT, code, "").reason is Reason.PROVIDER_ERROR
-    assert type(refusal(Stage.DOT, code, "")) is UnknownOutcome
+    assert refusal(SmtpStage.RCPT, code, "").reason is Reason.PROVIDER_ERROR
+    assert type(refusal(SmtpStage.DOT, code, "")) is UnknownOutcome
 
 
-@pytest.mark.parametrize("stage", [*Stage])
+@pytest.mark.parametrize("stage", [*SmtpStage])
 @pytest.mark.parametrize("passed", [True, False])
-def test_a_lost_connection_is_unknown_only_after_the_dot(stage: Stage, passed: bool) -> None:
-    failure = lost(stage, passed=passed, trouble="ECONNRESET")
-    if stage is Stage.DOT:
+def test_a_lost_connection_is_unknown_only_after_the_dot(stage: SmtpStage, passed: bool) -> None:
+    failure = connection_failure(stage, passed=passed, error="ECONNRESET")
+    if stage is SmtpStage.DOT:
         expected = Reason.DEADLINE_PASSED if passed else Reason.CONNECTION_LOST
         assert (type(failure), failure.reason) == (UnknownOutcome, expected)
         return
-    tls = stage is Stage.TLS and not passed
+    tls = stage is SmtpStage.TLS and not passed
     assert type(failure) is TemporaryFailure
     assert failure.reason is (Reason.TLS_FAILED if tls else Reason.CONNECTION_FAILED)
 
 
 def test_which_refusals_leave_the_connection_usable() -> None:
-    assert still_in_step(Stage.RCPT, 550)
-    assert not still_in_step(Stage.RCPT, 421)
-    assert not still_in_step(Stage.HELLO, 550)
-    assert not still_in_step(Stage.DOT, -1)
+    assert is_reusable_after(SmtpStage.RCPT, 550)
+    assert not is_reusable_after(SmtpStage.RCPT, 421)
+    assert not is_reusable_after(SmtpStage.HELLO, 550)
+    assert not is_reusable_after(SmtpStage.DOT, -1)
 
 
 @pytest.mark.parametrize(

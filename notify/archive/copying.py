@@ -5,29 +5,50 @@ that is interrupted has left nothing, and is begun again. Numbers stay, and thos
 were deleted are not given again: people have noted them.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from sqlalchemy import Connection, Table, delete, func, select, text
 
-from notify.archive.adding import Row, insert_rows
-from notify.archive.database import Database, be_patient, translated
+from notify.archive.database import Database, disable_timeouts, insert_rows, translated
 from notify.archive.letters import clean
 from notify.archive.migrations import check_version, version
 from notify.archive.schema import META, METADATA
 from notify.errors import InvalidInput, StoreUnavailable
 
-Told: TypeAlias = Callable[[str, int], None]
-"""Is told how many more rows of a table were copied."""
+OnProgress: TypeAlias = Callable[[str, int], None]
+"""Called with the name of a table and the number of rows that were just copied."""
 
 _PAGE: Final = 500
 
 
-def content(database: Database) -> dict[str, int]:
+def copy_archive(source: Database, target: Database, on_progress: OnProgress) -> dict[str, int]:
+    """Returns how many rows of each table were copied, and counted afterwards."""
+    check_target(target)
+    target.create()
+    with source.snapshot() as reading, target.writing() as writing:
+        disable_timeouts(writing)
+        check_version(reading)
+        _check_empty(writing)
+        writing.execute(delete(META))
+        copied = {
+            table.name: _copy_table(reading, writing, table, on_progress)
+            for table in METADATA.sorted_tables
+        }
+        for table in METADATA.sorted_tables:
+            _copy_sequence(reading, writing, table)
+        counted = _count_rows(writing)
+        if incomplete := [name for name, number in copied.items() if counted[name] != number]:
+            names = ", ".join(incomplete)
+            raise StoreUnavailable(f"not all of {names} arrived; nothing was changed")
+    return copied
+
+
+def count_rows(database: Database) -> dict[str, int]:
     """How many rows each table has, in an order in which they can be inserted."""
     with database.snapshot() as connection:
         check_version(connection)
-        return _content(connection)
+        return _count_rows(connection)
 
 
 def check_target(database: Database) -> None:
@@ -41,25 +62,7 @@ def check_target(database: Database) -> None:
         raise StoreUnavailable(f"the target: {error}") from error
 
 
-def copy_all(source: Database, target: Database, told: Told) -> dict[str, int]:
-    """Returns how many rows of each table were copied, and counted afterwards."""
-    check_target(target)
-    target.create()
-    with source.snapshot() as reading, target.writing() as writing:
-        be_patient(writing)
-        check_version(reading)
-        _check_empty(writing)
-        writing.execute(delete(META))
-        copied = {
-            table.name: _copy_table(reading, writing, table, told)
-            for table in METADATA.sorted_tables
-        }
-        _go_on_numbering(reading, writing)
-        _compare(copied, _content(writing))
-    return copied
-
-
-def _content(connection: Connection) -> dict[str, int]:
+def _count_rows(connection: Connection) -> dict[str, int]:
     return {
         table.name: int(connection.execute(select(func.count()).select_from(table)).scalar_one())
         for table in METADATA.sorted_tables
@@ -68,62 +71,48 @@ def _content(connection: Connection) -> dict[str, int]:
 
 def _check_empty(connection: Connection) -> None:
     """But for the table that describes the archive."""
-    found = _content(connection)
+    found = _count_rows(connection)
     full = [f"{rows} in {name}" for name, rows in found.items() if rows and name != META.name]
     if full:
         raise InvalidInput(f"the target is not empty, and was not changed: {', '.join(full)}")
 
 
-def _copy_table(reading: Connection, writing: Connection, table: Table, told: Told) -> int:
+def _copy_table(
+    reading: Connection, writing: Connection, table: Table, on_progress: OnProgress
+) -> int:
     copied = 0
     query = select(table).order_by(*table.primary_key.columns)
     with reading.execute(query, execution_options={"yield_per": _PAGE}) as found:
         for page in found.mappings().partitions():
             # SQLite has taken texts that no other database takes.
             rows = [{name: clean(value) for name, value in row.items()} for row in page]
-            _insert(writing, table, rows, copied)
+            try:
+                with translated():
+                    insert_rows(writing, table, rows)
+            except StoreUnavailable as error:
+                position = f"{table.name}, rows {copied + 1} to {copied + len(rows)}"
+                raise StoreUnavailable(f"{position}: {error}; nothing was copied") from error
             copied += len(rows)
-            told(table.name, len(rows))
+            on_progress(table.name, len(rows))
     return copied
 
 
-def _insert(writing: Connection, table: Table, rows: Sequence[Row], before: int) -> None:
-    try:
-        with translated():
-            insert_rows(writing, table, rows)
-    except StoreUnavailable as error:
-        place = f"{table.name}, rows {before + 1} to {before + len(rows)}"
-        raise StoreUnavailable(f"{place}: {error}; nothing was copied") from error
-
-
-def _compare(copied: Mapping[str, int], counted: Mapping[str, int]) -> None:
-    wrong = [name for name, number in copied.items() if counted[name] != number]
-    if wrong:
-        raise StoreUnavailable(f"not all of {', '.join(wrong)} arrived; nothing was changed")
-
-
-def _go_on_numbering(reading: Connection, writing: Connection) -> None:
-    for table in METADATA.sorted_tables:
-        column = table.autoincrement_column
-        if column is not None and table.dialect_options["sqlite"]["autoincrement"]:
-            last = _last_number(reading, table.name, column.name)
-            if last:
-                _number_from(writing, table.name, column.name, last)
-
-
-def _last_number(connection: Connection, table: str, column: str) -> int:
-    if connection.dialect.name == "sqlite":
+def _copy_sequence(reading: Connection, writing: Connection, table: Table) -> None:
+    """Make the target continue the row numbers of a table where the source stopped."""
+    column = table.autoincrement_column
+    if column is None or not table.dialect_options["sqlite"]["autoincrement"]:
+        return
+    names = {"table": table.name, "column": column.name}
+    if reading.dialect.name == "sqlite":
         query = text("SELECT seq FROM sqlite_sequence WHERE name = :table")
-        return int(connection.execute(query, {"table": table}).scalar() or 0)
-    query = text("SELECT pg_sequence_last_value(pg_get_serial_sequence(:table, :column))")
-    return int(connection.execute(query, {"table": table, "column": column}).scalar() or 0)
-
-
-def _number_from(connection: Connection, table: str, column: str, last: int) -> None:
-    values = {"table": table, "column": column, "last": last}
-    if connection.dialect.name == "sqlite":
-        connection.execute(text("DELETE FROM sqlite_sequence WHERE name = :table"), values)
+    else:
+        query = text("SELECT pg_sequence_last_value(pg_get_serial_sequence(:table, :column))")
+    last = reading.scalar(query, names)
+    if not last:
+        return
+    if writing.dialect.name == "sqlite":
+        writing.execute(text("DELETE FROM sqlite_sequence WHERE name = :table"), names)
         change = text("INSERT INTO sqlite_sequence (name, seq) VALUES (:table, :last)")
     else:
         change = text("SELECT setval(pg_get_serial_sequence(:table, :column), :last)")
-    connection.execute(change, values)
+    writing.execute(change, {**names, "last": last})

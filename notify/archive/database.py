@@ -1,16 +1,33 @@
 """The archive's database: its connections, its transactions, and its failures in our words."""
 
+import json
 import logging
 import os
 import sqlite3
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
-from sqlalchemy import URL, Connection, Engine, create_engine, event, make_url
-from sqlalchemy.dialects import postgresql, sqlite
+from sqlalchemy import (
+    JSON,
+    URL,
+    Connection,
+    Engine,
+    Table,
+    Text,
+    cast,
+    column,
+    create_engine,
+    event,
+    func,
+    insert,
+    literal,
+    make_url,
+    select,
+)
+from sqlalchemy.dialects import postgresql
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from notify.archive import migrations
@@ -20,8 +37,10 @@ from notify.telemetry.logs import event as fields
 
 log = logging.getLogger(__name__)
 
-# Inserts that can say what becomes of a row that is there already.
-INSERTS: Final[Mapping[str, Any]] = {"postgresql": postgresql.insert, "sqlite": sqlite.insert}
+RowValues: TypeAlias = Mapping[str, Any]
+
+# A value of PostgreSQL is at most 1 GB; the largest message that RabbitMQ takes is an eighth.
+_AT_ONCE: Final = 64_000_000
 _BUSY_SECONDS: Final = 10.0
 _WRITES: Final = "notify_writes"
 _DRIVER: Final = "postgresql+psycopg"
@@ -78,7 +97,7 @@ class Database:
                 return
         with self.writing() as connection:
             # A migration of a million letters takes minutes, and so does waiting for who does it.
-            be_patient(connection)
+            disable_timeouts(connection)
             migrations.upgrade(connection)
 
     @contextmanager
@@ -91,7 +110,7 @@ class Database:
         """Reads what is there now, however long that takes and whatever others write."""
         options = {} if self.dialect == "sqlite" else {"isolation_level": "REPEATABLE READ"}
         with translated(), self._engine.execution_options(**options).connect() as connection:
-            be_patient(connection)
+            disable_timeouts(connection)
             yield connection
 
     @contextmanager
@@ -131,10 +150,55 @@ class Database:
             self._engine.dispose()
 
 
-def be_patient(connection: Connection) -> None:
+def disable_timeouts(connection: Connection) -> None:
     """For this transaction, which is long: whatever PostgreSQL allows others."""
     if connection.dialect.name == "postgresql":
         connection.exec_driver_sql(_PATIENTLY)
+
+
+# Inserting many rows.
+
+
+def insert_rows(connection: Connection, table: Table, rows: Sequence[RowValues]) -> None:
+    """All of them with the same names, in the same order."""
+    if connection.dialect.name == "sqlite":
+        if rows:
+            connection.execute(insert(table), [*rows])
+        return
+    for statement in postgresql_inserts(table, rows):
+        connection.execute(statement)
+
+
+def postgresql_inserts(table: Table, rows: Sequence[RowValues]) -> Iterator[Any]:
+    """For PostgreSQL: statements that insert them, each of which can be added to."""
+    for content in _arrays(rows):
+        fields = [column(name, table.c[name].type) for name in rows[0]]
+        given = func.json_to_recordset(cast(literal(content, Text), JSON))
+        source = given.table_valued(*fields).render_derived(with_types=True)
+        yield postgresql.insert(table).from_select([*rows[0]], select(*source.c))
+
+
+def _arrays(rows: Sequence[RowValues]) -> Iterator[str]:
+    """Of JSON, none of them too long."""
+    some: list[str] = []
+    size = 0
+    for row in rows:
+        some.append(json.dumps(row, default=_hexadecimal))
+        size += len(some[-1])
+        if size > _AT_ONCE:
+            yield f"[{','.join(some)}]"
+            some, size = [], 0
+    if some:
+        yield f"[{','.join(some)}]"
+
+
+def _hexadecimal(value: Any) -> str:
+    """The form that a column of bytes is read from."""
+    assert isinstance(value, bytes | memoryview)
+    return f"\\x{bytes(value).hex()}"
+
+
+# Connecting.
 
 
 def _on_postgresql(url: URL) -> Engine:
@@ -210,13 +274,16 @@ def _begin(connection: Connection) -> None:
     connection.exec_driver_sql("BEGIN IMMEDIATE" if writes else "BEGIN")
 
 
+# Translating errors.
+
+
 @contextmanager
 def translated() -> Iterator[None]:
     """Every failure of the database as ``StoreUnavailable``."""
     try:
         yield
     except SQLAlchemyError as error:
-        raise StoreUnavailable(f"the archive cannot be used: {_explain(error)}") from error
+        raise StoreUnavailable(f"the archive cannot be used: {_describe(error)}") from error
     except sqlite3.Error as error:  # while a connection is set up
         raise StoreUnavailable(f"the archive cannot be used: {error}") from error
     except ImportError as error:
@@ -225,24 +292,20 @@ def translated() -> Iterator[None]:
         raise StoreUnavailable(f"the archive cannot be used: {error.strerror}") from error
 
 
-def _explain(error: SQLAlchemyError) -> str:
-    original = error.orig if isinstance(error, DBAPIError) else None
+def _describe(error: SQLAlchemyError) -> str:
+    """Describe an error without the values that it may quote, which are personal data."""
+    original: Any = error.orig if isinstance(error, DBAPIError) else None
     if original is None:
         return type(error).__name__
-    return _of_sqlite(original) or _of_postgresql(error, original) or type(original).__name__
-
-
-def _of_sqlite(original: BaseException) -> str | None:
-    """SQLite never quotes values."""
-    return str(original).partition("\n")[0] if isinstance(original, sqlite3.Error) else None
-
-
-def _of_postgresql(error: SQLAlchemyError, original: Any) -> str | None:
-    """The server's first line; before there is a connection, what the client library says."""
+    name = type(original).__name__
+    if isinstance(original, sqlite3.Error):
+        # SQLite never quotes values.
+        return str(original).partition("\n")[0] or name
     state = getattr(original, "sqlstate", None)
-    if state is None:
-        wrong_url = str(original).startswith("invalid connection option")
-        known = wrong_url or isinstance(error, OperationalError)
-        return " ".join(str(original).split())[:_LONGEST] if known else None
-    line = getattr(original.diag, "message_primary", None) if state[:2] in _HARMLESS else None
-    return f"{line or type(original).__name__} (SQLSTATE {state})"
+    if state is not None:
+        line = getattr(original.diag, "message_primary", None) if state[:2] in _HARMLESS else None
+        return f"{line or name} (SQLSTATE {state})"
+    # Without a state the message is from PostgreSQL's client library, which has no connection.
+    message = " ".join(str(original).split())[:_LONGEST]
+    safe = isinstance(error, OperationalError) or message.startswith("invalid connection option")
+    return message if safe and message else name

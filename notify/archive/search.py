@@ -5,8 +5,10 @@ condition that leaves the least to look at. The others are written so that no in
 PostgreSQL gets the same: it has its statistics, but trusts them where a list is short.
 """
 
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from sqlalchemy import (
@@ -30,6 +32,7 @@ from sqlalchemy.sql.functions import FunctionElement
 from notify.archive.letters import clean, label_pair, micros
 from notify.archive.schema import DEAD_LETTERS, LABELS
 from notify.core.notification import CHANNELS
+from notify.errors import NotFound
 from notify.recipients.spelling import digest
 
 # What a search can begin with, the narrowest first as a rule; channel and reason have an index
@@ -49,22 +52,15 @@ _MOST: Final = 2**63 - 1
 # What has more is not narrow. So many entries of an index are counted in a millisecond.
 _MANY: Final = 5000
 
-
-class _Position(FunctionElement[int]):
-    """Where in a text another one stands, 0 for nowhere; LIKE has limits that a text has not."""
-
-    inherit_cache = True
-    type = Integer()
-
-
-@compiles(_Position)
-def _on_sqlite(element: _Position, compiler: SQLCompiler, **options: Any) -> str:
-    return f"instr({compiler.process(element.clauses, **options)})"
-
-
-@compiles(_Position, "postgresql")
-def _on_postgresql(element: _Position, compiler: SQLCompiler, **options: Any) -> str:
-    return f"strpos({compiler.process(element.clauses, **options)})"
+COUNTABLE: Final = (
+    *("reason", "provider", "channel", "code", "template", "batch", "schedule", "state"),
+    "priority",
+)
+SPANS: Final = {"day": 86_400, "hour": 3_600}
+LABEL: Final = "label."
+# An index of these has only the letters with a value.
+_SPARSE: Final = ("code", "template", "batch", "schedule")
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -213,6 +209,50 @@ class Search:
         return query.where(*(letters[name] == clean(each) for name, each in given.items() if each))
 
 
+def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, int]:
+    """The most first, days and hours in their order; "" where there is no value."""
+    if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
+        known = ", ".join((*COUNTABLE, *SPANS, f"{LABEL}NAME"))
+        raise NotFound(f"{field}: must be one of {known}")
+    search, number = Search(connection, wanted), func.count()
+    if field in SPANS:
+        seconds = SPANS[field]
+        span = (DEAD_LETTERS.c.dead_at // (seconds * 1_000_000)).label("span")
+        style = "%Y-%m-%d" if field == "day" else "%Y-%m-%d %H:00"
+        found = connection.execute(search.letters(span, number).group_by("span").order_by("span"))
+        return {
+            f"{_EPOCH + timedelta(seconds=key * seconds):{style}}": count for key, count in found
+        }
+    if field.startswith(LABEL):
+        name, _ = label_pair(field.removeprefix(LABEL), "")
+        labels = LABELS.alias("counted")
+        if search.is_by_time_alone:
+            query = select(labels.c.value, number).where(*search.within(labels.c.dead_at))
+        else:
+            query = search.letters(labels.c.value, number)
+            query = query.where(labels.c.dead_seq == DEAD_LETTERS.c.seq)
+        query = query.where(labels.c.name == name).group_by(labels.c.value)
+    else:
+        column = DEAD_LETTERS.c[field]
+        query = search.letters(column, number).group_by(column)
+        if field not in _SPARSE or search.begin:
+            return _most_first(connection.execute(query))
+        # The column's index is enough to count these.
+        query = query.where(column.is_not(None))
+    rows = [(value, count) for value, count in connection.execute(query)]
+    total = connection.execute(search.letters(number)).scalar_one()
+    return _most_first([*rows, ("", total - sum(count for _, count in rows))])
+
+
+def _most_first(found: Iterable[Any]) -> dict[str, int]:
+    """Equal numbers by their values: in the order of characters, whatever the database's is."""
+    counts: Counter[str] = Counter()
+    for value, count in found:
+        counts[value or ""] += count
+    some = ((value, count) for value, count in counts.items() if count > 0)
+    return dict(sorted(some, key=lambda each: (-each[1], each[0])))
+
+
 def _is_label(table: FromClause, label: tuple[str, str]) -> tuple[ColumnElement[bool], ...]:
     name, value = label_pair(*label)
     return table.c.name == name, table.c.value == value
@@ -223,3 +263,20 @@ def _keys(recipient: str) -> list[str]:
     at all, no key too."""
     found = [digest(channel, recipient) for channel in ("", *CHANNELS)]
     return found if recipient else ["", *found]
+
+
+class _Position(FunctionElement[int]):
+    """Where in a text another one stands, 0 for nowhere; LIKE has limits that a text has not."""
+
+    inherit_cache = True
+    type = Integer()
+
+
+@compiles(_Position)
+def _on_sqlite(element: _Position, compiler: SQLCompiler, **options: Any) -> str:
+    return f"instr({compiler.process(element.clauses, **options)})"
+
+
+@compiles(_Position, "postgresql")
+def _on_postgresql(element: _Position, compiler: SQLCompiler, **options: Any) -> str:
+    return f"strpos({compiler.process(element.clauses, **options)})"

@@ -5,20 +5,35 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from sqlalchemy import Select, func, insert, select, update
+from sqlalchemy import Connection, Select, delete, exists, func, insert, or_, select, union, update
 
-from notify.archive import adding, copying, migrations, retention
-from notify.archive.counts import count_by
-from notify.archive.database import Database
-from notify.archive.letters import ArchivedLetter, clean, from_row, instant, micros, to_rows
-from notify.archive.retention import Purge
-from notify.archive.schema import DEAD_LETTERS, META, REVEALS
-from notify.archive.search import Filter, Search
+from notify.archive import migrations
+from notify.archive.database import Database, RowValues, insert_rows, postgresql_inserts
+from notify.archive.letters import (
+    OPEN,
+    ArchivedLetter,
+    clean,
+    from_row,
+    instant,
+    label_rows,
+    micros,
+    to_rows,
+)
+from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
+from notify.archive.search import Filter, Search, count_by
 from notify.core.deadletter import DeadLetter
 from notify.errors import NotFound
 
 _PAGE: Final = 500
 _BEYOND: Final = 2**63  # no number of a row
+
+# What keeps a letter: a replay of it that is not over.
+_WAITING: Final = REPLAY_LETTERS.c.dead_seq
+_WAITS: Final = REPLAY_LETTERS.c.result.is_(None)
+_LAST: Final = "SELECT seq FROM sqlite_sequence WHERE name = 'dead_letters'"
+_NUMBERS: Final = """
+SELECT nextval(pg_get_serial_sequence('dead_letters', 'seq')) FROM generate_series(1, %(many)s)
+"""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -29,6 +44,20 @@ class Reveal:
     actor: str
     what: str
     letters: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Purge:
+    """Letters that match ``wanted``, died before ``before`` and are not among the latest ``keep``.
+
+    Open ones stay unless they died before ``open_before``: somebody may still want to send them.
+    One that is being replayed, or waits for its turn in a replay, stays in any case.
+    """
+
+    wanted: Filter
+    open_before: datetime | None
+    before: datetime | None = None
+    keep: int | None = None
 
 
 class Store(Database):
@@ -51,8 +80,11 @@ class Store(Database):
         rows = to_rows(letters, datetime.now(UTC))
         if not rows:
             return 0
+        add = _add_to_sqlite if self.dialect == "sqlite" else _add_to_postgresql
         with self.writing() as connection:
-            return adding.add(connection, rows)
+            new = add(connection, rows)
+            insert_rows(connection, LABELS, [label for row in new for label in label_rows(row)])
+        return len(new)
 
     def find(self, wanted: Filter) -> list[ArchivedLetter]:
         """The latest first, or as the filter says. Raises ``NotFound`` for a wrong ``after``."""
@@ -110,14 +142,39 @@ class Store(Database):
         with self.reading() as connection:
             return count_by(connection, field, wanted)
 
-    def doomed(self, *purges: Purge) -> dict[str, int]:
-        """What any of the purges would delete, by reason."""
+    def count_purgeable(self, *purges: Purge) -> dict[str, int]:
+        """Count the letters that any of the purges would delete, by reason, largest count first."""
+        columns = (DEAD_LETTERS.c.seq, DEAD_LETTERS.c.reason)
         with self.reading() as connection:
-            return retention.count(connection, purges)
+            letters = union(*(_doomed(connection, each, *columns) for each in purges)).subquery()
+            number = func.count().label("number")
+            query = select(letters.c.reason, number).group_by(letters.c.reason)
+            rows = connection.execute(query.order_by(number.desc(), letters.c.reason))
+            return {row.reason: row.number for row in rows}
 
     def purge(self, purge: Purge, stop: Callable[[], bool] = lambda: False) -> int:
-        """Deletes for good, some at a time, until ``stop``; returns how many letters."""
-        return retention.delete_all(self, purge, stop)
+        """Delete letters permanently, and return their number.
+
+        The transactions are short, so that they do not hold up the archiver. ``stop`` is called
+        between two of them: it may sleep, and ends the purge by returning true.
+        """
+        with self.reading() as connection:
+            query = _doomed(connection, purge, DEAD_LETTERS.c.seq)
+        # Skip the letters that other writers have locked, and lock the rest against them.
+        query = query.with_for_update(skip_locked=True, of=DEAD_LETTERS).limit(_PAGE)
+        deleted = 0
+        while True:
+            with self.writing() as connection:
+                locked = list(connection.scalars(query))
+                # A replay may have taken a letter just before it was locked.
+                pending = select(_WAITING).where(_WAITING.in_(locked), _WAITS)
+                in_replay = set(connection.scalars(pending))
+                seqs = [seq for seq in locked if seq not in in_replay]
+                connection.execute(delete(LABELS).where(LABELS.c.dead_seq.in_(seqs)))
+                connection.execute(delete(DEAD_LETTERS).where(DEAD_LETTERS.c.seq.in_(seqs)))
+            deleted += len(seqs)
+            if len(locked) < _PAGE or stop():
+                return deleted
 
     def note_reveal(self, actor: str, what: str, letters: int) -> None:
         """Before personal data is shown. ``what`` must hold none."""
@@ -135,18 +192,55 @@ class Store(Database):
                 for row in connection.execute(query)
             ]
 
-    def content(self) -> dict[str, int]:
-        """How many rows each table has."""
-        return copying.content(self)
 
-    def check_empty(self) -> None:
-        """Raises ``InvalidInput`` unless it has no tables yet, or nothing in them."""
-        copying.check_target(self)
+def _add_to_sqlite(connection: Connection, letters: Sequence[RowValues]) -> Sequence[RowValues]:
+    columns = DEAD_LETTERS.c
+    given = [row["identity"] for row in letters]
+    query = select(columns.identity).where(columns.identity.in_(given))
+    known = set(connection.execute(query).scalars())
+    first = 1 + (connection.exec_driver_sql(_LAST).scalar() or 0)
+    others = [row for row in letters if row["identity"] not in known]
+    new = [{**row, "seq": seq} for seq, row in enumerate(others, first)]
+    insert_rows(connection, DEAD_LETTERS, new)
+    for row in letters:
+        if row["identity"] in known and row["id"] is None:
+            again = update(DEAD_LETTERS).where(columns.identity == row["identity"])
+            connection.execute(again.values(count=columns.count + row["count"]))
+    return new
 
-    def copy_to(self, target: "Store", told: Callable[[str, int], None]) -> dict[str, int]:
-        """Copies all that is in the archive, or nothing; returns the numbers of rows.
 
-        ``told`` is told of each table how many more rows were copied. What others write
-        meanwhile is not copied. Raises ``InvalidInput`` where there is something already.
-        """
-        return copying.copy_all(self, target, told)
+def _add_to_postgresql(connection: Connection, letters: Sequence[RowValues]) -> Sequence[RowValues]:
+    numbers = connection.exec_driver_sql(_NUMBERS, {"many": len(letters)}).scalars()
+    numbered = [{**row, "seq": seq} for row, seq in zip(letters, numbers, strict=True)]
+    # In one order for all who add, so that no two wait for each other.
+    numbered.sort(key=lambda row: str(row["identity"]))
+    columns = DEAD_LETTERS.c
+    seqs: dict[str, int] = {}
+    for statement in postgresql_inserts(DEAD_LETTERS, numbered):
+        # Of a message that never had an id; one that was erased has lost it.
+        counting = statement.on_conflict_do_update(
+            index_elements=[columns.identity],
+            set_={"count": columns.count + statement.excluded.count},
+            where=columns.id.is_(None) & statement.excluded.id.is_(None),
+        )
+        found = connection.execute(counting.returning(columns.identity, columns.seq))
+        seqs |= dict(found.all())
+    # What was there and has no id comes back too, with the number that it had.
+    return [row for row in numbered if seqs.get(row["identity"]) == row["seq"]]
+
+
+def _doomed(connection: Connection, purge: Purge, *columns: Any) -> Select[Any]:
+    letters = DEAD_LETTERS.c
+    search = Search(connection, replace(purge.wanted, oldest=False))
+    query = search.letters(*columns)
+    if purge.before is not None:
+        query = query.where(letters.dead_at < micros(purge.before))
+    if purge.open_before is not None:
+        old = letters.dead_at < micros(purge.open_before)
+        query = query.where(or_(letters.state != OPEN, old))
+    if purge.keep:
+        # Found once, so that new letters doom no others.
+        latest = search.page(letters.dead_at, letters.seq).offset(purge.keep - 1).limit(1)
+        last = connection.execute(latest).first()
+        query = query.where(letters.seq < 0 if last is None else search.beyond(*last))
+    return query.where(~exists().where(letters.seq == _WAITING, _WAITS))

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 import click
 
 from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Purge, Store
+from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive.retention import plans
 from notify.batches.history import history
 from notify.batches.replay import open_replays
@@ -276,7 +277,7 @@ def purge(
     else:
         doomed = plans(context.settings.archive, now)
     with context.store() as store:
-        counts = store.doomed(*doomed)
+        counts = store.count_purgeable(*doomed)
         number = sum(map(store.purge, doomed)) if yes else sum(counts.values())
     if as_json:
         print_json({"done": yes, "letters": number, "by_reason": counts})
@@ -310,12 +311,12 @@ def copy(
         # Without the password.
         target = f"{parts.netloc.rpartition('@')[2]}{parts.path}"
     with context.store() as source:
-        rows = source.content()
+        rows = count_rows(source)
         file = target.removeprefix("sqlite:///")
         # One of SQLite is not made only to find it empty.
         if yes or file == target or Path(file).exists():
             with closing(Store(url)) as opened:
-                opened.check_empty()
+                check_target(opened)
                 if yes:
                     rows = _copy(source, opened, sum(rows.values()))
     total = sum(rows.values())
@@ -340,7 +341,7 @@ def _copy(source: Store, target: Store, total: int) -> dict[str, int]:
             done += rows
             tell_progress(done)
 
-        return source.copy_to(target, copied)
+        return copy_archive(source, target, copied)
 
 
 dead.add_command(replay)

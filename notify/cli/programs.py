@@ -33,7 +33,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 @pass_context
 def archiver(context: Context) -> None:
     """Moves dead letters from RabbitMQ into the archive."""
-    from notify.archive.archiver.run import run_archiver
+    from notify.archive.archiver import run_archiver
 
     run_archiver(context.settings)
 

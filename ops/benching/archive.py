@@ -16,7 +16,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from itertools import islice
@@ -31,22 +30,13 @@ from benching.saying import put as say
 from notify.archive import Filter, Store
 from notify.archive.archiver import Archiver
 from notify.broker import declare, topology
+from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter, encode
 from notify.testing.local import PrivateServers
 
 DAY = timedelta(days=1)
 SIZE = 500
 REPEATS = 5
-
-
-@dataclass(frozen=True, kw_only=True)
-class Broker:
-    """What the archiver has to know of RabbitMQ."""
-
-    urls: tuple[str, ...]
-    heartbeat: int = 30
-    connect_timeout: float = 10.0
-    ca_file: str | None = None
 
 
 def batches(items: Iterator[DeadLetter], size: int) -> Iterator[list[DeadLetter]]:
@@ -82,7 +72,9 @@ def through_the_archiver(store: Store, begin: int, number: int) -> None:
 def archived(store: Store, url: str, begin: int, number: int) -> float:
     """Letters a second from a queue, which is filled first, into the store."""
     publish(url, letters(begin, begin + number, begin + number))
-    return run_archiver(store, Broker(urls=(url,)), number)
+    return run_archiver(
+        store, BrokerSettings(urls=(url,), heartbeat=30, connect_timeout=10.0), number
+    )
 
 
 def publish(url: str, dead: Iterator[DeadLetter]) -> None:
@@ -119,7 +111,7 @@ class Watched:
         return added
 
 
-def run_archiver(store: Store, broker: Broker, number: int) -> float:
+def run_archiver(store: Store, broker: BrokerSettings, number: int) -> float:
     watched = Watched(store, number)
     begun = time.perf_counter()
     Archiver(broker, watched, stop=watched.stop).run()

@@ -10,9 +10,9 @@ import threading
 from collections.abc import Sequence
 
 from notify.archive import Store
-from notify.archive.archiver import Archiver
+from notify.archive.archiver import Archiver, ArchiverOptions
+from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
-from tests.archive.running import Settings
 
 
 class Deadly(Store):
@@ -29,6 +29,7 @@ class Deadly(Store):
 
 
 if __name__ == "__main__":
-    settings = Settings(urls=(sys.argv[1],))
+    settings = BrokerSettings(urls=(sys.argv[1],))
+    options = ArchiverOptions(batch_size=20, batch_wait=0.05)
     stop = threading.Event()
-    Archiver(settings, Deadly(sys.argv[2]), stop=stop, batch_size=20, batch_wait=0.05).run()
+    Archiver(settings, Deadly(sys.argv[2]), stop=stop, options=options).run()

@@ -3,22 +3,14 @@
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any
 
 from notify.archive import Store
-from notify.archive.archiver import Archiver
+from notify.archive.archiver import Archiver, ArchiverOptions
+from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
 from notify.errors import StoreUnavailable
 from tests.waiting import eventually
-
-
-@dataclass(frozen=True, kw_only=True)
-class Settings:
-    urls: tuple[str, ...]
-    heartbeat: int = 10
-    connect_timeout: float = 3.0
-    ca_file: str | None = None
 
 
 class Running:
@@ -27,9 +19,15 @@ class Running:
     def __init__(self, urls: Sequence[str], store: Any, heartbeat: int, **options: Any) -> None:
         self.statuses: list[str] = []
         self.stop = threading.Event()
-        settings = Settings(urls=tuple(urls), heartbeat=heartbeat)
+        settings = BrokerSettings.model_construct(
+            urls=tuple(urls), heartbeat=heartbeat, connect_timeout=3.0
+        )
         self._archiver = Archiver(
-            settings, store, stop=self.stop, on_status=self.statuses.append, **options
+            settings,
+            store,
+            stop=self.stop,
+            on_status=self.statuses.append,
+            options=ArchiverOptions(**options),
         )
         self._failure: BaseException | None = None
         self.thread = threading.Thread(target=self._run)

@@ -10,6 +10,7 @@ import pytest
 from sqlalchemy import select
 
 from notify.archive import SCHEMA, Filter, Purge, Store
+from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive.schema import METADATA
 from notify.batches import Batch
 from notify.batches.store import BatchStore, NotedRow
@@ -72,8 +73,8 @@ def test_all_that_is_there_arrives(filled: Store, target: Store) -> None:
     def tell(table: str, more: int) -> None:
         told[table] = told.get(table, 0) + more
 
-    copied = filled.copy_to(target, tell)
-    assert copied == filled.content() == target.content()
+    copied = copy_archive(filled, target, tell)
+    assert copied == count_rows(filled) == count_rows(target)
     assert told == {name: number for name, number in copied.items() if number}
     assert (copied["dead_letters"], copied["batch_rows"]) == (1205, 1)
     assert rows(target) == rows(filled)
@@ -82,7 +83,7 @@ def test_all_that_is_there_arrives(filled: Store, target: Store) -> None:
 
 
 def test_numbers_of_what_was_deleted_are_not_given_again(filled: Store, target: Store) -> None:
-    filled.copy_to(target, say_nothing)
+    copy_archive(filled, target, say_nothing)
     for each in (filled, target):
         each.add([dead("next")])
     assert target.get("next")[0].seq == filled.get("next")[0].seq == 1207
@@ -91,9 +92,9 @@ def test_numbers_of_what_was_deleted_are_not_given_again(filled: Store, target: 
 
 
 def test_a_copy_of_a_copy(filled: Store, target: Store, tmp_path: Path) -> None:
-    filled.copy_to(target, say_nothing)
+    copy_archive(filled, target, say_nothing)
     with closing(Store(f"sqlite:///{tmp_path}/third.sqlite3")) as third:
-        target.copy_to(third, say_nothing)
+        copy_archive(target, third, say_nothing)
         assert rows(third) == rows(filled)
 
 
@@ -103,10 +104,10 @@ def test_a_copy_that_is_interrupted_has_left_nothing(filled: Store, target: Stor
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        filled.copy_to(target, stop)
+        copy_archive(filled, target, stop)
     assert target.count(ALL) == 0
-    target.check_empty()
-    filled.copy_to(target, say_nothing)
+    check_target(target)
+    copy_archive(filled, target, say_nothing)
     assert target.count(ALL) == 1205
 
 
@@ -118,16 +119,16 @@ def test_what_is_added_meanwhile_stays_behind(
             with closing(Store(archive_url)) as writer:
                 writer.add([dead("meanwhile", labels={"a": "b"})])
 
-    filled.copy_to(target, add_more)
+    copy_archive(filled, target, add_more)
     assert (target.count(ALL), filled.count(ALL)) == (1205, 1206)
     assert target.count(Filter(labels=(("a", "b"),))) == 0
 
 
 def test_a_target_that_is_not_empty(filled: Store, target: Store) -> None:
     target.create()
-    target.check_empty()
+    check_target(target)
     target.add([dead("there")])
-    for use in (target.check_empty, lambda: filled.copy_to(target, say_nothing)):
+    for use in (lambda: check_target(target), lambda: copy_archive(filled, target, say_nothing)):
         with pytest.raises(InvalidInput, match=r"not empty.*: 1 in dead_letters, 1 in dead"):
             use()
     assert target.count(ALL) == 1
@@ -135,7 +136,7 @@ def test_a_target_that_is_not_empty(filled: Store, target: Store) -> None:
 
 def test_onto_itself(filled: Store) -> None:
     with pytest.raises(InvalidInput, match="not empty"):
-        filled.copy_to(filled, say_nothing)
+        copy_archive(filled, filled, say_nothing)
 
 
 def test_a_target_of_a_newer_schema(filled: Store, target: Store) -> None:
@@ -143,7 +144,7 @@ def test_a_target_of_a_newer_schema(filled: Store, target: Store) -> None:
     with target.writing() as connection:
         connection.exec_driver_sql("UPDATE alembic_version SET version_num = '99'")
     with pytest.raises(StoreUnavailable, match="schema 99"):
-        filled.copy_to(target, say_nothing)
+        copy_archive(filled, target, say_nothing)
 
 
 @on_sqlite
@@ -152,7 +153,7 @@ def test_a_row_that_does_not_fit(filled: Store, target: Store) -> None:
     with filled.writing() as connection:
         connection.exec_driver_sql(f"UPDATE dead_letters SET id = '{'x' * 200}' WHERE seq = 700")
     with pytest.raises(StoreUnavailable, match=r"dead_letters, rows 501 to 1000: .*nothing") as e:
-        filled.copy_to(target, say_nothing)
+        copy_archive(filled, target, say_nothing)
     assert "xxx" not in str(e.value)
     assert target.count(ALL) == 0
 
@@ -161,7 +162,7 @@ def test_a_row_that_does_not_fit(filled: Store, target: Store) -> None:
 def test_texts_that_only_sqlite_takes(filled: Store, target: Store) -> None:
     with filled.writing() as connection:
         connection.exec_driver_sql("UPDATE reveals SET what = 'a' || char(0) || 'b'")
-    filled.copy_to(target, say_nothing)
+    copy_archive(filled, target, say_nothing)
     assert target.reveals(1)[0].what == "a\N{REPLACEMENT CHARACTER}b"
 
 

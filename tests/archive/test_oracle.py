@@ -9,8 +9,7 @@ from typing import Any, Final
 import pytest
 
 from notify.archive import ArchivedLetter, Filter, Store
-from notify.archive.counts import COUNTABLE, LABEL, SPANS
-from notify.archive.search import BEGINNINGS
+from notify.archive.search import BEGINNINGS, COUNTABLE, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
 from notify.recipients.spelling import canonical
 from tests.archive.letters import ATTEMPT, NOW, dead, replayed

@@ -49,7 +49,8 @@ def test_both_names_of_the_driver(archive_url: str, store: Store) -> None:
     with closing(Store(archive_url.replace("postgresql:", "postgresql+psycopg:"))) as same:
         same.add([dead()])
     assert store.count(ALL) == 1
-    assert store._engine.driver == "psycopg"
+    with store.reading() as connection:
+        assert connection.dialect.driver == "psycopg"
 
 
 def test_a_connection_is_found_by_its_name_and_does_not_hang(store: Store, name: str) -> None:

@@ -51,7 +51,7 @@ def purge(**changes: object) -> Purge:
     ],
 )
 def test_what_is_left(filled: Store, plan: Purge, left: list[int]) -> None:
-    doomed = filled.doomed(plan)
+    doomed = filled.count_purgeable(plan)
     assert sum(doomed.values()) == 6 - len(left)
     assert filled.count(Filter()) == 6
     assert filled.purge(plan) == 6 - len(left)

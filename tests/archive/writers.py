@@ -4,7 +4,7 @@ import os
 import signal
 import sys
 
-from sqlalchemy import event
+from sqlalchemy import Engine, event
 
 from notify.archive import Store
 from tests.archive.letters import dead
@@ -20,8 +20,7 @@ def create(url: str) -> None:
 def die_before_the_commit(url: str) -> None:
     store = Store(url)
     store.add([dead("n-committed")])
-    engine = store._engine
-    event.listen(engine, "commit", lambda _: os.kill(os.getpid(), signal.SIGKILL))
+    event.listen(Engine, "commit", lambda _: os.kill(os.getpid(), signal.SIGKILL))
     store.add([dead(f"n-{number}") for number in range(1000)])
 
 

@@ -11,7 +11,7 @@ import amqp
 import pytest
 from pika import data
 
-from notify.archive.archiver import consumer
+from notify.archive import consumer
 from notify.broker import Publisher
 from notify.core.message import Message
 from notify.errors import BrokerUnavailable, QueueFull, Unconfirmed, Unroutable

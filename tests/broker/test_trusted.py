@@ -8,7 +8,7 @@ from pathlib import Path
 import certifi
 import pytest
 
-from notify.archive.archiver.consumer import connect as archiver_connects
+from notify.archive.consumer import connect as archiver_connects
 from notify.broker import Depth, Publisher, consumers, declare, reach
 from notify.broker.topology import DEAD
 from notify.config import BrokerSettings

@@ -8,18 +8,18 @@ import logging
 import struct
 import time
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import pika
 import pika.data
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ChannelError, ReentrancyError
 
+from notify.config import BrokerSettings
 from notify.config.certificates import distrust, verifying
 from notify.core.deadletter import DeadLetter, read
 from notify.core.deadletter.context import UNDECODABLE
@@ -35,28 +35,12 @@ _LOST: Final = (AMQPError, ChannelError, ReentrancyError, OSError, AssertionErro
 _decode_table: Final = pika.data.decode_table
 
 
-class Broker(Protocol):
-    """What of the broker's settings is used."""
-
-    @property
-    def urls(self) -> Sequence[str]: ...
-
-    @property
-    def heartbeat(self) -> int: ...
-
-    @property
-    def connect_timeout(self) -> float: ...
-
-    @property
-    def ca_file(self) -> str | None: ...
-
-
 class QueueMissing(BrokerUnavailable):
     """The queue of the dead does not exist: declare the topology."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Arrival:
+class ReceivedLetter:
     """A dead letter, what to acknowledge it by, when it came (monotonic), and its bytes."""
 
     tag: int
@@ -65,28 +49,22 @@ class Arrival:
     size: int
 
 
-@contextmanager
-def _translated() -> Iterator[None]:
-    try:
-        yield
-    except ChannelClosedByBroker as error:
-        kind = QueueMissing if error.reply_code == _NOT_FOUND else BrokerUnavailable
-        raise kind(error.reply_text) from error
-    except _LOST as error:
-        raise BrokerUnavailable(str(error) or type(error).__name__) from error
-
-
-class Consumer:
+class DeadLetterConsumer:
     """Holds at most ``prefetch`` letters that are not acknowledged."""
 
-    def __init__(self, connection: pika.BlockingConnection, queue: str, prefetch: int) -> None:
-        self.arrivals: deque[Arrival] = deque()
-        self._connection = connection
+    def __init__(self, url: str, broker: BrokerSettings, queue: str, prefetch: int) -> None:
+        self.received: deque[ReceivedLetter] = deque()
         self._queue = queue
         self._prefetch = prefetch
         self._cancelled = False
         with _translated():
-            self._channel = self._open()
+            self._connection = pika.BlockingConnection(_parameters(url, broker))
+        try:
+            with _translated():
+                self._channel = self._open()
+        except BrokerUnavailable:
+            self.close()
+            raise
 
     def _open(self) -> Any:
         channel = self._connection.channel()
@@ -134,59 +112,47 @@ class Consumer:
         self._cancelled = True
 
     def _on_message(self, _: Any, method: Any, properties: Any, body: bytes) -> None:
+        # The other properties and the routing are archived too, as the header "amqp".
+        amqp = {name: value for name, value in vars(properties).items() if value is not None}
+        headers = amqp.pop("headers", None) or {}
+        amqp |= {"exchange": method.exchange, "routing_key": method.routing_key}
         letter = read(
             body=body,
-            headers=_headers(method, properties),
+            headers={**headers, "amqp": amqp},
             content_type=properties.content_type,
             routing_key=str(method.routing_key),
             now=datetime.now(UTC),
         )
-        arrival = Arrival(
+        received = ReceivedLetter(
             tag=method.delivery_tag, letter=letter, at=time.monotonic(), size=len(body)
         )
-        self.arrivals.append(arrival)
+        self.received.append(received)
 
 
-def _headers(method: Any, properties: Any) -> Mapping[str, Any]:
-    """The headers and, as one of them, what else came with the message."""
-    others = {name: value for name, value in vars(properties).items() if value is not None}
-    headers = others.pop("headers", None) or {}
-    others |= {"exchange": method.exchange, "routing_key": method.routing_key}
-    return {**headers, "amqp": others}
-
-
-def connect(broker: Broker, queue: str, prefetch: int) -> Consumer:
-    """Through the first of the broker's URLs that works. Raises ``BrokerUnavailable``."""
-    tolerate_any_table()
+def connect(broker: BrokerSettings, queue: str, prefetch: int) -> DeadLetterConsumer:
+    """Consume through the first of the broker's URLs that works. Raises ``BrokerUnavailable``."""
+    # This changes pika for the whole process, which runs nothing but the archiver.
+    pika.data.decode_table = _decode_any_table
     problems, untrusted = [], []
     for url in broker.urls:
         try:
-            found = _connect(url, broker, partial(Consumer, queue=queue, prefetch=prefetch))
+            consumer = DeadLetterConsumer(url, broker, queue, prefetch)
         except QueueMissing:
             raise
         except BrokerUnavailable as error:
-            if problem := distrust(error, _place(url)):
+            parts = urlsplit(url)
+            address = f"{parts.hostname}:{parts.port or ''}".rstrip(":")
+            if problem := distrust(error, address):
                 untrusted.append(problem)
-            problems.append(problem or f"{_place(url)}: {error}")
+            problems.append(problem or f"{address}: {error}")
         else:
             for problem in untrusted:
                 log.warning("broker not trusted", extra=event(problem=problem))
-            return found
+            return consumer
     raise BrokerUnavailable("; ".join(problems))
 
 
-def _connect(url: str, broker: Broker, consume: partial[Consumer]) -> Consumer:
-    with _translated():
-        connection = pika.BlockingConnection(_parameters(url, broker))
-    try:
-        return consume(connection)
-    except BrokerUnavailable:
-        with suppress(*_LOST):
-            connection.close()
-        raise
-
-
-def _parameters(url: str, broker: Broker) -> pika.URLParameters:
+def _parameters(url: str, broker: BrokerSettings) -> pika.URLParameters:
     parameters = pika.URLParameters(url)
     if parameters.ssl_options is not None:
         # A URL could ask for less.
@@ -201,21 +167,15 @@ def _parameters(url: str, broker: Broker) -> pika.URLParameters:
     return parameters
 
 
-def _place(url: str) -> str:
-    parts = urlsplit(url)
-    return f"{parts.hostname}:{parts.port or ''}".rstrip(":")
-
-
-def tolerate_any_table() -> None:
-    """Makes pika survive headers that Python has no value for; in all of this process, of which the
-    archiver is the only user.
-
-    A timestamp beyond the year 9999 (milliseconds taken for seconds) or a table nested a thousand
-    levels deep passes RabbitMQ and makes pika drop the connection at every delivery: the message
-    would come back for ever and stop the archive. With this, the innermost table that cannot be
-    decoded becomes its bytes.
-    """
-    pika.data.decode_table = _decode_any_table
+@contextmanager
+def _translated() -> Iterator[None]:
+    try:
+        yield
+    except ChannelClosedByBroker as error:
+        kind = QueueMissing if error.reply_code == _NOT_FOUND else BrokerUnavailable
+        raise kind(error.reply_text) from error
+    except _LOST as error:
+        raise BrokerUnavailable(str(error) or type(error).__name__) from error
 
 
 def _decode_any_table(encoded: bytes, offset: int) -> tuple[dict[str, Any], int]:

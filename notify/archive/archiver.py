@@ -1,0 +1,461 @@
+"""The archiver: the process that moves dead letters from RabbitMQ into the archive.
+
+It collects letters into a batch, commits the batch, and only then acknowledges it. While the
+archive is unavailable it consumes nothing, so that the letters stay safe in RabbitMQ instead of
+being redelivered in a loop. It probes the archive with the batch that failed, because adding a
+letter twice does no harm.
+"""
+
+import logging
+import random
+import signal
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, wait
+from contextlib import closing, nullcontext
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final, Protocol
+
+from notify.archive.consumer import DeadLetterConsumer, QueueMissing, connect
+from notify.archive.retention import purging
+from notify.archive.store import Store
+from notify.broker import Publisher
+from notify.broker.publishcount import open_publisher
+from notify.broker.topology import straight
+from notify.config import BrokerSettings, Settings
+from notify.core.deadletter import DeadLetter
+from notify.core.message import (
+    ALONE,
+    RATE_LIMITED,
+    REFUSALS,
+    Envelope,
+    count,
+    encode,
+    is_heartbeat,
+    pinned,
+)
+from notify.core.notification import Notification
+from notify.core.outcomes import Reason
+from notify.errors import (
+    BrokerUnavailable,
+    InvalidNotification,
+    PublishError,
+    StoreUnavailable,
+    Unavailable,
+)
+from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.metrics import ArchiverMetrics
+from notify.telemetry.metrics.labels import channel, reason
+from notify.telemetry.reloading import Reloader
+from notify.telemetry.systemd import Reporter, since
+
+log = logging.getLogger(__name__)
+
+QUEUE: Final = "notify.dead"
+CONNECTING: Final = "connecting to RabbitMQ"
+_CONFIG_SECTIONS: Final = ("archive", "broker", "log")
+_STOP_TIMEOUT: Final = 1.5
+_FIRST_PAUSE: Final = 0.5
+_LONGEST_PAUSE: Final = 10.0
+_POLL_SECONDS: Final = 0.5
+_COMMIT_TIMEOUT: Final = 60.0
+# Bytes of a batch, and of what may wait for the next one. A letter may have 16 MiB, and RabbitMQ's
+# prefetch counts letters only: a thousand of them would be more than the process may have.
+_MAX_BATCH_BYTES: Final = 16 * 2**20
+
+
+def run_archiver(settings: Settings) -> None:
+    """Moves dead letters into the archive, and deletes those whose time is over, until SIGTERM or
+    SIGINT. Raises ``StoreUnavailable`` where the archive does not answer at the start."""
+    set_up_logging(settings.log.level, settings.log.format)
+    stop, reporter = threading.Event(), Reporter(begins=CONNECTING)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+    Reloader(settings, sections=_CONFIG_SECTIONS, then=reporter.resumed).watch()
+    metrics = ArchiverMetrics()
+    metrics.serve(settings, "archiver")
+    with (
+        closing(Store(settings.archive.url)) as store,
+        closing(open_publisher(settings, metrics)) as publisher,
+    ):
+        store.create()
+        # Where the file of a channel is wrong, nobody knows how long it needs the letters.
+        valid = not settings.problems
+        with purging(store, settings.archive, stop, metrics.purged.inc) if valid else nullcontext():
+            Archiver(
+                settings.broker,
+                CountedArchive(Redriver(store, publisher), metrics),
+                stop=stop,
+                on_status=reporter.status,
+                on_alive=reporter.alive,
+            ).run()
+
+
+class Archive(Protocol):
+    """Where the letters go."""
+
+    def create(self) -> None: ...
+
+    def add(self, letters: Sequence[DeadLetter]) -> int: ...
+
+
+class NotStored(Exception):
+    """These letters could not be stored, and were not acknowledged."""
+
+    def __init__(self, letters: Sequence[DeadLetter], problem: str) -> None:
+        super().__init__(problem)
+        self.letters = tuple(letters)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ArchiverOptions:
+    """A batch is committed when it has ``batch_size`` letters, or its first letter has waited for
+    ``batch_wait`` seconds. The consumer is renewed after ``renew_after`` seconds without a letter.
+    """
+
+    batch_size: int = 500
+    batch_wait: float = 0.2
+    renew_after: float = 30.0
+
+
+class Archiver:
+    """Keeps archiving through outages of RabbitMQ and of the archive, until ``stop`` is set.
+
+    ``on_status`` gets a line for systemd's status, and ``on_alive`` feeds its watchdog.
+    """
+
+    def __init__(
+        self,
+        broker: BrokerSettings,
+        store: Archive,
+        *,
+        stop: threading.Event,
+        options: ArchiverOptions | None = None,
+        on_status: Callable[[str], None] = lambda _: None,
+        on_alive: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._broker = broker
+        self._store = store
+        self._stop = stop
+        self._options = options or ArchiverOptions()
+        self._on_status = on_status
+        self._on_alive = on_alive
+        self._broker_backoff = _Backoff()
+        self._outage_began: datetime | None = None
+
+    def run(self) -> None:
+        """Return soon after the stop. Letters that are not archived by then stay in RabbitMQ."""
+        self._wait_for_store(())
+        while not self._stop.is_set():
+            try:
+                self._consume()
+            except BrokerUnavailable as error:
+                pause = self._broker_backoff.next()
+                missing = isinstance(error, QueueMissing)
+                message = f"queue {QUEUE} is missing" if missing else "RabbitMQ is unavailable"
+                log.warning(message, extra=event(problem=str(error), pause=round(pause, 1)))
+                self._on_status(f"waiting {self._since_outage()}: {message}; trying again")
+                self._on_alive()
+                self._stop.wait(pause)
+            except NotStored as error:
+                self._report_store_outage(error)
+                self._wait_for_store(error.letters)
+        self._on_status("stopped")
+
+    def _consume(self) -> None:
+        """Archive over one connection. Raises ``BrokerUnavailable`` or ``NotStored``."""
+        self._on_status(CONNECTING)
+        prefetch = 2 * self._options.batch_size
+        with closing(connect(self._broker, QUEUE, prefetch)) as consumer:
+            log.info("archiver consuming", extra=event(queue=QUEUE))
+            self._outage_began = None
+            self._on_status(f"archiving from {QUEUE}")
+            writer = _BatchWriter(consumer, self._store, self._options, self._broker_backoff.reset)
+            while not self._stop.is_set():
+                writer.step()
+                self._on_alive()
+            writer.finish(_STOP_TIMEOUT)
+
+    def _wait_for_store(self, letters: Sequence[DeadLetter]) -> None:
+        """Try until the archive accepts these letters; log the outage and its end once each."""
+
+        def probe() -> int:
+            self._store.create()
+            return self._store.add(letters)
+
+        backoff, reported = _Backoff(), bool(letters)
+        while not self._stop.is_set():
+            self._on_alive()
+            commit = _in_background(probe)
+            while not wait([commit], 0.1).done:
+                self._on_alive()
+                if self._stop.is_set():
+                    return
+            try:
+                commit.result()
+            except StoreUnavailable as error:
+                if not reported:
+                    self._report_store_outage(error)
+                reported = True
+                self._stop.wait(backoff.next())
+            else:
+                if reported:
+                    log.info("archive is available again", extra=event())
+                return
+
+    def _report_store_outage(self, error: Exception) -> None:
+        fields = event(problem=str(error))
+        log.error("archive is unavailable; letters stay in RabbitMQ", extra=fields)
+        self._on_status(f"waiting for the archive {self._since_outage()}; letters stay in RabbitMQ")
+
+    def _since_outage(self) -> str:
+        self._outage_began = self._outage_began or datetime.now(UTC)
+        return since(self._outage_began)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _PendingBatch:
+    """Letters whose transaction is running, and the delivery tag that acknowledges them all."""
+
+    letters: tuple[DeadLetter, ...]
+    last_tag: int
+    commit: Future[int]
+    started: float
+
+
+class _BatchWriter:
+    """Commits the letters of one connection in batches, and collects the next batch meanwhile."""
+
+    def __init__(
+        self,
+        consumer: DeadLetterConsumer,
+        store: Archive,
+        options: ArchiverOptions,
+        on_archived: Callable[[], None],
+    ) -> None:
+        self._consumer = consumer
+        self._store = store
+        self._options = options
+        self._on_archived = on_archived
+        self._batch: _PendingBatch | None = None
+        self._idle_since = time.monotonic()
+
+    def step(self) -> None:
+        """Receive letters, acknowledge a committed batch, and begin the next one if it is due."""
+        received, options = self._consumer.received, self._options
+        if self._batch is not None and self._buffer_is_full():
+            # Letters that are not read from the connection wait in RabbitMQ.
+            wait([self._batch.commit], _POLL_SECONDS)
+        elif self._batch is None and received:
+            due_in = received[0].at + options.batch_wait - time.monotonic()
+            self._consumer.poll(min(max(due_in, 0.0), _POLL_SECONDS))
+        else:
+            self._consumer.poll(_POLL_SECONDS)
+
+        self._acknowledge_if_committed()
+
+        now = time.monotonic()
+        if self._batch is None and received:
+            full = len(received) >= options.batch_size or self._buffer_is_full()
+            if full or now >= received[0].at + options.batch_wait:
+                self._begin_commit()
+
+        if self._batch or received:
+            self._idle_since = now
+        elif now - self._idle_since > options.renew_after:
+            # A long silence may mean that the queue was replaced without notice.
+            self._consumer.renew()
+            self._idle_since = now
+
+    def finish(self, seconds: float) -> None:
+        """Stores and acknowledges what has arrived, as far as the time allows."""
+        deadline = time.monotonic() + seconds
+        while self._batch or self._consumer.received:
+            if self._batch is None:
+                self._begin_commit()
+            self._consumer.poll(0.05)
+            self._acknowledge_if_committed()
+            if time.monotonic() > deadline:
+                return
+
+    def _buffer_is_full(self) -> bool:
+        return sum(each.size for each in self._consumer.received) >= _MAX_BATCH_BYTES
+
+    def _begin_commit(self) -> None:
+        received = self._consumer.received
+        limit = self._options.batch_size
+        taken = [received.popleft()]
+        size = taken[0].size
+        while received and len(taken) < limit and size + received[0].size <= _MAX_BATCH_BYTES:
+            taken.append(received.popleft())
+            size += taken[-1].size
+        letters = tuple(each.letter for each in taken)
+        commit = _in_background(lambda: self._store.add(letters))
+        commit.add_done_callback(lambda _: self._consumer.wake())
+        self._batch = _PendingBatch(
+            letters=letters, last_tag=taken[-1].tag, commit=commit, started=time.monotonic()
+        )
+
+    def _acknowledge_if_committed(self) -> None:
+        """Acknowledges what is stored, and only that."""
+        batch = self._batch
+        if batch is None:
+            return
+        if not batch.commit.done():
+            if time.monotonic() - batch.started > _COMMIT_TIMEOUT:
+                raise NotStored(batch.letters, f"no commit within {_COMMIT_TIMEOUT:.0f} s")
+            return
+        self._batch = None
+        try:
+            batch.commit.result()
+        except StoreUnavailable as error:
+            raise NotStored(batch.letters, str(error)) from error
+        self._consumer.acknowledge(batch.last_tag)
+        self._on_archived()
+        log.info("archived", extra=event(count=len(batch.letters)))
+        for letter in batch.letters:
+            fields = event(id=letter.id, channel=letter.channel, reason=letter.reason)
+            log.info("dead letter archived", extra=fields)
+
+
+def _in_background(work: Callable[[], int]) -> Future[int]:
+    """A transaction in a thread, so that a slow disk does not cost the connection. The thread is a
+    daemon: a dead disk cannot hold the exit."""
+    commit: Future[int] = Future()
+
+    def run() -> None:
+        try:
+            commit.set_result(work())
+        except BaseException as error:  # raised again by who asks for the result
+            commit.set_exception(error)
+
+    threading.Thread(target=run, name="notify-commit", daemon=True).start()
+    return commit
+
+
+class _Backoff:
+    """Half a second, doubled up to ten seconds, spread so that many do not come at once."""
+
+    def __init__(self) -> None:
+        self._next = _FIRST_PAUSE
+
+    def next(self) -> float:
+        pause, self._next = self._next, min(self._next * 2, _LONGEST_PAUSE)
+        return pause * random.uniform(0.8, 1.2)
+
+    def reset(self) -> None:
+        self._next = _FIRST_PAUSE
+
+
+# Two wrappers through which letters pass on their way into the store.
+
+
+class CountedArchive:
+    """Thread-safe as far as the archive is. ``now`` is the time by which lags are measured."""
+
+    def __init__(
+        self,
+        archive: Archive,
+        metrics: ArchiverMetrics,
+        now: Callable[[], datetime] = lambda: datetime.now(UTC),
+    ) -> None:
+        self._archive = archive
+        self._metrics = metrics
+        self._now = now
+        self._oldest: datetime | None = None
+        metrics.oldest_seconds.set_function(self._oldest_age)
+
+    def create(self) -> None:
+        try:
+            self._archive.create()
+        except StoreUnavailable:
+            self._metrics.up.set(0)
+            raise
+        # That tables are there does not make it writable again.
+        if self._oldest is None:
+            self._metrics.up.set(1)
+
+    def add(self, letters: Sequence[DeadLetter]) -> int:
+        metrics = self._metrics
+        # Nobody waits for a heartbeat that died on its way.
+        kept = [
+            letter
+            for letter in letters
+            if not is_heartbeat(letter.headers, letter.id, letter.channel, letter.recipient)
+        ]
+        metrics.heartbeats_dropped.inc(len(letters) - len(kept))
+        if not kept:
+            return 0
+        self._oldest = min(letter.dead_at for letter in kept)
+        started = time.monotonic()
+        try:
+            added = self._archive.add(kept)
+        except StoreUnavailable:
+            metrics.up.set(0)
+            metrics.failures.inc()
+            raise
+        self._oldest = None
+        metrics.up.set(1)
+        metrics.commit_seconds.observe(time.monotonic() - started)
+        metrics.batch_letters.observe(len(kept))
+        now = self._now()
+        for letter in kept:
+            metrics.letters.labels(channel(letter.channel), reason(letter.reason)).inc()
+            metrics.lag_seconds.observe(max(0.0, (now - letter.dead_at).total_seconds()))
+        return added
+
+    def _oldest_age(self) -> float:
+        oldest = self._oldest
+        return 0.0 if oldest is None else max(0.0, (self._now() - oldest).total_seconds())
+
+
+class Redriver:
+    """An archive that drives again what reached the delivery limit, before it is stored.
+
+    A letter whose publish is not confirmed is stored as it is: nothing is lost either way.
+    """
+
+    def __init__(self, archive: Archive, publisher: Publisher) -> None:
+        self._archive = archive
+        self._publisher = publisher
+
+    def create(self) -> None:
+        self._archive.create()
+
+    def add(self, letters: Sequence[DeadLetter]) -> int:
+        return self._archive.add([letter for letter in letters if not self._redrive(letter)])
+
+    def _redrive(self, letter: DeadLetter) -> bool:
+        envelope = envelope_for_redrive(letter)
+        if envelope is None:
+            return False
+        try:
+            self._publisher.publish(*straight(encode(envelope, now=datetime.now(UTC))))
+        except (PublishError, Unavailable) as error:
+            log.warning("not driven again", extra=event(id=letter.id, problem=str(error)))
+            return False
+        log.info("driven again, alone", extra=event(id=letter.id, channel=letter.channel))
+        return True
+
+
+def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
+    """The same attempt once more, marked; None for what has had its chance or cannot."""
+    if letter.reason != Reason.DELIVERY_LIMIT or letter.headers.get(ALONE):
+        return None
+    try:
+        notification = Notification.from_dict(letter.notification)
+    except InvalidNotification:
+        return None
+    return Envelope(
+        notification=notification,
+        generation=letter.generation,
+        attempt=letter.attempt,
+        first_queued=letter.first_queued or letter.dead_at,
+        trace=letter.trace,
+        alone=True,
+        provider=pinned(letter.headers),
+        rate_limited=count(letter.headers, RATE_LIMITED),
+        refusals=count(letter.headers, REFUSALS),
+    )

@@ -1,3 +1,0 @@
-"""One file for each schema."""
-
-__all__: list[str] = []

@@ -1,4 +1,16 @@
-"""The archive: dead letters and their replays in an SQL database."""
+"""The archive: dead letters in an SQL database, and the process that puts them there.
+
+Start with ``store``, which adds, finds, counts and purges letters. Below it are ``database``
+(transactions), ``schema``, ``letters`` (rows) and ``search`` (queries). ``archiver`` is the
+process; it reads RabbitMQ through ``consumer`` and runs ``retention``. ``erasing`` removes one
+person, and ``copying`` moves the archive to another database.
+
+Called by ``batches``, which keeps its tables in the same database, and by ``operations``,
+``testing`` and ``cli``. Workers never load it.
+
+Touches SQLite or PostgreSQL, through SQLAlchemy and Alembic. The archiver also consumes the queue
+``notify.dead`` with pika, and republishes through ``broker``.
+"""
 
 from notify.archive.erasing import Erasure, Mention, People
 from notify.archive.letters import ArchivedLetter

@@ -61,14 +61,16 @@ _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 10.0
 _POLL_SECONDS: Final = 0.5
 _COMMIT_TIMEOUT: Final = 60.0
-# Bytes of a batch, and of what may wait for the next one. A letter may have 16 MiB, and RabbitMQ's
-# prefetch counts letters only: a thousand of them would be more than the process may have.
+# The limit for a batch, and for the letters that wait for the next one. RabbitMQ's prefetch counts
+# letters, not bytes, and a thousand letters of 16 MiB would exceed the process's memory.
 _MAX_BATCH_BYTES: Final = 16 * 2**20
 
 
 def run_archiver(settings: Settings) -> None:
-    """Moves dead letters into the archive, and deletes those whose time is over, until SIGTERM or
-    SIGINT. Raises ``StoreUnavailable`` where the archive does not answer at the start."""
+    """Archive dead letters and purge expired ones, until SIGTERM or SIGINT.
+
+    Raises ``StoreUnavailable`` if the archive does not answer at the start.
+    """
     set_up_logging(settings.log.level, settings.log.format)
     stop, reporter = threading.Event(), Reporter(begins=CONNECTING)
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -81,7 +83,7 @@ def run_archiver(settings: Settings) -> None:
         closing(open_publisher(settings, metrics)) as publisher,
     ):
         store.create()
-        # Where the file of a channel is wrong, nobody knows how long it needs the letters.
+        # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
         valid = not settings.problems
         with purging(store, settings.archive, stop, metrics.purged.inc) if valid else nullcontext():
             Archiver(
@@ -94,7 +96,7 @@ def run_archiver(settings: Settings) -> None:
 
 
 class Archive(Protocol):
-    """Where the letters go."""
+    """The part of ``Store`` that the archiver uses, and that its wrappers implement."""
 
     def create(self) -> None: ...
 
@@ -270,7 +272,7 @@ class _BatchWriter:
             self._idle_since = now
 
     def finish(self, seconds: float) -> None:
-        """Stores and acknowledges what has arrived, as far as the time allows."""
+        """Commit and acknowledge the letters already received, for at most ``seconds``."""
         deadline = time.monotonic() + seconds
         while self._batch or self._consumer.received:
             if self._batch is None:
@@ -299,7 +301,7 @@ class _BatchWriter:
         )
 
     def _acknowledge_if_committed(self) -> None:
-        """Acknowledges what is stored, and only that."""
+        """Raises ``NotStored`` if the commit has failed or takes too long."""
         batch = self._batch
         if batch is None:
             return
@@ -321,14 +323,16 @@ class _BatchWriter:
 
 
 def _in_background(work: Callable[[], int]) -> Future[int]:
-    """A transaction in a thread, so that a slow disk does not cost the connection. The thread is a
-    daemon: a dead disk cannot hold the exit."""
+    """Run a transaction in a thread, so that a slow disk cannot make us miss AMQP heartbeats.
+
+    The thread is a daemon, so that a dead disk cannot block the exit.
+    """
     commit: Future[int] = Future()
 
     def run() -> None:
         try:
             commit.set_result(work())
-        except BaseException as error:  # raised again by who asks for the result
+        except BaseException as error:  # ``result()`` raises it again
             commit.set_exception(error)
 
     threading.Thread(target=run, name="notify-commit", daemon=True).start()
@@ -336,7 +340,7 @@ def _in_background(work: Callable[[], int]) -> Future[int]:
 
 
 class _Backoff:
-    """Half a second, doubled up to ten seconds, spread so that many do not come at once."""
+    """Exponential backoff, with jitter so that several archivers do not all retry at once."""
 
     def __init__(self) -> None:
         self._next = _FIRST_PAUSE
@@ -353,7 +357,10 @@ class _Backoff:
 
 
 class CountedArchive:
-    """Thread-safe as far as the archive is. ``now`` is the time by which lags are measured."""
+    """Updates the archiver's metrics for each batch, and drops dead heartbeats.
+
+    It is thread-safe if the wrapped archive is. ``now`` is the clock for measuring the lag.
+    """
 
     def __init__(
         self,
@@ -373,7 +380,7 @@ class CountedArchive:
         except StoreUnavailable:
             self._metrics.up.set(0)
             raise
-        # That tables are there does not make it writable again.
+        # After a failed commit, existing tables do not prove that the archive is writable.
         if self._oldest is None:
             self._metrics.up.set(1)
 
@@ -412,9 +419,12 @@ class CountedArchive:
 
 
 class Redriver:
-    """An archive that drives again what reached the delivery limit, before it is stored.
+    """Gives a message that reached the delivery limit one more delivery before it is stored.
 
-    A letter whose publish is not confirmed is stored as it is: nothing is lost either way.
+    RabbitMQ counts a delivery against every message that a dying worker held, so innocent messages
+    reach the limit together with the one that killed the worker. Each is published once more,
+    marked to be delivered in a process of its own: the innocent ones arrive, and the one that kills
+    again is archived as ``poison``. If that publish is not confirmed, the letter is stored.
     """
 
     def __init__(self, archive: Archive, publisher: Publisher) -> None:
@@ -428,6 +438,7 @@ class Redriver:
         return self._archive.add([letter for letter in letters if not self._redrive(letter)])
 
     def _redrive(self, letter: DeadLetter) -> bool:
+        """Republish the letter if it qualifies, and return whether RabbitMQ confirmed that."""
         envelope = envelope_for_redrive(letter)
         if envelope is None:
             return False
@@ -441,7 +452,7 @@ class Redriver:
 
 
 def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
-    """The same attempt once more, marked; None for what has had its chance or cannot."""
+    """Return the same attempt marked as ``alone``, or None if the letter does not qualify."""
     if letter.reason != Reason.DELIVERY_LIMIT or letter.headers.get(ALONE):
         return None
     try:

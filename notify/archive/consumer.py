@@ -1,7 +1,7 @@
-"""One connection to RabbitMQ that consumes the queue of the dead. Everything pika is here.
+"""The archiver's connection to RabbitMQ: consumes the dead-letter queue with pika.
 
-Whatever goes wrong with the connection, channel or consumer is ``BrokerUnavailable``; the
-messages that were not acknowledged are then back in the queue.
+Every failure of the connection, the channel or the consumer becomes ``BrokerUnavailable``. RabbitMQ
+then requeues the messages that were not acknowledged.
 """
 
 import logging
@@ -28,20 +28,20 @@ from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
 
-_BLOCKED: Final = 30.0
+_BLOCKED_TIMEOUT: Final = 30.0
 _NOT_FOUND: Final = 404
 # AssertionError: pika's own checks fail when a connection is lost at an awkward moment.
-_LOST: Final = (AMQPError, ChannelError, ReentrancyError, OSError, AssertionError)
+_CONNECTION_ERRORS: Final = (AMQPError, ChannelError, ReentrancyError, OSError, AssertionError)
 _decode_table: Final = pika.data.decode_table
 
 
 class QueueMissing(BrokerUnavailable):
-    """The queue of the dead does not exist: declare the topology."""
+    """The dead-letter queue does not exist: declare the topology."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReceivedLetter:
-    """A dead letter, what to acknowledge it by, when it came (monotonic), and its bytes."""
+    """A dead letter with its delivery tag, its time of arrival (monotonic) and its size."""
 
     tag: int
     letter: DeadLetter
@@ -50,7 +50,7 @@ class ReceivedLetter:
 
 
 class DeadLetterConsumer:
-    """Holds at most ``prefetch`` letters that are not acknowledged."""
+    """Collects at most ``prefetch`` unacknowledged letters in ``received``."""
 
     def __init__(self, url: str, broker: BrokerSettings, queue: str, prefetch: int) -> None:
         self.received: deque[ReceivedLetter] = deque()
@@ -74,7 +74,7 @@ class DeadLetterConsumer:
         return channel
 
     def poll(self, seconds: float) -> None:
-        """Waits for letters at most so long; also answers heartbeats."""
+        """Wait up to ``seconds`` for letters, and answer heartbeats meanwhile."""
         with _translated():
             self._connection.process_data_events(time_limit=seconds)
         if self._cancelled:
@@ -83,29 +83,29 @@ class DeadLetterConsumer:
             raise BrokerUnavailable("the broker closed the channel")
 
     def renew(self) -> None:
-        """Consumes on a new channel. Only while nothing that arrived waits to be acknowledged.
+        """Consume on a new channel. Call this only while no letter is unacknowledged.
 
-        Where a queue is deleted and declared again at once, RabbitMQ 3.10 sends no
-        cancellation: it counts the new queue's messages as delivered to the old consumer,
-        to which they never come, until its channel closes.
+        If a queue is deleted and declared again at once, RabbitMQ 3.10 sends no cancellation. Until
+        the old channel closes, it counts the new queue's messages as delivered to the old consumer,
+        which never receives them.
         """
         with _translated():
             self._channel.close()
             self._channel = self._open()
 
     def acknowledge(self, tag: int) -> None:
-        """All letters up to this one."""
+        """Acknowledge all letters up to and including this delivery tag."""
         with _translated():
             self._channel.basic_ack(tag, multiple=True)
 
     def wake(self) -> None:
-        """Ends a poll, from any thread."""
-        with suppress(*_LOST):
+        """Interrupt ``poll``. Any thread may call this."""
+        with suppress(*_CONNECTION_ERRORS):
             self._connection.add_callback_threadsafe(lambda: None)
 
     def close(self) -> None:
-        """What was not acknowledged goes back to the queue."""
-        with suppress(*_LOST):
+        """Close the connection; RabbitMQ requeues the unacknowledged letters."""
+        with suppress(*_CONNECTION_ERRORS):
             self._connection.close()
 
     def _on_cancel(self, _: Any) -> None:
@@ -155,13 +155,13 @@ def connect(broker: BrokerSettings, queue: str, prefetch: int) -> DeadLetterCons
 def _parameters(url: str, broker: BrokerSettings) -> pika.URLParameters:
     parameters = pika.URLParameters(url)
     if parameters.ssl_options is not None:
-        # A URL could ask for less.
+        # Options in the URL must not weaken the verification of the certificate.
         parameters.ssl_options = pika.SSLOptions(verifying(broker.ca_file))
     parameters.heartbeat = broker.heartbeat
     parameters.socket_timeout = broker.connect_timeout
-    # Everything up to the broker's last word in the handshake.
+    # This one covers TCP, TLS and the AMQP handshake together.
     parameters.stack_timeout = broker.connect_timeout * 2
-    parameters.blocked_connection_timeout = _BLOCKED
+    parameters.blocked_connection_timeout = _BLOCKED_TIMEOUT
     parameters.connection_attempts = 1
     parameters.client_properties = {"connection_name": "notify-archiver"}
     return parameters
@@ -174,11 +174,17 @@ def _translated() -> Iterator[None]:
     except ChannelClosedByBroker as error:
         kind = QueueMissing if error.reply_code == _NOT_FOUND else BrokerUnavailable
         raise kind(error.reply_text) from error
-    except _LOST as error:
+    except _CONNECTION_ERRORS as error:
         raise BrokerUnavailable(str(error) or type(error).__name__) from error
 
 
 def _decode_any_table(encoded: bytes, offset: int) -> tuple[dict[str, Any], int]:
+    """Decode a header table like pika, but keep the innermost undecodable table as bytes.
+
+    RabbitMQ accepts a timestamp beyond the year 9999 (milliseconds taken for seconds) and a table
+    nested a thousand levels deep. pika would drop the connection at every delivery of such a
+    message, which would come back for ever and stop the archiver.
+    """
     try:
         return _decode_table(encoded, offset)  # type: ignore[no-any-return]
     except Exception:

@@ -1,8 +1,8 @@
-"""Moving an archive to another database: all that is in it, or nothing.
+"""Copies an archive to another database, completely or not at all.
 
-What is copied is the archive as it was at one instant, in one transaction of the target: a copy
-that is interrupted has left nothing, and is begun again. Numbers stay, and those of rows that
-were deleted are not given again: people have noted them.
+The copy reads one snapshot of the source and writes in one transaction of the target, so an
+interrupted copy leaves nothing behind and can be started again. Rows keep their numbers, and the
+numbers of deleted rows are not reused, because people may have noted them.
 """
 
 from collections.abc import Callable
@@ -19,11 +19,15 @@ from notify.errors import InvalidInput, StoreUnavailable
 OnProgress: TypeAlias = Callable[[str, int], None]
 """Called with the name of a table and the number of rows that were just copied."""
 
-_PAGE: Final = 500
+_PAGE_SIZE: Final = 500
 
 
 def copy_archive(source: Database, target: Database, on_progress: OnProgress) -> dict[str, int]:
-    """Returns how many rows of each table were copied, and counted afterwards."""
+    """Copy all tables, and return the verified number of rows in each.
+
+    Rows that others write meanwhile are not copied. Raises ``InvalidInput`` unless the target is
+    empty.
+    """
     check_target(target)
     target.create()
     with source.snapshot() as reading, target.writing() as writing:
@@ -45,14 +49,14 @@ def copy_archive(source: Database, target: Database, on_progress: OnProgress) ->
 
 
 def count_rows(database: Database) -> dict[str, int]:
-    """How many rows each table has, in an order in which they can be inserted."""
+    """Count the rows of each table, in the order in which the tables are copied."""
     with database.snapshot() as connection:
         check_version(connection)
         return _count_rows(connection)
 
 
 def check_target(database: Database) -> None:
-    """Raises ``InvalidInput`` for what is not an archive without letters, or nothing at all."""
+    """Raise ``InvalidInput`` unless the database has no tables, or only empty ones."""
     try:
         with database.snapshot() as connection:
             if version(connection) is not None:
@@ -70,7 +74,7 @@ def _count_rows(connection: Connection) -> dict[str, int]:
 
 
 def _check_empty(connection: Connection) -> None:
-    """But for the table that describes the archive."""
+    """Raise ``InvalidInput`` if any table except ``meta`` has rows."""
     found = _count_rows(connection)
     full = [f"{rows} in {name}" for name, rows in found.items() if rows and name != META.name]
     if full:
@@ -82,9 +86,9 @@ def _copy_table(
 ) -> int:
     copied = 0
     query = select(table).order_by(*table.primary_key.columns)
-    with reading.execute(query, execution_options={"yield_per": _PAGE}) as found:
+    with reading.execute(query, execution_options={"yield_per": _PAGE_SIZE}) as found:
         for page in found.mappings().partitions():
-            # SQLite has taken texts that no other database takes.
+            # SQLite may hold texts that PostgreSQL rejects.
             rows = [{name: clean(value) for name, value in row.items()} for row in page]
             try:
                 with translated():

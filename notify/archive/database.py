@@ -1,4 +1,4 @@
-"""The archive's database: its connections, its transactions, and its failures in our words."""
+"""Connections and transactions on SQLite and PostgreSQL, and the translation of their errors."""
 
 import json
 import logging
@@ -40,12 +40,12 @@ log = logging.getLogger(__name__)
 RowValues: TypeAlias = Mapping[str, Any]
 
 # A value of PostgreSQL is at most 1 GB; the largest message that RabbitMQ takes is an eighth.
-_AT_ONCE: Final = 64_000_000
+_MAX_JSON_BYTES: Final = 64_000_000
 _BUSY_SECONDS: Final = 10.0
 _WRITES: Final = "notify_writes"
 _DRIVER: Final = "postgresql+psycopg"
-# A server that is gone without a word is noticed within a minute, not after hours.
-_LIVELY: Final = {
+# With these we notice a server that vanished silently within a minute, not after hours.
+_CONNECTION_OPTIONS: Final = {
     "application_name": "notify",
     "connect_timeout": "10",
     "keepalives_idle": "20",
@@ -53,29 +53,30 @@ _LIVELY: Final = {
     "keepalives_count": "3",
     "tcp_user_timeout": "50000",
 }
-# Each for one transaction. Compiling a query that takes milliseconds takes a hundred of them.
-_QUICKLY: Final = "SET LOCAL jit = off"
-# A lock is waited for as long as one of SQLite.
-_SAFELY: Final = f"""
+# The following settings last for one transaction. JIT compilation would add 100 ms to queries that
+# take a few.
+_READ_SETTINGS: Final = "SET LOCAL jit = off"
+# Writers wait for a lock as long as on SQLite, and always commit synchronously.
+_WRITE_SETTINGS: Final = f"""
 SELECT set_config('lock_timeout', '{_BUSY_SECONDS:.0f}s', true),
        CASE current_setting('synchronous_commit')
            WHEN 'off' THEN set_config('synchronous_commit', 'local', true) END
 """
-_PATIENTLY: Final = """
+_NO_TIMEOUTS: Final = """
 SELECT set_config('lock_timeout', '0', true), set_config('statement_timeout', '0', true),
        set_config('idle_in_transaction_session_timeout', '0', true)
 """
 
-# Classes of PostgreSQL's errors whose first line names tables, roles, files and limits only:
-# connections, transactions, logins, names, resources, states, operators, the system.
-_HARMLESS: Final = ("08", "25", "28", "3D", "40", "42", "53", "55", "57", "58")
-_LONGEST: Final = 300
+# The SQLSTATE classes whose first line names only tables, roles, files and limits: connections,
+# transactions, logins, names, resources, states, operators, the system.
+_SAFE_SQLSTATES: Final = ("08", "25", "28", "3D", "40", "42", "53", "55", "57", "58")
+_MAX_MESSAGE: Final = 300
 
 
 class Database:
-    """The archive's database at an SQLAlchemy URL, whose transactions either read or write.
+    """The archive's database at an SQLAlchemy URL; each transaction either reads or writes.
 
-    Whoever keeps something in it is one: ``Store``, ``People`` and the batches. Safe in threads;
+    This is the base class of ``Store``, ``People`` and the store of batches. It is thread-safe, and
     every method raises ``StoreUnavailable``.
     """
 
@@ -83,20 +84,17 @@ class Database:
         with translated():
             self.url = make_url(url)
             self.dialect = self.url.get_backend_name()
-            on = _on_postgresql if self.dialect == "postgresql" else _on_sqlite
-            self._engine = on(self.url)
+            make_engine = _postgresql_engine if self.dialect == "postgresql" else _sqlite_engine
+            self._engine = make_engine(self.url)
             self._writer = self._engine.execution_options(**{_WRITES: True})
 
     def create(self) -> None:
-        """Makes the tables what they must be; any number of processes may do so at once.
-
-        An archive of an earlier version is migrated, all or nothing.
-        """
+        """Create or migrate the tables in one transaction. Many processes may call this at once."""
         with self.reading() as connection:
             if migrations.version(connection) == migrations.NEWEST:
                 return
         with self.writing() as connection:
-            # A migration of a million letters takes minutes, and so does waiting for who does it.
+            # Migrating a million letters takes minutes, and other processes wait that long.
             disable_timeouts(connection)
             migrations.upgrade(connection)
 
@@ -107,7 +105,7 @@ class Database:
 
     @contextmanager
     def snapshot(self) -> Iterator[Connection]:
-        """Reads what is there now, however long that takes and whatever others write."""
+        """Open a read transaction that has no time limit and does not see later writes."""
         options = {} if self.dialect == "sqlite" else {"isolation_level": "REPEATABLE READ"}
         with translated(), self._engine.execution_options(**options).connect() as connection:
             disable_timeouts(connection)
@@ -115,23 +113,22 @@ class Database:
 
     @contextmanager
     def writing(self) -> Iterator[Connection]:
-        """Commits at the end, durably, or leaves everything as it was."""
+        """Open a write transaction, which commits durably at the end or rolls back."""
         with translated(), self._writer.begin() as connection:
             yield connection
 
     def vacuum(self) -> bool:
-        """Whether nothing that was deleted is left in the files that are the database's own.
+        """Remove deleted data from the database's files, and return whether all of it is gone.
 
-        SQLite overwrites what is deleted (``secure_delete``) but leaves copies of rows that it
-        moved from page to page, so that the file is written anew, and its log is emptied. False
-        while somebody else writes, or reads from that log, or where there is no room for it.
-        PostgreSQL gives the space of old rows back for new ones, which is all that it does: False,
-        because old bytes may stay in files and in the WAL.
+        SQLite overwrites deleted rows (``secure_delete``) but leaves copies of rows that it moved
+        between pages, so we rewrite the file and empty its log. That fails while another process
+        writes or reads from the log, and if the disk has no room. PostgreSQL only frees the space
+        for reuse: old bytes may stay in its files and WAL, so the result is always False.
         """
         if self.dialect != "sqlite":
-            # Each statement is a transaction of its own, as VACUUM wants it.
-            apart = self._engine.execution_options(isolation_level="AUTOCOMMIT")
-            with translated(), apart.connect() as connection:
+            # VACUUM cannot run inside a transaction.
+            autocommit = self._engine.execution_options(isolation_level="AUTOCOMMIT")
+            with translated(), autocommit.connect() as connection:
                 for table in METADATA.sorted_tables:
                     connection.exec_driver_sql(f"VACUUM {table.name}")
             return False
@@ -151,16 +148,16 @@ class Database:
 
 
 def disable_timeouts(connection: Connection) -> None:
-    """For this transaction, which is long: whatever PostgreSQL allows others."""
+    """Lift PostgreSQL's time limits for the current transaction."""
     if connection.dialect.name == "postgresql":
-        connection.exec_driver_sql(_PATIENTLY)
+        connection.exec_driver_sql(_NO_TIMEOUTS)
 
 
 # Inserting many rows.
 
 
 def insert_rows(connection: Connection, table: Table, rows: Sequence[RowValues]) -> None:
-    """All of them with the same names, in the same order."""
+    """Insert rows that all have the same columns in the same order."""
     if connection.dialect.name == "sqlite":
         if rows:
             connection.execute(insert(table), [*rows])
@@ -170,30 +167,34 @@ def insert_rows(connection: Connection, table: Table, rows: Sequence[RowValues])
 
 
 def postgresql_inserts(table: Table, rows: Sequence[RowValues]) -> Iterator[Any]:
-    """For PostgreSQL: statements that insert them, each of which can be added to."""
-    for content in _arrays(rows):
+    """Yield INSERT statements for the rows, to which the caller may add clauses.
+
+    The rows travel as one JSON value, because binding five hundred rows of parameters would cost
+    the client more than everything else.
+    """
+    for content in _json_arrays(rows):
         fields = [column(name, table.c[name].type) for name in rows[0]]
-        given = func.json_to_recordset(cast(literal(content, Text), JSON))
-        source = given.table_valued(*fields).render_derived(with_types=True)
+        records = func.json_to_recordset(cast(literal(content, Text), JSON))
+        source = records.table_valued(*fields).render_derived(with_types=True)
         yield postgresql.insert(table).from_select([*rows[0]], select(*source.c))
 
 
-def _arrays(rows: Sequence[RowValues]) -> Iterator[str]:
-    """Of JSON, none of them too long."""
-    some: list[str] = []
+def _json_arrays(rows: Sequence[RowValues]) -> Iterator[str]:
+    """Encode the rows as JSON arrays of a limited size."""
+    encoded: list[str] = []
     size = 0
     for row in rows:
-        some.append(json.dumps(row, default=_hexadecimal))
-        size += len(some[-1])
-        if size > _AT_ONCE:
-            yield f"[{','.join(some)}]"
-            some, size = [], 0
-    if some:
-        yield f"[{','.join(some)}]"
+        encoded.append(json.dumps(row, default=_hexadecimal))
+        size += len(encoded[-1])
+        if size > _MAX_JSON_BYTES:
+            yield f"[{','.join(encoded)}]"
+            encoded, size = [], 0
+    if encoded:
+        yield f"[{','.join(encoded)}]"
 
 
 def _hexadecimal(value: Any) -> str:
-    """The form that a column of bytes is read from."""
+    """Encode bytes in PostgreSQL's input format for ``bytea``."""
     assert isinstance(value, bytes | memoryview)
     return f"\\x{bytes(value).hex()}"
 
@@ -201,12 +202,12 @@ def _hexadecimal(value: Any) -> str:
 # Connecting.
 
 
-def _on_postgresql(url: URL) -> Engine:
-    """What the URL says of the connection, TLS for example, has precedence."""
+def _postgresql_engine(url: URL) -> Engine:
+    """Create the engine. Connection options in the URL, such as those for TLS, override ours."""
     if "+" not in url.drivername:
         url = url.set(drivername=_DRIVER)
     engine = create_engine(
-        url.update_query_dict({**_LIVELY, **url.query}),
+        url.update_query_dict({**_CONNECTION_OPTIONS, **url.query}),
         hide_parameters=True,
         pool_pre_ping=True,
         isolation_level="READ COMMITTED",
@@ -216,12 +217,12 @@ def _on_postgresql(url: URL) -> Engine:
 
 
 def _begin_on_postgresql(connection: Connection) -> None:
-    """Whatever the server's settings are, a commit of ours survives a power cut."""
+    """Make our commits survive a power cut, whatever the server's settings are."""
     writes = connection.get_execution_options().get(_WRITES)
-    connection.exec_driver_sql(_SAFELY if writes else _QUICKLY)
+    connection.exec_driver_sql(_WRITE_SETTINGS if writes else _READ_SETTINGS)
 
 
-def _on_sqlite(url: URL) -> Engine:
+def _sqlite_engine(url: URL) -> Engine:
     if url.get_backend_name() != "sqlite":
         raise StoreUnavailable("the archive must be SQLite or PostgreSQL")
     engine = create_engine(url, hide_parameters=True, pool_pre_ping=True)
@@ -229,21 +230,21 @@ def _on_sqlite(url: URL) -> Engine:
         path = Path(url.database)
         path.parent.mkdir(parents=True, exist_ok=True)
         event.listen(engine, "do_connect", lambda *_: _keep_private(path))
-    event.listen(engine, "connect", _configure)
-    event.listen(engine, "begin", _begin)
+    event.listen(engine, "connect", _configure_sqlite)
+    event.listen(engine, "begin", _begin_on_sqlite)
     return engine
 
 
 def _keep_private(path: Path) -> None:
-    """It holds recipients and content: whatever the umask is, nobody beyond its group reads it.
+    """Make the file unreadable outside its group, whatever the umask: it holds personal data.
 
-    SQLite gives the files beside it the mode that it has.
+    SQLite gives its auxiliary files the mode of the main file.
     """
-    # Made without being opened: to close it would end the locks that other connections of this
-    # process have on it (https://www.sqlite.org/howtocorrupt.html, section 2.2).
+    # Create the file without opening it. Closing it would release the locks of this process's other
+    # connections (https://www.sqlite.org/howtocorrupt.html, section 2.2).
     with suppress(OSError):
         os.mknod(path, stat.S_IFREG | 0o640)
-    # Where this is not possible, SQLite says why.
+    # If the file is inaccessible, SQLite reports that with a better message.
     with suppress(OSError):
         for each in (path, Path(f"{path}-wal"), Path(f"{path}-shm")):
             if each.exists() and each.stat().st_mode & 0o007:
@@ -251,25 +252,25 @@ def _keep_private(path: Path) -> None:
                 log.warning("everybody could read it, and no longer can", extra=fields(file=each))
 
 
-def _configure(connection: sqlite3.Connection, _: Any) -> None:
+def _configure_sqlite(connection: sqlite3.Connection, _: Any) -> None:
     """WAL lets readers and a writer work at once; FULL makes a commit survive a power cut."""
     connection.isolation_level = None
     for pragma in (f"busy_timeout={_BUSY_SECONDS * 1000:.0f}", "synchronous=FULL"):
         connection.execute(f"PRAGMA {pragma}")
     connection.execute("PRAGMA foreign_keys=ON")
-    # A batch of letters touches thousands of pages, which are written once if all fit, and go from
-    # the log into the file less often the longer the log may be (32 MB).
+    # A batch touches thousands of pages. A large cache writes each of them once, and a long log (32
+    # MB) needs fewer checkpoints.
     connection.execute("PRAGMA cache_size=-65536")
     connection.execute("PRAGMA wal_autocheckpoint=8000")
-    # What is deleted is overwritten: it is personal data.
+    # Overwrite deleted rows, because they hold personal data.
     connection.execute("PRAGMA secure_delete=ON")
     if connection.execute("PRAGMA journal_mode").fetchone() != ("wal",):
         connection.execute("PRAGMA journal_mode=WAL")
 
 
-def _begin(connection: Connection) -> None:
-    """A transaction that will write says so at once: one that reads first and then writes
-    fails without waiting when another one wrote in between."""
+def _begin_on_sqlite(connection: Connection) -> None:
+    """Take the write lock at the start of a write transaction. A transaction that reads first fails
+    without waiting if another one has written in between."""
     writes = connection.get_execution_options().get(_WRITES)
     connection.exec_driver_sql("BEGIN IMMEDIATE" if writes else "BEGIN")
 
@@ -279,7 +280,7 @@ def _begin(connection: Connection) -> None:
 
 @contextmanager
 def translated() -> Iterator[None]:
-    """Every failure of the database as ``StoreUnavailable``."""
+    """Turn every failure of the database into ``StoreUnavailable``."""
     try:
         yield
     except SQLAlchemyError as error:
@@ -303,9 +304,13 @@ def _describe(error: SQLAlchemyError) -> str:
         return str(original).partition("\n")[0] or name
     state = getattr(original, "sqlstate", None)
     if state is not None:
-        line = getattr(original.diag, "message_primary", None) if state[:2] in _HARMLESS else None
+        line = (
+            getattr(original.diag, "message_primary", None)
+            if state[:2] in _SAFE_SQLSTATES
+            else None
+        )
         return f"{line or name} (SQLSTATE {state})"
     # Without a state the message is from PostgreSQL's client library, which has no connection.
-    message = " ".join(str(original).split())[:_LONGEST]
+    message = " ".join(str(original).split())[:_MAX_MESSAGE]
     safe = isinstance(error, OperationalError) or message.startswith("invalid connection option")
     return message if safe and message else name

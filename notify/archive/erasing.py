@@ -1,12 +1,12 @@
-"""One person in the archive: what is there of them, its erasure, and the proof of that.
+"""Finds one person in the archive, erases them, and records a proof of the erasure.
 
-A letter that is erased stays as a stub for statistics: channel, reason, provider, code, template,
-batch, schedule and times. Its identity stays too, which is a digest: a copy of the letter that
-comes once more is recognised, and does not bring the person back.
+An erased letter stays as a stub for statistics: channel, reason, provider, code, template, batch,
+schedule and times. It also keeps its identity, a digest, so that a redelivered copy is recognised
+and does not bring the person back.
 
-That somebody was erased is known to who can name them, and to nobody who only has the archive: the
-proof is a digest that takes a while to compute (scrypt) with a key of this archive. Who has the
-archive can try a number in a tenth of a second, and would need decades for all of them.
+Only somebody who can name the person can find the record of the erasure. The proof is a slow digest
+(scrypt), salted with a key of this archive: trying one phone number takes a tenth of a second, and
+trying all of them would take decades.
 """
 
 import hashlib
@@ -36,28 +36,29 @@ from notify.archive.schema import (
 from notify.core.recipients import RECIPIENT_CHECKS
 from notify.recipients.spelling import digest
 
-Names: TypeAlias = Callable[[str], bool]
+NameTest: TypeAlias = Callable[[str], bool]
 """Whether a text names the person."""
 
-_PAGE: Final = 500
-_BATCH: Final = 100
-_BATCHES: Final = 1000
+_PAGE_SIZE: Final = 500
+_ROWS_PER_TRANSACTION: Final = 100
+_MAX_BATCHES: Final = 1000
 _PROOF: Final = "proof"
-_COST: Final = {"n": 1 << 15, "r": 8, "p": 1, "maxmem": 1 << 26, "dklen": 32}
-# Letters have a way of their own, labels go with them, and erasures name nobody.
-_APART: Final = ("dead_letters", "dead_labels", "meta", "erasures", "erasure_keys")
-# The texts of a letter.
+_SCRYPT_COST: Final = {"n": 1 << 15, "r": 8, "p": 1, "maxmem": 1 << 26, "dklen": 32}
+# Tables that are not scrubbed: letters and labels are erased instead, and the rest name nobody.
+_NOT_SCRUBBED: Final = ("dead_letters", "dead_labels", "meta", "erasures", "erasure_keys")
+# The columns of a letter that may name a person.
 _TEXTS: Final = (
     *("id", "recipient", "detail", "notification", "attempts", "labels", "headers", "trace"),
 )
-# What stays of a letter, if it looks as ours does: strangers may have put anything there.
+# A stub keeps these fields, but only if they match the patterns below: a foreign publisher may have
+# put anything there.
 _KEPT: Final = ("channel", "priority", "provider", "template", "batch", "schedule")
 _KEPT_OF_ATTEMPTS: Final = ("generation", "attempt", "at", "provider", "outcome", "reason", "ms")
 _CODE: Final = re.compile(r"[A-Za-z_]{0,32}[0-9]{0,6}(?:\.[0-9]{1,3}){0,2}")
-# With a letter, so that a number is none.
+# A name needs a letter, so that a phone number does not pass as one.
 _NAME: Final = re.compile(r"(?=.*[A-Za-z])[\w.\-]{1,96}")
 _TIME: Final = re.compile(r"[0-9]{4}-[0-9T:.+Z\-]{6,40}")
-_EMPTY: Final[Mapping[str, Any]] = {
+_STUB: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("id", "digest", "recipient", "recipient_key", "notification", "raw", "trace")),
     "words": None,
     "labels": "{}",
@@ -69,8 +70,11 @@ _EMPTY: Final[Mapping[str, Any]] = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Mention:
-    """A letter that names somebody. ``theirs``: it is to them, in a spelling that is none, or a
-    message that could not be understood, and is to nobody known."""
+    """A letter that names the person without having their recipient digest.
+
+    ``theirs`` is true if it is addressed to them in an invalid spelling, or if it is an unreadable
+    message without a valid recipient.
+    """
 
     seq: int
     id: str | None
@@ -79,7 +83,7 @@ class Mention:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Erasure:
-    """When, by whom, and how many letters; ``details`` are counts by place."""
+    """The record of one erasure. ``details`` count what was erased in each location."""
 
     at: datetime
     actor: str
@@ -88,89 +92,95 @@ class Erasure:
 
 
 class People(Database):
-    """What the archive has of people. A person is given by ``keys``, the digests that stand for
-    them as a recipient, and by who knows whether a text names them."""
+    """Finds and erases personal data in the archive.
+
+    Callers describe a person by ``keys``, their recipient digests, and by a predicate that says
+    whether a text names them.
+    """
 
     def letters(self, keys: Sequence[str]) -> Iterator[ArchivedLetter]:
-        """Letters to them, the earliest first."""
+        """Yield the letters addressed to the person, oldest first."""
         query = select(DEAD_LETTERS).where(DEAD_LETTERS.c.recipient_key.in_(keys))
         return (from_row(row._asdict()) for row in self._pages(query))
 
-    def mentions(self, keys: Sequence[str], names: Names) -> Iterator[Mention]:
-        """Other letters that name them. Reads the whole archive."""
+    def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:
+        """Yield the other letters that name the person. This reads the whole archive."""
         columns = DEAD_LETTERS.c
         texts = [columns[name] for name in _TEXTS]
         for row in self._pages(select(columns.seq, columns.recipient_key, columns.raw, *texts)):
             if row.recipient_key in keys:
                 continue
-            found = [_readable(row._mapping[name]) for name in _TEXTS if row._mapping[name]]
+            found = [_unescape(row._mapping[name]) for name in _TEXTS if row._mapping[name]]
             if row.raw is not None:
-                found.append(_readable(row.raw.decode("utf-8", "replace")))
+                found.append(_unescape(row.raw.decode("utf-8", "replace")))
             if names("\n".join(found)):
                 yield Mention(seq=row.seq, id=row.id, theirs=_is_theirs(row, keys, names))
 
     def _pages(self, query: Select[Any]) -> Iterator[Row[Any]]:
-        """Letters, the earliest first, a page at a time."""
+        """Yield the rows of a query on letters, oldest first, one page in each transaction."""
         after, seq = 0, DEAD_LETTERS.c.seq
         while True:
             with self.reading() as connection:
-                page = query.where(seq > after).order_by(seq).limit(_PAGE)
+                page = query.where(seq > after).order_by(seq).limit(_PAGE_SIZE)
                 rows = connection.execute(page).all()
             yield from rows
-            if len(rows) < _PAGE:
+            if len(rows) < _PAGE_SIZE:
                 return
             after = rows[-1].seq
 
-    def texts(self, names: Names) -> dict[str, int]:
-        """How many rows name them that are no letters, by table."""
-        tables = [table for table in METADATA.sorted_tables if table.name not in _APART]
-        found = {table.name: sum(1 for _ in self._named(table, names)) for table in tables}
+    def texts(self, names: NameTest) -> dict[str, int]:
+        """Count the rows that name the person in each of the other tables."""
+        tables = [table for table in METADATA.sorted_tables if table.name not in _NOT_SCRUBBED]
+        found = {table.name: sum(1 for _ in self._rows_naming(table, names)) for table in tables}
         return {name: number for name, number in found.items() if number}
 
     def files(self) -> list[str]:
         """The files that batches were sent from."""
-        query = select(BATCHES.c.source).order_by(BATCHES.c.created_at.desc()).limit(_BATCHES)
+        query = select(BATCHES.c.source).order_by(BATCHES.c.created_at.desc()).limit(_MAX_BATCHES)
         with self.reading() as connection:
             paths = {json.loads(source).get("path") for source in connection.scalars(query)}
         return sorted(str(path) for path in paths if path not in (None, "-"))
 
     def erase(self, seqs: Sequence[int]) -> int:
-        """Makes stubs of these letters, for good, in short transactions; returns how many."""
+        """Turn these letters into stubs, in short transactions, and return their number."""
         total = 0
-        for start in range(0, len(seqs), _BATCH):
+        for start in range(0, len(seqs), _ROWS_PER_TRANSACTION):
             with self.writing() as connection:
-                total += _erase(connection, seqs[start : start + _BATCH])
+                total += _erase(connection, seqs[start : start + _ROWS_PER_TRANSACTION])
         return total
 
-    def scrub(self, names: Names, without: Callable[[str], str]) -> dict[str, int]:
-        """Takes the name out of all texts that are no letters, whatever tables there are; how many
-        rows of which table. A name that is part of a key stays."""
+    def scrub(self, names: NameTest, redact: Callable[[str], str]) -> dict[str, int]:
+        """Remove the person's name from all other tables, except from primary keys.
+
+        Returns the number of changed rows by table.
+        """
         changed: dict[str, int] = {}
         for table in METADATA.sorted_tables:
-            if table.name in _APART:
+            if table.name in _NOT_SCRUBBED:
                 continue
-            rows = [(key, texts) for key, texts in self._named(table, names) if texts]
-            for start in range(0, len(rows), _BATCH):
+            rows = [(key, texts) for key, texts in self._rows_naming(table, names) if texts]
+            for start in range(0, len(rows), _ROWS_PER_TRANSACTION):
                 with self.writing() as connection:
-                    for key, texts in rows[start : start + _BATCH]:
-                        new = {name: _rewritten(text, without) for name, text in texts.items()}
+                    for key, texts in rows[start : start + _ROWS_PER_TRANSACTION]:
+                        new = {name: _redact_text(text, redact) for name, text in texts.items()}
                         keys = zip(table.primary_key.columns, key, strict=True)
-                        here = [column == value for column, value in keys]
-                        connection.execute(update(table).where(*here).values(new))
+                        this_row = [column == value for column, value in keys]
+                        connection.execute(update(table).where(*this_row).values(new))
             changed |= {table.name: len(rows)} if rows else {}
         return changed
 
-    def _named(
-        self, table: Table, names: Names
+    def _rows_naming(
+        self, table: Table, names: NameTest
     ) -> Iterator[tuple[tuple[Any, ...], dict[str, str]]]:
-        """Key of each row that names the person, and the texts that do and are no part of it."""
+        """Yield the primary key of each row that names the person, with the non-key texts that
+        do."""
         keys = list(table.primary_key.columns)
         texts = [each for each in table.columns if isinstance(each.type, String)]
         with self.reading() as connection:
-            query = select(*keys, *texts).execution_options(yield_per=_BATCH)
+            query = select(*keys, *texts).execution_options(yield_per=_ROWS_PER_TRANSACTION)
             for row in connection.execute(query):
                 values = zip(texts, row[len(keys) :], strict=True)
-                found = [(each, text) for each, text in values if text and names(_readable(text))]
+                found = [(each, text) for each, text in values if text and names(_unescape(text))]
                 if found:
                     changing = {each.name: text for each, text in found if not each.primary_key}
                     yield tuple(row[: len(keys)]), changing
@@ -178,7 +188,7 @@ class People(Database):
     def note_erasure(
         self, person: str, actor: str, letters: int, details: Mapping[str, int]
     ) -> None:
-        """``person`` stands for channel and recipient; it is not stored."""
+        """Record an erasure. ``person`` identifies channel and recipient, and is not stored."""
         values = {
             "at": micros(datetime.now(UTC)),
             "actor": clean(actor),
@@ -190,7 +200,7 @@ class People(Database):
             connection.execute(insert(ERASURES).values(values))
 
     def erasures(self, limit: int = 1000, *, person: str | None = None) -> list[Erasure]:
-        """The latest first; perhaps only those of one."""
+        """Return the erasures, of everybody or of one person, newest first."""
         query = select(ERASURES).order_by(ERASURES.c.seq.desc()).limit(limit)
         if person is not None:
             query = query.where(ERASURES.c.proof == self._proof(person))
@@ -206,31 +216,31 @@ class People(Database):
             ]
 
     def _proof(self, person: str) -> str:
-        """By a key that is made once for each archive."""
+        """Compute the person's digest, creating the archive's key on first use."""
         query = select(ERASURE_KEYS.c.value).where(ERASURE_KEYS.c.name == _PROOF)
         with self.reading() as connection:
             key = connection.execute(query).scalar()
         if key is None:
-            on = postgresql if self.dialect == "postgresql" else sqlite
-            new = on.insert(ERASURE_KEYS).values(name=_PROOF, value=secrets.token_hex(32))
+            dialect = postgresql if self.dialect == "postgresql" else sqlite
+            new = dialect.insert(ERASURE_KEYS).values(name=_PROOF, value=secrets.token_hex(32))
             with self.writing() as connection:
                 connection.execute(new.on_conflict_do_nothing())
                 key = connection.execute(query).scalar_one()
         return hashlib.scrypt(
-            person.encode(errors="replace"), salt=bytes.fromhex(key), **_COST
+            person.encode(errors="replace"), salt=bytes.fromhex(key), **_SCRYPT_COST
         ).hex()
 
 
-def _is_theirs(row: Row[Any], keys: Sequence[str], names: Names) -> bool:
-    """What somebody else could get is that one's, however much of the name is part of theirs."""
+def _is_theirs(row: Row[Any], keys: Sequence[str], names: NameTest) -> bool:
+    """A letter to another valid recipient is not the person's, even if it contains their name."""
     recipient = (row.recipient or "").strip()
     if any(problem(recipient) is None for problem in RECIPIENT_CHECKS.values()):
         return any(digest(channel, recipient) in keys for channel in RECIPIENT_CHECKS)
     return row.notification is None or names(recipient)
 
 
-def _readable(text: str) -> str:
-    """JSON as it reads: what is not ASCII is written as escapes in it."""
+def _unescape(text: str) -> str:
+    """Undo JSON's escapes, which would hide a name that is not ASCII."""
     if "\\" not in text:
         return text
     try:
@@ -240,10 +250,10 @@ def _readable(text: str) -> str:
 
 
 def _erase(connection: Connection, seqs: Sequence[int]) -> int:
-    """Replays first, as whoever notes their results does: so no two wait for each other."""
-    mine = REPLAY_LETTERS.c.dead_seq.in_(seqs)
-    replays = select(REPLAY_LETTERS.c.batch).where(mine)
-    connection.execute(update(REPLAY_LETTERS).where(mine).values(id=None, note=""))
+    """Turn letters into stubs. Replays are locked first, as a replay does, to avoid a deadlock."""
+    of_letters = REPLAY_LETTERS.c.dead_seq.in_(seqs)
+    replays = select(REPLAY_LETTERS.c.batch).where(of_letters)
+    connection.execute(update(REPLAY_LETTERS).where(of_letters).values(id=None, note=""))
     corrected = update(BATCHES).where(BATCHES.c.name.in_(replays))
     connection.execute(corrected.values(corrections=None))
     columns = DEAD_LETTERS.c
@@ -251,48 +261,48 @@ def _erase(connection: Connection, seqs: Sequence[int]) -> int:
     query = select(columns.seq, columns.attempts, columns.code, *names)
     found = connection.execute(query.where(columns.seq.in_(seqs)).with_for_update()).all()
     for row in found:
-        values = {name: _as_ours(_NAME, getattr(row, name)) for name in _KEPT}
-        values["attempts"] = json.dumps([_stripped(each) for each in json.loads(row.attempts)])
-        values["code"] = _as_ours(_CODE, row.code)
+        values = {name: _if_matching(_NAME, getattr(row, name)) for name in _KEPT}
+        values["attempts"] = json.dumps([_strip_attempt(each) for each in json.loads(row.attempts)])
+        values["code"] = _if_matching(_CODE, row.code)
         change = update(DEAD_LETTERS).where(columns.seq == row.seq)
-        connection.execute(change.values({**_EMPTY, **values}))
+        connection.execute(change.values({**_STUB, **values}))
     connection.execute(delete(LABELS).where(LABELS.c.dead_seq.in_(seqs)))
     return len(found)
 
 
-def _stripped(attempt: Mapping[str, Any]) -> dict[str, Any]:
-    """Without what a provider said, which may quote the recipient or the text."""
+def _strip_attempt(attempt: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an attempt without the provider's answer, which may quote recipient or text."""
     kept = {
         name: value
         for name in _KEPT_OF_ATTEMPTS
         if isinstance(value := attempt.get(name), int)
-        or _as_ours(_NAME, value)
-        or _as_ours(_TIME, value)
+        or _if_matching(_NAME, value)
+        or _if_matching(_TIME, value)
     }
-    return kept | {"detail": "", "code": _as_ours(_CODE, attempt.get("code")) or ""}
+    return kept | {"detail": "", "code": _if_matching(_CODE, attempt.get("code")) or ""}
 
 
-def _as_ours(pattern: re.Pattern[str], value: Any) -> str | None:
-    """The value, if it can be nothing else."""
+def _if_matching(pattern: re.Pattern[str], value: Any) -> str | None:
+    """Return the value if it is a string that matches the pattern, else None."""
     return value if isinstance(value, str) and value and pattern.fullmatch(value) else None
 
 
-def _rewritten(text: str, without: Callable[[str], str]) -> str:
-    """The text without the name; JSON stays JSON, in ASCII."""
+def _redact_text(text: str, redact: Callable[[str], str]) -> str:
+    """Remove the name from a text. JSON stays valid JSON in ASCII."""
     try:
         value = json.loads(text)
     except ValueError:
-        return str(clean(without(text)))
-    return json.dumps(_changed(value, without), separators=(",", ":"))
+        return str(clean(redact(text)))
+    return json.dumps(_redact_json(value, redact), separators=(",", ":"))
 
 
-def _changed(value: Any, change: Callable[[str], str]) -> Any:
+def _redact_json(value: Any, change: Callable[[str], str]) -> Any:
     if isinstance(value, str):
         return change(value)
     if isinstance(value, int | float):
-        # A number can be a telephone's.
+        # A number may be a phone number.
         text = str(value)
         return value if (changed := change(text)) == text else changed
     if isinstance(value, dict):
-        return {change(name): _changed(item, change) for name, item in value.items()}
-    return [_changed(item, change) for item in value] if isinstance(value, list) else value
+        return {change(name): _redact_json(item, change) for name, item in value.items()}
+    return [_redact_json(item, change) for item in value] if isinstance(value, list) else value

@@ -1,7 +1,7 @@
-"""Dead letters in the archive, and what they are found by.
+"""Converts dead letters to rows and back.
 
-A letter's row has its own fields and, beside them, what is searched for: the last attempt's code,
-the template, what its id or labels name, who it is to (as a digest), and its words.
+A row holds the letter's own fields, and derived columns for searching: the last attempt's code, the
+template, the batch and schedule, a digest of the recipient, and the searchable text.
 """
 
 import json
@@ -18,7 +18,7 @@ OPEN: Final = "open"
 REPLAYED: Final = "replayed"
 ERASED: Final = "erased"
 
-# A letter's fields that are stored as they are, cut to what an index takes, as JSON, as times.
+# A letter's fields by how they are stored: unchanged, cut to fit an index, as JSON, as times.
 _PLAIN: Final = (
     *("id", "generation", "attempt", "digest", "priority", "recipient", "detail", "raw", "trace"),
 )
@@ -26,9 +26,9 @@ _INDEXED: Final = ("channel", "provider", "reason")
 _JSON: Final = ("notification", "attempts", "labels", "headers")
 _TIMES: Final = ("first_queued", "dead_at")
 
-_LONGEST_NAME: Final = 64
-_LONGEST_VALUE: Final = 256
-_LONGEST_WORDS: Final = 4000
+_MAX_NAME: Final = 64
+_MAX_VALUE: Final = 256
+_MAX_WORDS: Final = 4000
 _ROW: Final = re.compile(r"(.+):[0-9]+")
 _OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9][a-z0-9_-]*):.+")
 # A row of a schedule's audience: its batch is named after the schedule and the planned instant.
@@ -44,9 +44,9 @@ _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 class ArchivedLetter:
     """A dead letter in the archive.
 
-    ``count`` is how often a message without an id was seen, as far as it can be known: a
-    message that comes twice because of a crash counts twice. ``code`` is the last attempt's,
-    ``batch`` and ``schedule`` are what its id or its labels name.
+    ``count`` is how often a message without an id was seen; a redelivery after a crash counts too.
+    ``code`` is from the last attempt. ``batch`` and ``schedule`` are derived from the id or the
+    labels.
     """
 
     seq: int
@@ -61,7 +61,7 @@ class ArchivedLetter:
 
 
 def to_rows(letters: Iterable[DeadLetter], now: datetime) -> list[dict[str, Any]]:
-    """One row for each identity, the first letter of each. Never raises for what is in one."""
+    """Return one row for each identity, from its first letter. No content makes this raise."""
     rows: dict[str, dict[str, Any]] = {}
     for letter in letters:
         key = identity(letter)
@@ -86,17 +86,17 @@ def _to_row(letter: DeadLetter) -> dict[str, Any]:
     recipient = letter.recipient
     return {
         **{name: clean(getattr(letter, name)) for name in _PLAIN},
-        **{name: clean(getattr(letter, name), _LONGEST_VALUE) for name in _INDEXED},
+        **{name: clean(getattr(letter, name), _MAX_VALUE) for name in _INDEXED},
         **{name: _to_json(getattr(letter, name)) for name in _JSON},
         **{name: micros(getattr(letter, name)) for name in _TIMES},
         "count": 1,
         "state": OPEN,
         "code": _text(last.get("code")),
         "template": _text(content.get("template")),
-        "batch": batch_of(letter),
-        "schedule": schedule_of(letter.id),
+        "batch": _batch_of(letter),
+        "schedule": _schedule_of(letter.id),
         "recipient_key": None if recipient is None else digest(letter.channel or "", recipient),
-        "words": clean(words[:_LONGEST_WORDS].casefold()),
+        "words": clean(words[:_MAX_WORDS].casefold()),
     }
 
 
@@ -104,28 +104,28 @@ def from_row(row: Mapping[str, Any]) -> ArchivedLetter:
     values = {name: row[name] for name in (*_PLAIN, "channel", "reason")}
     values |= {name: None if row[name] is None else json.loads(row[name]) for name in _JSON}
     values |= {name: instant(row[name]) for name in _TIMES}
-    found = ("seq", "count", "state", "code", "template", "batch", "schedule")
+    columns = ("seq", "count", "state", "code", "template", "batch", "schedule")
     return ArchivedLetter(
         letter=DeadLetter(**values | {"attempts": tuple(values["attempts"])}),
         archived_at=instant(row["archived_at"]),
-        **{name: row[name] for name in found},
+        **{name: row[name] for name in columns},
     )
 
 
-def batch_of(letter: DeadLetter) -> str | None:
-    """An id like ``file-2f1c:17`` names its batch and row; any other, the label ``batch``."""
+def _batch_of(letter: DeadLetter) -> str | None:
+    """Return the batch from an id like ``file-2f1c:17``, or else from the label ``batch``."""
     row = _ROW.fullmatch(letter.id or "")
     return row[1] if row else _text(letter.labels.get("batch"))
 
 
-def schedule_of(id: str | None) -> str | None:
+def _schedule_of(id: str | None) -> str | None:
     """The schedule whose occurrence has this id, or whose audience has this row."""
     occurrence = _OCCURRENCE.fullmatch(id or "") or _AUDIENCE.fullmatch(id or "")
     return occurrence[1] if occurrence else None
 
 
 def label_rows(row: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """What is searched for of the labels of a new letter, which has got its number."""
+    """Return the rows of the label table for a letter that has just got its ``seq``."""
     labels = {label_pair(*label) for label in json.loads(row["labels"]).items()}
     return [
         {"name": name, "value": value, "dead_at": row["dead_at"], "dead_seq": row["seq"]}
@@ -134,25 +134,25 @@ def label_rows(row: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def label_pair(name: str, value: str) -> tuple[str, str]:
-    """As they are searched for."""
-    return clean(name, _LONGEST_NAME), clean(value, _LONGEST_VALUE)
+    """Return a label's name and value as the label table stores them."""
+    return clean(name, _MAX_NAME), clean(value, _MAX_VALUE)
 
 
 def _text(value: Any) -> str | None:
-    return clean(value, _LONGEST_VALUE) if isinstance(value, str) and value else None
+    return clean(value, _MAX_VALUE) if isinstance(value, str) and value else None
 
 
 def _to_json(value: Any) -> str | None:
     return None if value is None else _encode(value)
 
 
-def clean(value: Any, longest: int | None = None) -> Any:
-    """Text that every database takes: no NUL, no half of a surrogate pair. Others as they are."""
+def clean(value: Any, max_length: int | None = None) -> Any:
+    """Replace NUL and lone surrogates, which databases reject. Other types pass unchanged."""
     if not isinstance(value, str):
         return value
     if not value.isascii() or "\x00" in value:
         value = value.replace("\x00", "\ufffd").encode(errors="replace").decode()
-    return value[:longest]
+    return value[:max_length]
 
 
 @overload
@@ -164,6 +164,7 @@ def micros(time: None) -> None: ...
 
 
 def micros(time: datetime | None) -> int | None:
+    """Convert a time to microseconds since 1970, as the tables store it."""
     return None if time is None else (time - _EPOCH) // _MICROSECOND
 
 
@@ -176,4 +177,5 @@ def instant(value: None) -> None: ...
 
 
 def instant(value: int | None) -> datetime | None:
+    """Convert microseconds since 1970 to a time in UTC."""
     return None if value is None else _EPOCH + value * _MICROSECOND

@@ -1,7 +1,7 @@
-"""Deleting dead letters for good: by age, by number, by what they are.
+"""Purges dead letters by age and by number, as ``[archive]`` in the configuration says.
 
-As ``[archive]`` in the configuration says, the archiver does so beside its work, at a pace that
-nobody notices. Several archivers may: each deletes what it still finds.
+The archiver does this in a background thread, slowly enough not to delay its work. Several
+archivers may purge at once: each deletes what it still finds.
 """
 
 import logging
@@ -19,29 +19,29 @@ from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
 
-_FIRST: Final = 30.0
-_EVERY: Final = 3600.0
-# Between two short transactions.
+_FIRST_DELAY: Final = 30.0
+_INTERVAL: Final = 3600.0
+# The pause between two transactions of a purge.
 _PAUSE: Final = 0.25
-# What is cut short when the archiver stops is gone on with after its next start.
-_GRACE: Final = 5.0
+# How long a stopping archiver waits for the thread. Its next start resumes the purge.
+_STOP_TIMEOUT: Final = 5.0
 
 
 def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
-    """One for each limit; what any of them dooms goes."""
+    """Return one purge for each configured limit."""
     open_before = now - timedelta(seconds=settings.keep_open)
-    found = []
+    purges = []
     if settings.keep is not None:
         before = now - timedelta(seconds=settings.keep)
-        found.append(Purge(wanted=Filter(), before=before, open_before=open_before))
+        purges.append(Purge(wanted=Filter(), before=before, open_before=open_before))
     if settings.keep_most is not None:
-        found.append(Purge(wanted=Filter(), keep=settings.keep_most, open_before=open_before))
-    return found
+        purges.append(Purge(wanted=Filter(), keep=settings.keep_most, open_before=open_before))
+    return purges
 
 
 def purge(store: Store, settings: ArchiveSettings, now: datetime, stop: Callable[[], bool]) -> int:
-    """Deletes what is doomed, until ``stop``, which is asked between two short transactions;
-    returns how many letters. Raises ``StoreUnavailable``."""
+    """Run the configured purges until ``stop`` returns true, and return the number of deleted
+    letters. Raises ``StoreUnavailable``."""
     total = 0
     for plan in plans(settings, now):
         total += store.purge(plan, stop)
@@ -56,16 +56,16 @@ def purge(store: Store, settings: ArchiveSettings, now: datetime, stop: Callable
 def purging(
     store: Store, settings: ArchiveSettings, stop: threading.Event, on_purged: Callable[[int], None]
 ) -> Iterator[None]:
-    """Purges ``first`` seconds from now and then once an hour, in a thread, until ``stop``.
+    """Purge in a thread, shortly after the start and then hourly, until ``stop`` is set.
 
-    ``on_purged`` is told how many letters went. Whatever goes wrong is logged, and tried again an
-    hour later.
+    ``on_purged`` gets the number of deleted letters. A failure is logged, and the purge is tried
+    again an hour later.
     """
 
     def run() -> None:
-        pause = _FIRST
+        pause = _FIRST_DELAY
         while not stop.wait(pause):
-            pause = _EVERY
+            pause = _INTERVAL
             try:
                 on_purged(purge(store, settings, datetime.now(UTC), lambda: stop.wait(_PAUSE)))
             except NotifyError as error:
@@ -81,4 +81,4 @@ def purging(
     finally:
         stop.set()
         if settings.limited:
-            thread.join(_GRACE)
+            thread.join(_STOP_TIMEOUT)

@@ -1,4 +1,4 @@
-"""The tables of the archive's database, in what every SQL database understands.
+"""The tables of the archive, in types that both SQLite and PostgreSQL have.
 
 Times are microseconds since 1970 in UTC; structured values are JSON in ASCII.
 """
@@ -25,17 +25,17 @@ METADATA: Final = MetaData()
 SERIAL: Final = BigInteger().with_variant(Integer, "sqlite")
 
 
-def _searched(length: int | None = None) -> String:
-    """Ordered by bytes in every database, whatever language the database speaks."""
+def _indexed_text(length: int | None = None) -> String:
+    """Return a string type that sorts by bytes, whatever the database's locale is."""
     kind = Text if length is None else String
     return kind(length).with_variant(kind(length, collation="C"), "postgresql")
 
 
 def _sparse_index(name: str) -> Index:
-    """Costs nothing for letters without the value."""
-    there = column(name).is_not(None)
+    """Return a partial index, which costs nothing for letters without a value in the column."""
+    has_value = column(name).is_not(None)
     return Index(
-        f"dead_letters_{name}", name, "dead_at", sqlite_where=there, postgresql_where=there
+        f"dead_letters_{name}", name, "dead_at", sqlite_where=has_value, postgresql_where=has_value
     )
 
 
@@ -50,16 +50,16 @@ DEAD_LETTERS: Final = Table(
     "dead_letters",
     METADATA,
     Column("seq", SERIAL, primary_key=True, autoincrement=True),
-    Column("identity", _searched(64), nullable=False, unique=True),
-    Column("id", _searched(128)),
+    Column("identity", _indexed_text(64), nullable=False, unique=True),
+    Column("id", _indexed_text(128)),
     Column("generation", Integer, nullable=False),
     Column("attempt", Integer, nullable=False),
     Column("digest", Text),
-    Column("channel", _searched()),
+    Column("channel", _indexed_text()),
     Column("priority", Text),
     Column("recipient", Text),
-    Column("provider", _searched()),
-    Column("reason", _searched(), nullable=False),
+    Column("provider", _indexed_text()),
+    Column("reason", _indexed_text(), nullable=False),
     Column("detail", Text, nullable=False),
     Column("notification", Text),
     Column("attempts", Text, nullable=False),
@@ -71,13 +71,13 @@ DEAD_LETTERS: Final = Table(
     Column("dead_at", BigInteger, nullable=False),
     Column("archived_at", BigInteger, nullable=False),
     Column("count", Integer, nullable=False),
-    Column("state", _searched(16), nullable=False),
-    # From here on: what is searched for, see ``letters``.
-    Column("code", _searched()),
-    Column("template", _searched()),
-    Column("batch", _searched()),
-    Column("schedule", _searched()),
-    Column("recipient_key", _searched(32)),
+    Column("state", _indexed_text(16), nullable=False),
+    # The remaining columns are derived for searching: see ``letters``.
+    Column("code", _indexed_text()),
+    Column("template", _indexed_text()),
+    Column("batch", _indexed_text()),
+    Column("schedule", _indexed_text()),
+    Column("recipient_key", _indexed_text(32)),
     Column("words", Text),
     Index("dead_letters_id", "id"),
     Index("dead_letters_dead_at", "dead_at"),
@@ -91,12 +91,12 @@ DEAD_LETTERS: Final = Table(
     sqlite_autoincrement=True,
 )
 
-# A label knows when its letter died, so that a list by label needs no sorting.
+# Each label repeats its letter's ``dead_at``, so that a list by label needs no sorting.
 LABELS: Final = Table(
     "dead_labels",
     METADATA,
-    Column("name", _searched(64), primary_key=True),
-    Column("value", _searched(256), primary_key=True),
+    Column("name", _indexed_text(64), primary_key=True),
+    Column("value", _indexed_text(256), primary_key=True),
     Column("dead_at", BigInteger, primary_key=True),
     Column("dead_seq", SERIAL, ForeignKey("dead_letters.seq"), primary_key=True),
     Index("dead_labels_dead_seq", "dead_seq"),
@@ -115,15 +115,15 @@ REVEALS: Final = Table(
     sqlite_autoincrement=True,
 )
 
-# How far a batch has come, and who runs it. A replay of dead letters is one too.
+# The progress and the owner of each batch. A replay of dead letters is a batch too.
 BATCHES: Final = Table(
     "batches",
     METADATA,
     Column("name", String(96), primary_key=True),
     Column("state", String(32), nullable=False),
-    # Where its rows come from: what people may see, in JSON.
+    # The source of its rows, as JSON that may be shown to people.
     Column("source", Text, nullable=False),
-    # A recipient or text that a replay corrects, until it is over.
+    # The corrected recipient or text of a replay, kept until the replay ends.
     Column("corrections", Text),
     Column("fingerprint", Text, nullable=False),
     Column("rate", Double, nullable=False),
@@ -141,8 +141,7 @@ BATCHES: Final = Table(
     Index("batches_created_at", "created_at"),
 )
 
-# Rows of which more is to be known than their number: an id of their own, or why they were not
-# published.
+# The rows of a batch that have an id of their own, or an error that kept them unpublished.
 BATCH_ROWS: Final = Table(
     "batch_rows",
     METADATA,
@@ -152,15 +151,15 @@ BATCH_ROWS: Final = Table(
     Column("error", Text),
 )
 
-# The letters of a replay, fixed when it begins. Which generation of an id a letter becomes is said
-# once, whoever replays it: that is the unique index.
+# The letters of a replay, fixed when it begins. The unique index lets only one replay take each
+# generation of an id.
 _TAKEN: Final = column("generation").is_not(None)
 REPLAY_LETTERS: Final = Table(
     "replay_letters",
     METADATA,
     Column("batch", String(96), ForeignKey("batches.name"), primary_key=True),
     Column("number", BigInteger, primary_key=True),
-    # The letter may be purged later.
+    # This is no foreign key, because the letter may be purged later.
     Column("dead_seq", BigInteger, nullable=False),
     Column("id", String(128)),
     Column("generation", Integer),
@@ -179,7 +178,7 @@ REPLAY_LETTERS: Final = Table(
     ),
 )
 
-# That somebody was erased; ``People`` says how it is known.
+# The record that a person was erased; ``erasing`` explains the proof.
 ERASURES: Final = Table(
     "erasures",
     METADATA,

@@ -1,8 +1,8 @@
-"""Which dead letters are meant, and the query that finds them by one index.
+"""Turns a filter into queries that find or count dead letters through one index.
 
-SQLite knows nothing of how often a value occurs, so the query tells it where to begin: with the
-condition that leaves the least to look at. The others are written so that no index fits them.
-PostgreSQL gets the same: it has its statistics, but trusts them where a list is short.
+SQLite does not know how often a value occurs, so we choose the most selective index for it and
+write the other conditions so that no index fits them. PostgreSQL gets the same queries: it has
+statistics, but relies on them too much when a query has a small limit.
 """
 
 from collections import Counter
@@ -35,9 +35,9 @@ from notify.core.notification import CHANNELS
 from notify.errors import NotFound
 from notify.recipients.spelling import digest
 
-# What a search can begin with, the narrowest first as a rule; channel and reason have an index
-# together.
-BEGINNINGS: Final = {
+# The indexes that can drive a search, with their fields, from the usually most selective to the
+# least. Channel and reason share an index.
+INDEXES: Final = {
     "id": ("id",),
     "recipient": ("recipient",),
     "labels": ("labels",),
@@ -45,12 +45,12 @@ BEGINNINGS: Final = {
     "channel, reason": ("channel", "reason"),
     **{name: (name,) for name in ("provider", "state")},
 }
-_EQUAL: Final = (
+_EXACT_FIELDS: Final = (
     *("id", "batch", "schedule", "template", "code", "channel", "reason", "provider", "state"),
 )
-_MOST: Final = 2**63 - 1
-# What has more is not narrow. So many entries of an index are counted in a millisecond.
-_MANY: Final = 5000
+_MAX_OFFSET: Final = 2**63 - 1
+# Counting an index's entries stops here, which takes about a millisecond.
+_MAX_COUNTED: Final = 5000
 
 COUNTABLE: Final = (
     *("reason", "provider", "channel", "code", "template", "batch", "schedule", "state"),
@@ -58,21 +58,22 @@ COUNTABLE: Final = (
 )
 SPANS: Final = {"day": 86_400, "hour": 3_600}
 LABEL: Final = "label."
-# An index of these has only the letters with a value.
+# These columns have partial indexes, which hold only the letters with a value.
 _SPARSE: Final = ("code", "template", "batch", "schedule")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Filter:
-    """Dead letters that match all of what is given; ``since`` <= dead_at < ``until``.
+    """Selects the dead letters that match all given fields, with ``since <= dead_at < until``.
 
-    An empty value means: without one. ``recipient`` matches however it is written; ``labels`` are
-    names and values, all of which a letter must have. ``text`` stands somewhere in subject, body,
-    data or detail, in capital or small letters, within a word too: every letter that matches the
-    rest is looked at. ``begin``, one of ``BEGINNINGS``, is where the search begins; it is found
-    out where it is not given. The others concern lists only: ``limit`` and ``offset``, or
-    ``after``, the number of the last letter of the page before; ``oldest`` first.
+    An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
+    must have all ``labels``. ``text`` is a case-insensitive substring of subject, body, data or
+    detail; it has no index, so every letter that matches the rest is read. ``index`` forces one of
+    ``INDEXES`` instead of the most selective one.
+
+    The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
+    of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
     """
 
     channel: str | None = None
@@ -89,7 +90,7 @@ class Filter:
     text: str | None = None
     since: datetime | None = None
     until: datetime | None = None
-    begin: str | None = None
+    index: str | None = None
     limit: int | None = 50
     offset: int = 0
     after: int | None = None
@@ -97,71 +98,74 @@ class Filter:
 
 
 class Search:
-    """A filter as queries. ``begin`` is where they begin, "" where no index helps."""
+    """Builds the queries for a filter. ``index`` is the one that drives them; "" if none helps."""
 
     def __init__(self, connection: Connection, wanted: Filter) -> None:
-        self._wanted = wanted
+        self._filter = wanted
         self._labels = wanted.labels
-        self.begin = wanted.begin or self._narrowest(connection)
+        self.index = wanted.index or self._choose_index(connection)
         letters = DEAD_LETTERS.c
         self._source: FromClause = DEAD_LETTERS
-        self._when: ColumnElement[int] = letters.dead_at
+        self._dead_at: ColumnElement[int] = letters.dead_at
         self._seq: ColumnElement[int] = letters.seq
-        if self.begin == "labels":
+        if self.index == "labels":
             self._source = LABELS.join(DEAD_LETTERS, LABELS.c.dead_seq == letters.seq)
-            self._when, self._seq = LABELS.c.dead_at, LABELS.c.dead_seq
-        self._conditions = self._written()
+            self._dead_at, self._seq = LABELS.c.dead_at, LABELS.c.dead_seq
+        self._conditions = self._build_conditions()
 
     @property
-    def is_by_time_alone(self) -> bool:
-        """Whether letters are meant whatever they are; those without a value are something too."""
+    def has_only_time_range(self) -> bool:
+        """Whether the filter has no condition except its time range."""
         return not self._conditions
 
     def letters(self, *columns: Any) -> Select[Any]:
-        """These columns of all that are meant."""
+        """Select these columns of all matching letters."""
         query = select(*columns).select_from(self._source)
-        return query.where(*self._conditions, *self.within(self._when))
+        return query.where(*self._conditions, *self.within(self._dead_at))
 
     def page(self, *columns: Any) -> Select[Any]:
-        """The same in order, and as many as the filter says."""
-        wanted, query = self._wanted, self.letters(*columns)
+        """Select these columns in the filter's order, with its limit and offset."""
+        wanted, query = self._filter, self.letters(*columns)
         if wanted.oldest:
-            query = query.order_by(self._when, self._seq)
+            query = query.order_by(self._dead_at, self._seq)
         else:
-            query = query.order_by(self._when.desc(), self._seq.desc())
+            query = query.order_by(self._dead_at.desc(), self._seq.desc())
         query = query.limit(wanted.limit)
-        return query.offset(min(wanted.offset, _MOST)) if wanted.offset else query
+        return query.offset(min(wanted.offset, _MAX_OFFSET)) if wanted.offset else query
 
     def beyond(self, dead_at: int, seq: int) -> ColumnElement[bool]:
-        """What comes after this letter in that order."""
-        if self._wanted.oldest:
-            later = or_(self._when > dead_at, self._seq > seq)
-            return and_(self._when >= dead_at, later)
-        return and_(self._when <= dead_at, or_(self._when < dead_at, self._seq < seq))
+        """Return the condition for letters that follow this one in the filter's order."""
+        if self._filter.oldest:
+            later = or_(self._dead_at > dead_at, self._seq > seq)
+            return and_(self._dead_at >= dead_at, later)
+        return and_(self._dead_at <= dead_at, or_(self._dead_at < dead_at, self._seq < seq))
 
-    def within(self, when: ColumnElement[int]) -> list[ColumnElement[bool]]:
-        since, until = self._wanted.since, self._wanted.until
-        found = [] if since is None else [when >= micros(since)]
-        return found if until is None else [*found, when < micros(until)]
+    def within(self, dead_at: ColumnElement[int]) -> list[ColumnElement[bool]]:
+        """Return the conditions for the filter's time range."""
+        since, until = self._filter.since, self._filter.until
+        found = [] if since is None else [dead_at >= micros(since)]
+        return found if until is None else [*found, dead_at < micros(until)]
 
-    def _written(self) -> list[ColumnElement[bool]]:
-        wanted, letters = self._wanted, DEAD_LETTERS.c
-        first = BEGINNINGS.get(self.begin, ())
+    def _build_conditions(self) -> list[ColumnElement[bool]]:
+        wanted, letters = self._filter, DEAD_LETTERS.c
+        index_fields = INDEXES.get(self.index, ())
 
         def column(name: str, field: str) -> ColumnElement[Any]:
-            """Without an index, unless the search begins with it."""
-            begins = field in first and getattr(wanted, field)
-            return letters[name] if begins else func.coalesce(letters[name], "")
+            """Wrap the column so that no index fits it, unless its index is the chosen one."""
+            indexed = field in index_fields and getattr(wanted, field)
+            return letters[name] if indexed else func.coalesce(letters[name], "")
 
         found = [
             column(name, name) == clean(value)
-            for name in _EQUAL
+            for name in _EXACT_FIELDS
             if (value := getattr(wanted, name)) is not None
         ]
         if wanted.recipient is not None:
-            found.append(column("recipient_key", "recipient").in_(_keys(wanted.recipient)))
+            found.append(
+                column("recipient_key", "recipient").in_(_recipient_keys(wanted.recipient))
+            )
         for number, label in enumerate(self._labels):
-            if number == 0 and self.begin == "labels":
+            if number == 0 and self.index == "labels":
                 found += _is_label(LABELS, label)
             else:
                 other = LABELS.alias()
@@ -172,20 +176,20 @@ class Search:
             found.append(_Position(letters.words, literal(text, Text)) > 0)
         return found
 
-    def _narrowest(self, connection: Connection) -> str:
-        """With what to begin; of the labels, the rarest becomes the first."""
-        wanted = self._wanted
+    def _choose_index(self, connection: Connection) -> str:
+        """Return the most selective index, and sort the labels so that the rarest is first."""
+        wanted = self._filter
         found = [
             name
-            for name, fields in BEGINNINGS.items()
+            for name, fields in INDEXES.items()
             if any(getattr(wanted, field) for field in fields)
         ]
         if "id" in found or len(found) + len(wanted.labels[1:]) < 2:
             return next(iter(found), "")
 
         def size(query: Select[Any]) -> int:
-            some = query.limit(_MANY).subquery()
-            return int(connection.execute(select(func.count()).select_from(some)).scalar_one())
+            subset = query.limit(_MAX_COUNTED).subquery()
+            return int(connection.execute(select(func.count()).select_from(subset)).scalar_one())
 
         sizes = {name: size(self._entries(name)) for name in found if name != "labels"}
         if wanted.labels:
@@ -196,21 +200,21 @@ class Search:
             }
             self._labels = tuple(sorted(labels, key=labels.__getitem__))
             sizes["labels"] = min(labels.values())
-        # Of those that have many, the one that has the fewest as a rule.
+        # In a tie, the index that is usually more selective wins.
         return min(found, key=sizes.__getitem__)
 
-    def _entries(self, begin: str) -> Select[Any]:
-        """What a search would look at that began so."""
-        wanted, letters = self._wanted, DEAD_LETTERS.c
+    def _entries(self, index: str) -> Select[Any]:
+        """Select the entries that a search through this index would read."""
+        wanted, letters = self._filter, DEAD_LETTERS.c
         query = select(letters.dead_at).where(*self.within(letters.dead_at))
-        if begin == "recipient":
-            return query.where(letters.recipient_key.in_(_keys(wanted.recipient or "")))
-        given = {name: getattr(wanted, name) for name in BEGINNINGS[begin]}
-        return query.where(*(letters[name] == clean(each) for name, each in given.items() if each))
+        if index == "recipient":
+            return query.where(letters.recipient_key.in_(_recipient_keys(wanted.recipient or "")))
+        values = {name: getattr(wanted, name) for name in INDEXES[index]}
+        return query.where(*(letters[name] == clean(each) for name, each in values.items() if each))
 
 
 def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, int]:
-    """The most first, days and hours in their order; "" where there is no value."""
+    """Count letters by a field: days and hours in their order, otherwise largest count first."""
     if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
         known = ", ".join((*COUNTABLE, *SPANS, f"{LABEL}NAME"))
         raise NotFound(f"{field}: must be one of {known}")
@@ -226,7 +230,7 @@ def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, in
     if field.startswith(LABEL):
         name, _ = label_pair(field.removeprefix(LABEL), "")
         labels = LABELS.alias("counted")
-        if search.is_by_time_alone:
+        if search.has_only_time_range:
             query = select(labels.c.value, number).where(*search.within(labels.c.dead_at))
         else:
             query = search.letters(labels.c.value, number)
@@ -235,7 +239,7 @@ def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, in
     else:
         column = DEAD_LETTERS.c[field]
         query = search.letters(column, number).group_by(column)
-        if field not in _SPARSE or search.begin:
+        if field not in _SPARSE or search.index:
             return _most_first(connection.execute(query))
         # The column's index is enough to count these.
         query = query.where(column.is_not(None))
@@ -245,12 +249,12 @@ def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, in
 
 
 def _most_first(found: Iterable[Any]) -> dict[str, int]:
-    """Equal numbers by their values: in the order of characters, whatever the database's is."""
+    """Sort by count, then by value, independently of the database's collation."""
     counts: Counter[str] = Counter()
     for value, count in found:
         counts[value or ""] += count
-    some = ((value, count) for value, count in counts.items() if count > 0)
-    return dict(sorted(some, key=lambda each: (-each[1], each[0])))
+    subset = ((value, count) for value, count in counts.items() if count > 0)
+    return dict(sorted(subset, key=lambda each: (-each[1], each[0])))
 
 
 def _is_label(table: FromClause, label: tuple[str, str]) -> tuple[ColumnElement[bool], ...]:
@@ -258,15 +262,15 @@ def _is_label(table: FromClause, label: tuple[str, str]) -> tuple[ColumnElement[
     return table.c.name == name, table.c.value == value
 
 
-def _keys(recipient: str) -> list[str]:
-    """What stands for it in each of the channels, and where the channel is not known; for none
-    at all, no key too."""
+def _recipient_keys(recipient: str) -> list[str]:
+    """Return the recipient's digests for each channel and for an unknown channel. An empty
+    recipient also matches letters without a digest."""
     found = [digest(channel, recipient) for channel in ("", *CHANNELS)]
     return found if recipient else ["", *found]
 
 
 class _Position(FunctionElement[int]):
-    """Where in a text another one stands, 0 for nowhere; LIKE has limits that a text has not."""
+    """The position of a substring, or 0. LIKE would limit the length of the pattern."""
 
     inherit_cache = True
     type = Integer()

@@ -1,4 +1,4 @@
-"""The archive's operations, each one transaction."""
+"""Adds, finds, counts and purges dead letters."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -24,21 +24,21 @@ from notify.archive.search import Filter, Search, count_by
 from notify.core.deadletter import DeadLetter
 from notify.errors import NotFound
 
-_PAGE: Final = 500
-_BEYOND: Final = 2**63  # no number of a row
+_PAGE_SIZE: Final = 500
+_SEQ_LIMIT: Final = 2**63  # larger than any row number
 
-# What keeps a letter: a replay of it that is not over.
-_WAITING: Final = REPLAY_LETTERS.c.dead_seq
-_WAITS: Final = REPLAY_LETTERS.c.result.is_(None)
-_LAST: Final = "SELECT seq FROM sqlite_sequence WHERE name = 'dead_letters'"
-_NUMBERS: Final = """
+# A letter is never purged while a replay of it has no result yet.
+_REPLAY_SEQ: Final = REPLAY_LETTERS.c.dead_seq
+_REPLAY_PENDING: Final = REPLAY_LETTERS.c.result.is_(None)
+_SQLITE_LAST_SEQ: Final = "SELECT seq FROM sqlite_sequence WHERE name = 'dead_letters'"
+_POSTGRESQL_NEXT_SEQS: Final = """
 SELECT nextval(pg_get_serial_sequence('dead_letters', 'seq')) FROM generate_series(1, %(many)s)
 """
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Reveal:
-    """Somebody had personal data of so many letters shown."""
+    """An audit record: ``actor`` ran the command ``what``, which showed personal data."""
 
     at: datetime
     actor: str
@@ -48,10 +48,11 @@ class Reveal:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Purge:
-    """Letters that match ``wanted``, died before ``before`` and are not among the latest ``keep``.
+    """Selects letters to delete: they match ``wanted``, died before ``before``, and are not among
+    the newest ``keep``.
 
-    Open ones stay unless they died before ``open_before``: somebody may still want to send them.
-    One that is being replayed, or waits for its turn in a replay, stays in any case.
+    Open letters stay unless they died before ``open_before``, because somebody may still want to
+    send them. A letter that is part of an unfinished replay always stays.
     """
 
     wanted: Filter
@@ -64,19 +65,23 @@ class Store(Database):
     """The archive at an SQLAlchemy URL. Every method raises ``StoreUnavailable``."""
 
     def check(self) -> None:
-        """Whether the archive can be read and written."""
+        """Verify that the archive has our schema and can be written."""
         with self.writing() as connection:
             migrations.check_version(connection)
             change = update(META).where(META.c.name == "checked_at")
             connection.execute(change.values(value=micros(datetime.now(UTC))))
 
     def version(self) -> int | None:
-        """The number of its schema; None where there are no tables."""
+        """Return the schema version, or None if the database has no tables."""
         with self.reading() as connection:
             return migrations.version(connection)
 
     def add(self, letters: Sequence[DeadLetter]) -> int:
-        """Archives all or none; returns how many were not there before."""
+        """Archive the letters in one transaction, and return how many of them were new.
+
+        A letter that is already archived stays unchanged, except that repeats of a letter without
+        an id are counted.
+        """
         rows = to_rows(letters, datetime.now(UTC))
         if not rows:
             return 0
@@ -87,57 +92,57 @@ class Store(Database):
         return len(new)
 
     def find(self, wanted: Filter) -> list[ArchivedLetter]:
-        """The latest first, or as the filter says. Raises ``NotFound`` for a wrong ``after``."""
+        """Return one page of matching letters. Raises ``NotFound`` for an unknown ``after``."""
         with self.reading() as connection:
             search = Search(connection, wanted)
             query = search.page(DEAD_LETTERS)
             if wanted.after is not None:
                 last = select(DEAD_LETTERS.c.dead_at).where(DEAD_LETTERS.c.seq == wanted.after)
-                dead_at = connection.scalar(last) if wanted.after < _BEYOND else None
+                dead_at = connection.scalar(last) if wanted.after < _SEQ_LIMIT else None
                 if dead_at is None:
                     raise NotFound(f"there is no dead letter {wanted.after}")
                 query = query.where(search.beyond(dead_at, wanted.after))
             return [from_row(row._asdict()) for row in connection.execute(query)]
 
     def stream(self, wanted: Filter) -> Iterator[ArchivedLetter]:
-        """All of them, a page at a time: in little memory, and without holding the archive."""
+        """Yield all matching letters, reading one page in each transaction."""
         with self.reading() as connection:
-            search = Search(connection, replace(wanted, limit=_PAGE, offset=0))
+            search = Search(connection, replace(wanted, limit=_PAGE_SIZE, offset=0))
         query = search.page(DEAD_LETTERS)
-        found = self._letters(query)
-        while found:
-            yield from found
-            last = found[-1]
-            found = self._letters(query.where(search.beyond(micros(last.letter.dead_at), last.seq)))
+        rows = self._fetch(query)
+        while rows:
+            yield from rows
+            last = rows[-1]
+            rows = self._fetch(query.where(search.beyond(micros(last.letter.dead_at), last.seq)))
 
     def get(self, key: int | str) -> list[ArchivedLetter]:
-        """By number of the dead letter or by id of the notification; the earliest first."""
+        """Return the letters with this number, or with this notification id, oldest first."""
         columns = DEAD_LETTERS.c
         if isinstance(key, int):
-            query = select(DEAD_LETTERS).where(columns.seq == (key if key < _BEYOND else 0))
+            query = select(DEAD_LETTERS).where(columns.seq == (key if key < _SEQ_LIMIT else 0))
         else:
             query = select(DEAD_LETTERS).where(columns.id == clean(key))
-        return self._letters(query.order_by(columns.seq))
+        return self._fetch(query.order_by(columns.seq))
 
-    def _letters(self, query: Select[Any]) -> list[ArchivedLetter]:
+    def _fetch(self, query: Select[Any]) -> list[ArchivedLetter]:
         with self.reading() as connection:
             return [from_row(row._asdict()) for row in connection.execute(query)]
 
     def count(self, wanted: Filter, at_most: int | None = None) -> int:
-        """How many match; with ``at_most`` it stops there, because a million takes a while."""
+        """Count the matching letters. ``at_most`` stops early: counting a million is slow."""
         with self.reading() as connection:
             search = Search(connection, wanted)
             if at_most is None:
                 query = search.letters(func.count())
             else:
-                some = search.letters(DEAD_LETTERS.c.seq).limit(at_most)
-                query = select(func.count()).select_from(some.subquery())
+                limited = search.letters(DEAD_LETTERS.c.seq).limit(at_most)
+                query = select(func.count()).select_from(limited.subquery())
             return int(connection.execute(query).scalar_one())
 
     def counts_by(self, field: str, wanted: Filter) -> dict[str, int]:
-        """How many for each value of a field, the most first; "" where there is none.
+        """Count the matching letters for each value of a field; "" stands for no value.
 
-        ``field`` may be ``day``, ``hour`` or ``label.NAME`` too. Raises ``NotFound``.
+        ``field`` may also be ``day``, ``hour`` or ``label.NAME``. Raises ``NotFound``.
         """
         with self.reading() as connection:
             return count_by(connection, field, wanted)
@@ -146,7 +151,9 @@ class Store(Database):
         """Count the letters that any of the purges would delete, by reason, largest count first."""
         columns = (DEAD_LETTERS.c.seq, DEAD_LETTERS.c.reason)
         with self.reading() as connection:
-            letters = union(*(_doomed(connection, each, *columns) for each in purges)).subquery()
+            letters = union(
+                *(_select_purgeable(connection, each, *columns) for each in purges)
+            ).subquery()
             number = func.count().label("number")
             query = select(letters.c.reason, number).group_by(letters.c.reason)
             rows = connection.execute(query.order_by(number.desc(), letters.c.reason))
@@ -159,32 +166,32 @@ class Store(Database):
         between two of them: it may sleep, and ends the purge by returning true.
         """
         with self.reading() as connection:
-            query = _doomed(connection, purge, DEAD_LETTERS.c.seq)
+            query = _select_purgeable(connection, purge, DEAD_LETTERS.c.seq)
         # Skip the letters that other writers have locked, and lock the rest against them.
-        query = query.with_for_update(skip_locked=True, of=DEAD_LETTERS).limit(_PAGE)
+        query = query.with_for_update(skip_locked=True, of=DEAD_LETTERS).limit(_PAGE_SIZE)
         deleted = 0
         while True:
             with self.writing() as connection:
                 locked = list(connection.scalars(query))
                 # A replay may have taken a letter just before it was locked.
-                pending = select(_WAITING).where(_WAITING.in_(locked), _WAITS)
+                pending = select(_REPLAY_SEQ).where(_REPLAY_SEQ.in_(locked), _REPLAY_PENDING)
                 in_replay = set(connection.scalars(pending))
                 seqs = [seq for seq in locked if seq not in in_replay]
                 connection.execute(delete(LABELS).where(LABELS.c.dead_seq.in_(seqs)))
                 connection.execute(delete(DEAD_LETTERS).where(DEAD_LETTERS.c.seq.in_(seqs)))
             deleted += len(seqs)
-            if len(locked) < _PAGE or stop():
+            if len(locked) < _PAGE_SIZE or stop():
                 return deleted
 
     def note_reveal(self, actor: str, what: str, letters: int) -> None:
-        """Before personal data is shown. ``what`` must hold none."""
+        """Record that personal data is about to be shown. ``what`` must not contain any."""
         now = micros(datetime.now(UTC))
         values = {"at": now, "actor": clean(actor), "what": clean(what), "letters": letters}
         with self.writing() as connection:
             connection.execute(insert(REVEALS).values(values))
 
     def reveals(self, limit: int) -> list[Reveal]:
-        """Who looked at personal data, the latest first."""
+        """Return who has looked at personal data, newest first."""
         query = select(REVEALS).order_by(REVEALS.c.seq.desc()).limit(limit)
         with self.reading() as connection:
             return [
@@ -194,42 +201,47 @@ class Store(Database):
 
 
 def _add_to_sqlite(connection: Connection, letters: Sequence[RowValues]) -> Sequence[RowValues]:
+    """Insert and return the new letters. SQLite has one writer, so we can look them up first."""
     columns = DEAD_LETTERS.c
-    given = [row["identity"] for row in letters]
-    query = select(columns.identity).where(columns.identity.in_(given))
+    identities = [row["identity"] for row in letters]
+    query = select(columns.identity).where(columns.identity.in_(identities))
     known = set(connection.execute(query).scalars())
-    first = 1 + (connection.exec_driver_sql(_LAST).scalar() or 0)
-    others = [row for row in letters if row["identity"] not in known]
-    new = [{**row, "seq": seq} for seq, row in enumerate(others, first)]
+    first = 1 + (connection.exec_driver_sql(_SQLITE_LAST_SEQ).scalar() or 0)
+    missing = [row for row in letters if row["identity"] not in known]
+    new = [{**row, "seq": seq} for seq, row in enumerate(missing, first)]
     insert_rows(connection, DEAD_LETTERS, new)
     for row in letters:
         if row["identity"] in known and row["id"] is None:
-            again = update(DEAD_LETTERS).where(columns.identity == row["identity"])
-            connection.execute(again.values(count=columns.count + row["count"]))
+            repeat = update(DEAD_LETTERS).where(columns.identity == row["identity"])
+            connection.execute(repeat.values(count=columns.count + row["count"]))
     return new
 
 
 def _add_to_postgresql(connection: Connection, letters: Sequence[RowValues]) -> Sequence[RowValues]:
-    numbers = connection.exec_driver_sql(_NUMBERS, {"many": len(letters)}).scalars()
+    """Insert and return the new letters. PostgreSQL itself decides which ones are new, because
+    another archiver may add the same letter at the same moment."""
+    numbers = connection.exec_driver_sql(_POSTGRESQL_NEXT_SEQS, {"many": len(letters)}).scalars()
     numbered = [{**row, "seq": seq} for row, seq in zip(letters, numbers, strict=True)]
-    # In one order for all who add, so that no two wait for each other.
+    # All archivers insert in the same order, so that they cannot deadlock.
     numbered.sort(key=lambda row: str(row["identity"]))
     columns = DEAD_LETTERS.c
     seqs: dict[str, int] = {}
     for statement in postgresql_inserts(DEAD_LETTERS, numbered):
-        # Of a message that never had an id; one that was erased has lost it.
-        counting = statement.on_conflict_do_update(
+        # Count only the repeats of a letter that never had an id. An erased letter has lost its id,
+        # but its repeat has one.
+        upsert = statement.on_conflict_do_update(
             index_elements=[columns.identity],
             set_={"count": columns.count + statement.excluded.count},
             where=columns.id.is_(None) & statement.excluded.id.is_(None),
         )
-        found = connection.execute(counting.returning(columns.identity, columns.seq))
-        seqs |= dict(found.all())
-    # What was there and has no id comes back too, with the number that it had.
+        rows = connection.execute(upsert.returning(columns.identity, columns.seq))
+        seqs |= dict(rows.all())
+    # RETURNING also yields the counted repeats, which have kept their old numbers.
     return [row for row in numbered if seqs.get(row["identity"]) == row["seq"]]
 
 
-def _doomed(connection: Connection, purge: Purge, *columns: Any) -> Select[Any]:
+def _select_purgeable(connection: Connection, purge: Purge, *columns: Any) -> Select[Any]:
+    """Build the query for the letters that a purge deletes."""
     letters = DEAD_LETTERS.c
     search = Search(connection, replace(purge.wanted, oldest=False))
     query = search.letters(*columns)
@@ -239,8 +251,8 @@ def _doomed(connection: Connection, purge: Purge, *columns: Any) -> Select[Any]:
         old = letters.dead_at < micros(purge.open_before)
         query = query.where(or_(letters.state != OPEN, old))
     if purge.keep:
-        # Found once, so that new letters doom no others.
+        # The boundary is fixed now, so that letters that arrive during the purge do not move it.
         latest = search.page(letters.dead_at, letters.seq).offset(purge.keep - 1).limit(1)
         last = connection.execute(latest).first()
         query = query.where(letters.seq < 0 if last is None else search.beyond(*last))
-    return query.where(~exists().where(letters.seq == _WAITING, _WAITS))
+    return query.where(~exists().where(letters.seq == _REPLAY_SEQ, _REPLAY_PENDING))

@@ -9,13 +9,13 @@ from typing import Any, Final
 import pytest
 
 from notify.archive import ArchivedLetter, Filter, Store
-from notify.archive.search import BEGINNINGS, COUNTABLE, LABEL, SPANS
+from notify.archive.search import COUNTABLE, INDEXES, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
 from notify.recipients.spelling import canonical
 from tests.archive.letters import ATTEMPT, NOW, dead, replayed
 
 _LETTERS: Final = 150
-_QUESTIONS: Final = 60
+_SEARCHES: Final = 60
 _VALUES: Final[dict[str, tuple[Any, ...]]] = {
     "channel": ("sms", "email", "webhook", None),
     "reason": ("refused", "expired", "conflict"),
@@ -42,8 +42,8 @@ _WANTED: Final[dict[str, tuple[Any, ...]]] = {
 }
 
 
-def _letter(number: int, luck: random.Random) -> DeadLetter:
-    has = {name: luck.choice(values) for name, values in _VALUES.items()}
+def _letter(number: int, rng: random.Random) -> DeadLetter:
+    has = {name: rng.choice(values) for name, values in _VALUES.items()}
     id = f"file-a:{number}" if has["id"] == "file-a" else f"{has['id']}-{number}"
     labels = {"n": str(number % 3)} | ({} if has["label"] is None else {"batch": has["label"]})
     content = {"body": f"Hello {number % 5} Ö", "template": has["template"]}
@@ -54,7 +54,7 @@ def _letter(number: int, luck: random.Random) -> DeadLetter:
         notification=content,
         labels=labels,
         attempts=(ATTEMPT | {"code": has["code"], "provider": has["provider"]},),
-        dead_at=NOW + timedelta(hours=luck.randrange(80), microseconds=luck.randrange(3)),
+        dead_at=NOW + timedelta(hours=rng.randrange(80), microseconds=rng.randrange(3)),
     )
 
 
@@ -79,9 +79,9 @@ def _fits(row: ArchivedLetter, wanted: Filter) -> bool:
     )
 
 
-def _question(luck: random.Random) -> dict[str, Any]:
-    names = luck.sample(list(_WANTED), luck.randrange(5))
-    return {name: luck.choice([v for v in _WANTED[name] if v is not None]) for name in names}
+def _criteria(rng: random.Random) -> dict[str, Any]:
+    names = rng.sample(list(_WANTED), rng.randrange(5))
+    return {name: rng.choice([v for v in _WANTED[name] if v is not None]) for name in names}
 
 
 def _value(field: str) -> Callable[[ArchivedLetter], str]:
@@ -100,42 +100,42 @@ def _hour(row: ArchivedLetter) -> str:
     return f"{row.letter.dead_at:%Y-%m-%d %H:00}"
 
 
-def _begins(question: dict[str, Any]) -> list[str]:
+def _indexes(criteria: dict[str, Any]) -> list[str]:
     return [
-        name for name, fields in BEGINNINGS.items() if any(question.get(field) for field in fields)
+        name for name, fields in INDEXES.items() if any(criteria.get(field) for field in fields)
     ]
 
 
 @pytest.mark.parametrize("seed", range(2))
 def test_as_who_looks_at_every_letter(store: Store, seed: int) -> None:
-    luck = random.Random(seed)
-    store.add([_letter(number, luck) for number in range(_LETTERS)])
-    for seq in luck.sample(range(1, _LETTERS + 1), 30):
+    rng = random.Random(seed)
+    store.add([_letter(number, rng) for number in range(_LETTERS)])
+    for seq in rng.sample(range(1, _LETTERS + 1), 30):
         replayed(store, seq)
     everything = sorted(store.stream(Filter()), key=lambda row: (row.letter.dead_at, row.seq))
     assert len(everything) == _LETTERS
-    for _ in range(_QUESTIONS):
-        question, oldest = _question(luck), luck.random() < 0.5
-        wanted = Filter(**question, oldest=oldest)
+    for _ in range(_SEARCHES):
+        criteria, oldest = _criteria(rng), rng.random() < 0.5
+        wanted = Filter(**criteria, oldest=oldest)
         fitting = [row for row in everything if _fits(row, wanted)]
         expected = [row.seq for row in (fitting if oldest else reversed(fitting))]
-        for begin in (None, *_begins(question)):
-            begun = Filter(**question, oldest=oldest, begin=begin, limit=None)
-            assert [row.seq for row in store.stream(begun)] == expected, (question, begin)
-        assert store.count(wanted) == len(expected), question
-        _check_pages(store, question, oldest, expected)
-        field = luck.choice([*COUNTABLE, *SPANS, f"{LABEL}batch", f"{LABEL}n"])
+        for index in (None, *_indexes(criteria)):
+            forced = Filter(**criteria, oldest=oldest, index=index, limit=None)
+            assert [row.seq for row in store.stream(forced)] == expected, (criteria, index)
+        assert store.count(wanted) == len(expected), criteria
+        _check_pages(store, criteria, oldest, expected)
+        field = rng.choice([*COUNTABLE, *SPANS, f"{LABEL}batch", f"{LABEL}n"])
         counted = Counter(map(_value(field), fitting))
-        assert store.counts_by(field, wanted) == counted, (question, field)
+        assert store.counts_by(field, wanted) == counted, (criteria, field)
 
 
-def _check_pages(store: Store, question: dict[str, Any], oldest: bool, expected: list[int]) -> None:
+def _check_pages(store: Store, criteria: dict[str, Any], oldest: bool, expected: list[int]) -> None:
     """A page after the last letter of the one before; a page by its number."""
     found: list[int] = []
     while page := store.find(
-        Filter(**question, oldest=oldest, limit=7, after=found[-1] if found else None)
+        Filter(**criteria, oldest=oldest, limit=7, after=found[-1] if found else None)
     ):
         found += [row.seq for row in page]
-    assert found == expected, question
-    second = store.find(Filter(**question, oldest=oldest, limit=7, offset=7))
-    assert [row.seq for row in second] == expected[7:14], question
+    assert found == expected, criteria
+    second = store.find(Filter(**criteria, oldest=oldest, limit=7, offset=7))
+    assert [row.seq for row in second] == expected[7:14], criteria

@@ -192,7 +192,9 @@ def test_a_failure_that_could_quote_a_row_has_a_name_only(store: Store) -> None:
 def test_a_lock_that_is_held_for_long(
     store: Store, other: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.archive.database._SAFELY", "SET LOCAL lock_timeout = '0.2s'")
+    monkeypatch.setattr(
+        "notify.archive.database._WRITE_SETTINGS", "SET LOCAL lock_timeout = '0.2s'"
+    )
     with other.writing() as connection:
         connection.exec_driver_sql("LOCK TABLE dead_letters")
         with pytest.raises(StoreUnavailable, match="lock timeout"):

@@ -1,8 +1,8 @@
-"""The schemas of the archive, one after the other, applied by Alembic.
+"""The archive's schema versions, applied by Alembic.
 
-Each release that changes a table adds one file to ``versions``, ``v<N>_<what>.py`` with
-``revision = "<N>"``, and raises ``NEWEST``. The file says what to create or change in words of its
-own, never by importing tables, which will have changed by the next one.
+Each release that changes a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``,
+and raises ``NEWEST``. The file spells out its changes instead of importing the tables, which later
+releases will change.
 """
 
 from importlib.resources import files
@@ -16,12 +16,12 @@ from notify.errors import StoreUnavailable
 NEWEST: Final = 1
 _VERSIONS: Final = "alembic_version"
 _LOCK: Final = 0x6E6F7469  # any number that is only ours
-# Alembic's proxies are one for the whole process.
+# Alembic keeps its context in globals, so only one thread may use it at a time.
 _one_at_a_time: Final = Lock()
 
 
 def version(connection: Connection) -> int | None:
-    """The number of its schema; None for an archive without tables."""
+    """Return the schema version, or None if the database has no tables."""
     if _VERSIONS not in inspect(connection).get_table_names():
         return None
     found = connection.execute(text(f"SELECT version_num FROM {_VERSIONS}")).scalar()
@@ -40,7 +40,7 @@ def check_version(connection: Connection) -> None:
 
 
 def upgrade(connection: Connection) -> None:
-    """Whoever comes first does it; the others wait for that."""
+    """Migrate to the newest schema. The first process does the work while the others wait."""
     if connection.dialect.name == "postgresql":
         connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
     if (version(connection) or 0) < NEWEST:

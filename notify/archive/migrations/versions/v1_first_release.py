@@ -14,9 +14,5 @@ down_revision = None
 
 def upgrade() -> None:
     METADATA.create_all(op.get_bind())
-    numbers = {
-        # When somebody last looked whether the archive can be written.
-        "checked_at": 0,
-    }
-    rows = [{"name": name, "value": value} for name, value in numbers.items()]
-    op.get_bind().execute(sa.insert(META), rows)
+    # ``Store.check`` updates this row to prove that the archive can be written.
+    op.get_bind().execute(sa.insert(META).values(name="checked_at", value=0))

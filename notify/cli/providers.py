@@ -251,7 +251,7 @@ def _try(
             return None
         if not isinstance(provider, HttpProvider):
             return provider.send(notification, deadline=deadline)
-        reply = provider.ask(notification, deadline=deadline)
+        reply = provider.attempt(notification, deadline=deadline)
     except DeliveryFailure as failure:
         if failure.answer:
             say(failure.answer + "\n")
@@ -283,13 +283,13 @@ def verify_webhook(
     It is signed as https://www.standardwebhooks.com says. Exit code 0 when it may be believed, 1
     when not, with the reason.
     """
-    from notify.providers.standard_webhooks import problem
+    from notify.providers.standard_webhooks import rejection_reason
 
     try:
         secret = read_signing_secret(secret_file).get_secret_value()
     except ValueError as error:
         raise InvalidInput(f"--secret-file: {error}") from None
     body = sys.stdin.buffer.read()
-    found = problem(secret, **headers, body=body, now=time.time(), tolerance=tolerance)
+    found = rejection_reason(secret, **headers, body=body, now=time.time(), tolerance=tolerance)
     say(found or "valid")
     command.exit(FAILED if found else 0)

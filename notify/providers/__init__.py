@@ -1,7 +1,16 @@
-"""Providers: each says what to send and how to read the answer; the way there is below them.
+"""Providers hand one notification to a gateway or a mail server, and report the outcome.
 
-Exchanges over HTTP are libcurl's, and those with mail servers ``smtplib``'s. Around them is what is
-ours: where requests may go, what may be sent again, and what must not be kept of an answer.
+Over HTTP, ``http_provider`` builds the request that a profile in ``profiles/`` describes, ``http``
+sends it, and ``answers`` maps the response to an outcome. For mail, ``mail_message`` writes the
+message, ``smtp`` sends it, and ``smtp_replies`` maps the replies. Both use ``redaction`` to remove
+personal data and secrets from what the other side said.
+
+Called by ``delivery``, through ``build_provider``; by ``cli`` for previews and test sends; and by
+``operations`` for ``explanations``.
+
+Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
+the endpoints, files or commands that supply tokens. It also uses certifi, idna, dkimpy and
+standardwebhooks. It never touches RabbitMQ, Redis or the archive.
 """
 
 from typing import Any, Protocol, cast
@@ -35,11 +44,11 @@ class Provider(Protocol):
 def build_provider(
     settings: AnyProvider, attachments: AttachmentSettings | None = None
 ) -> Provider:
-    """The provider that a ``[[providers]]`` section describes. Raises ``ConfigError``.
+    """Build the provider that a ``[[providers]]`` section describes. Raises ``ConfigError``.
 
-    ``attachments`` says where the files of emails lie.
+    ``attachments`` names the folders from which mails take their files.
     """
-    # A worker imports no more than its providers are made of: libcurl, or what mails need.
+    # The imports are lazy, so that a worker loads libcurl or the mail modules only if it uses them.
     if isinstance(settings, SmtpProvider):
         from notify.providers.smtp import MailProvider
 
@@ -52,16 +61,16 @@ def build_provider(
 
 
 def _from_class(settings: PythonProvider) -> Provider:
-    """An object of the class of somebody else, with its name, values and secrets."""
-    place = f"provider {settings.name}: class {settings.class_name}"
+    """Instantiate a third-party provider class with its name, values and secrets."""
+    prefix = f"provider {settings.name}: class {settings.class_name}"
     secrets = {n.removesuffix("_file"): s.get_secret_value() for n, s in settings.secrets.items()}
     try:
-        made: Any = load_class(settings.class_name)(settings.name, settings.values, secrets)
+        provider: Any = load_class(settings.class_name)(settings.name, settings.values, secrets)
     except ConfigError:
         raise
     except Exception as error:
-        # Its text may quote a secret.
-        raise ConfigError([f"{place} cannot be made: {type(error).__name__}"]) from None
-    if getattr(made, "name", None) != settings.name:
-        raise ConfigError([f"{place}: its name must be the one that it was given"])
-    return cast(Provider, made)
+        # The exception's message may quote a secret.
+        raise ConfigError([f"{prefix} cannot be made: {type(error).__name__}"]) from None
+    if getattr(provider, "name", None) != settings.name:
+        raise ConfigError([f"{prefix}: its name must be the one that it was given"])
+    return cast(Provider, provider)

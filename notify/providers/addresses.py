@@ -1,8 +1,8 @@
-"""Which addresses a request may go to whose target somebody else chose. Pure.
+"""Protects against server-side request forgery: which addresses a webhook may reach. Pure.
 
-The ranges are a table of our own: what ``ipaddress`` calls global differs between versions of
-Python. They are from IANA's registries of special-purpose addresses (RFC 6890) and of IPv6
-address space; of the latter only 2000::/3 is handed out for use on the public internet.
+We keep our own table of ranges, because ``ipaddress.is_global`` differs between versions of Python.
+It follows IANA's registries of special-purpose addresses (RFC 6890) and of IPv6 address space, of
+which only 2000::/3 is assigned to the public internet.
 """
 
 from collections.abc import Iterable
@@ -53,31 +53,31 @@ FORBIDDEN: Final[tuple[Network, ...]] = tuple(
 )
 
 
-class Forbidden(Exception):
-    """A target that is not allowed; says why, and names neither host nor address."""
+class AddressForbidden(Exception):
+    """The target is not allowed. The message gives the reason, but neither host nor address."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Guard:
-    """Where requests may go: public addresses on some ports, and all of ``allow``."""
+class AddressGuard:
+    """Permits public addresses on ``ports``, and the networks in ``allow`` on any port."""
 
     allow: tuple[Network, ...] = ()
     ports: tuple[int, ...] = (80, 443)
     schemes: tuple[str, ...] = ("https", "http")
 
     def check(self, address: str, port: int) -> None:
-        """Raises ``Forbidden`` unless this address may be connected to."""
+        """Raises ``AddressForbidden`` unless this address may be connected to."""
         parsed = _parse(address)
         if parsed is not None and _within(parsed, self.allow):
             return
         if parsed is None or not is_public(parsed):
-            raise Forbidden("address not allowed")
+            raise AddressForbidden("address not allowed")
         if port not in self.ports:
-            raise Forbidden("port not allowed")
+            raise AddressForbidden("port not allowed")
 
 
 def is_public(address: IPv4Address | IPv6Address) -> bool:
-    """Whether the address is one host's on the public internet."""
+    """Whether this is a unicast address on the public internet."""
     if isinstance(address, IPv6Address) and address not in _PUBLIC_V6:
         return False
     return not _within(address, FORBIDDEN)
@@ -90,7 +90,7 @@ def _within(address: IPv4Address | IPv6Address, networks: Iterable[Network]) -> 
 
 
 def _parse(text: str) -> IPv4Address | IPv6Address | None:
-    """The address without its zone; None if it is of another kind."""
+    """Parse an IP address, ignoring its zone; None if the text is not one."""
     try:
         return ip_address(text.partition("%")[0])
     except ValueError:

@@ -1,9 +1,9 @@
-"""What the answer of a provider over HTTP means for the delivery. Pure.
+"""Maps a provider's HTTP response to the outcome of the attempt. Pure.
 
-The profile's table of codes decides first, then its list of successes, then the HTTP status. Any
-2xx is a success: 202, 204 and 207 too, because what else they may mean differs between providers,
-and is what the table is for. A server that answers 5xx is taken at its word that it failed, a 504
-included; where it means "perhaps", the table can say ``outcome = "unknown"``.
+The profile's table of codes decides first, then its list of success codes, then the HTTP status.
+Every 2xx is a success, including 202, 204 and 207: their other meanings differ between providers
+and belong in the table. Every 5xx, including 504, means that the message was not taken; if a
+provider means "perhaps", its table can say ``outcome = "unknown"``.
 """
 
 import re
@@ -25,44 +25,44 @@ from notify.core.outcomes import (
 from notify.providers.http import Response
 
 _PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
-# A code that is all of an answer, or stands as a text where a number does.
+# Numeric codes that arrive as strings.
 _NUMBER: Final = re.compile(r"-?[0-9]{1,32}")
-_WHOLE: Final = re.compile(r"(-?[0-9]+)\.0+")
-# Clocks that are closer than that have nothing to do with a signature that is refused.
-_CLOSE: Final = 60.0
+_WHOLE_NUMBER: Final = re.compile(r"(-?[0-9]+)\.0+")
+# A smaller difference between the clocks does not explain a refused signature.
+_CLOCK_TOLERANCE: Final = 60.0
 _FAILURES: Final[dict[str, type[DeliveryFailure]]] = {
     "temporary": TemporaryFailure,
     "permanent": PermanentFailure,
     "unknown": UnknownOutcome,
 }
-_TEMPORARY: Final = {
-    # Credentials and unpaid bills are ours to mend, no reason to archive everything meanwhile.
+_TEMPORARY_STATUSES: Final = {
+    # We can fix credentials and unpaid bills, so they are no reason to dead-letter every message.
     **dict.fromkeys((401, 402, 403, 407), Reason.PROVIDER_DENIED),
     # 421 is about the connection: another one may lead to a server that takes the request.
     **dict.fromkeys((408, 421, 425), Reason.PROVIDER_ERROR),
     **dict.fromkeys((429, 503), Reason.PROVIDER_BUSY),
 }
 
-LONGEST: Final = 86400.0
+MAX_WAIT: Final = 86400.0
 
 _SECONDS: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?)(?: *(?:s|secs?|seconds?))?", re.IGNORECASE)
-_RESETS: Final = (
+_RESET_HEADERS: Final = (
     *("ratelimit-reset", "x-ratelimit-reset", "x-rate-limit-reset"),
     "x-ogw-ratelimit-reset",  # Feishu and Lark
 )
-# Nobody asks for 30 years: a number like that is an instant, in seconds since 1970, or in
-# milliseconds where in seconds it would be in the year 5138.
+# No server asks us to wait 30 years, so such a number is a timestamp. It is in milliseconds if in
+# seconds it would be after the year 5138.
 _EPOCH: Final = 1e9
 _EPOCH_MS: Final = 1e11
 
 
 class TokenRefused(TemporaryFailure):
-    """The message was not taken, for its token; another token may do."""
+    """The provider refused the token and did not take the message. A new token may work."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ParsedBody:
-    """What the body of an answer says; ``code`` is None where it has none."""
+    """The fields that a profile reads from a response body; ``code`` is None if it is absent."""
 
     code: Any = None
     message: str = ""
@@ -70,81 +70,82 @@ class ParsedBody:
     wait: str = ""
 
 
-def judge(
+def classify(
     response: Response,
     answers: Answers,
     parsed: ParsedBody,
     now: datetime,
-    harmless: Callable[[str], bool] = lambda code: False,
+    may_quote: Callable[[str], bool] = lambda code: False,
 ) -> DeliveryFailure | None:
-    """The failure that an answer means, or None if the message was accepted.
+    """Return the failure that a response means, or None if the message was accepted.
 
-    ``harmless`` says whether a code that is not listed may be kept: it could be something private.
+    An unlisted code could be personal data, so the failure quotes it only if ``may_quote`` agrees.
     """
     if answers.retry_after_header is not None:
-        asked = response.headers.get(answers.retry_after_header.lower(), "")
-        response = replace(response, headers={**response.headers, "retry-after": asked})
+        requested = response.headers.get(answers.retry_after_header.lower(), "")
+        response = replace(response, headers={**response.headers, "retry-after": requested})
     listed = lookup(answers, response.status, parsed)
     if listed is not None:
-        return _by_code(listed, response, parsed, now)
-    failure = _unlisted(response, answers, parsed, now)
+        return _classify_listed(listed, response, parsed, now)
+    failure = _classify_unlisted(response, answers, parsed, now)
     code = str(parsed.code) if isinstance(parsed.code, int | str) else ""
-    if failure is not None and code.isascii() and 0 < len(code) <= 32 and harmless(code):
+    if failure is not None and code.isascii() and 0 < len(code) <= 32 and may_quote(code):
         failure.code = code
     return failure
 
 
 def lookup(answers: Answers, status: int, parsed: ParsedBody) -> Code | None:
-    """The first entry of the table that is about this answer."""
+    """Return the first entry of the profile's table that matches the response."""
 
-    def holds(entry: Code) -> bool:
+    def matches(entry: Code) -> bool:
         if entry.status is not None and status != entry.status:
             return False
-        if entry.code is not None and not _same(parsed.code, entry.code):
+        if entry.code is not None and not _same_code(parsed.code, entry.code):
             return False
         message = parsed.message.lower()
         return not entry.contains or any(part.lower() in message for part in entry.contains)
 
-    return next(filter(holds, answers.codes), None)
+    return next(filter(matches, answers.codes), None)
 
 
-def _by_code(
+def _classify_listed(
     listed: Code, response: Response, parsed: ParsedBody, now: datetime
 ) -> DeliveryFailure | None:
+    """Classify a response by its entry in the profile's table."""
     if listed.outcome == "sent":
         return None
-    too_much = listed.action == "slow_down"
-    usual = Reason.PROVIDER_BUSY if too_much else REASONS[listed.outcome][0]
+    rate_limited = listed.action == "slow_down"
+    default_reason = Reason.PROVIDER_BUSY if rate_limited else REASONS[listed.outcome][0]
     wait = None
     if listed.outcome == "temporary":
-        asked = _wait(response, parsed, now, too_much=too_much)
-        wait = listed.wait if asked is None else asked
+        requested = _requested_wait(response, parsed, now, rate_limited=rate_limited)
+        wait = listed.wait if requested is None else requested
     detail = listed.means or f"HTTP {response.status}"
     kind = TokenRefused if listed.action == "refresh_token" else _FAILURES[listed.outcome]
     return kind(
-        listed.reason or usual,
-        _clock(response, now) if listed.action == "check_clock" else detail,
+        listed.reason or default_reason,
+        _signature_problem(response, now) if listed.action == "check_clock" else detail,
         code=str(response.status if listed.code is None else listed.code),
         retry_after=wait,
-        slow_down=too_much,
+        slow_down=rate_limited,
         suppress=listed.action == "suppress",
     )
 
 
-def _unlisted(
+def _classify_unlisted(
     response: Response, answers: Answers, parsed: ParsedBody, now: datetime
 ) -> DeliveryFailure | None:
-    """What an answer means of which the table says nothing."""
+    """Classify a response that has no entry in the profile's table."""
     status = response.status
     detail, code = f"HTTP {status}", str(status)
     if 200 <= status <= 299:
         if answers.success is None and parsed.code is None:
             return None
         if parsed.code is None:
-            # The gateway has the message, and neither "sent" nor "not taken" was said.
+            # The gateway has received the message, but does not say whether it accepted it.
             detail = f"{detail} with an answer that cannot be read"
             return UnknownOutcome(Reason.CONNECTION_LOST, detail, code=code)
-        if any(_same(parsed.code, wanted) for wanted in answers.success or ()):
+        if any(_same_code(parsed.code, expected) for expected in answers.success or ()):
             return None
         meaning = answers.otherwise
         if meaning.outcome == "sent":
@@ -155,36 +156,40 @@ def _unlisted(
         return PermanentFailure(Reason.REDIRECTED, detail, code=code)
     if status == 410:
         return PermanentFailure(Reason.ENDPOINT_GONE, detail, code=code)
-    if 400 <= status <= 499 and status not in _TEMPORARY:
+    if 400 <= status <= 499 and status not in _TEMPORARY_STATUSES:
         return PermanentFailure(Reason.REFUSED, detail, code=code)
-    reason = _TEMPORARY.get(status, Reason.PROVIDER_ERROR)
-    wait = _wait(response, parsed, now, too_much=reason is Reason.PROVIDER_BUSY)
-    # A server that is down for a while says 503, too: with a time it asks for patience.
+    reason = _TEMPORARY_STATUSES.get(status, Reason.PROVIDER_ERROR)
+    wait = _requested_wait(response, parsed, now, rate_limited=reason is Reason.PROVIDER_BUSY)
+    # A 503 may just mean that the server is down. It asks us to slow down only if it names a time.
     slow_down = status == 429 or (status == 503 and wait is not None)
     return TemporaryFailure(reason, detail, code=code, retry_after=wait, slow_down=slow_down)
 
 
-def _clock(response: Response, now: datetime) -> str:
-    """Why a signature with a time in it was refused."""
-    theirs = _parse_date(response.headers.get("date", ""))
-    if theirs is None:
+def _signature_problem(response: Response, now: datetime) -> str:
+    """Explain a refused signature by comparing the server's clock with ours."""
+    server_time = _parse_date(response.headers.get("date", ""))
+    if server_time is None:
         return "the signing secret is wrong, or the clock"
-    apart = abs((now - theirs).total_seconds())
+    skew = abs((now - server_time).total_seconds())
     return (
-        f"the clock differs by {apart:.0f} s" if apart > _CLOSE else "the signing secret is wrong"
+        f"the clock differs by {skew:.0f} s"
+        if skew > _CLOCK_TOLERANCE
+        else "the signing secret is wrong"
     )
 
 
-def _same(value: Any, wanted: bool | int | float | str) -> bool:
-    """Gateways write a code as a number or as text: ``"0"`` is 0. But 1 is not true."""
-    if isinstance(value, bool) or isinstance(wanted, bool):
-        return value is wanted
-    return isinstance(value, int | float | str) and _as_text(value) == _as_text(wanted)
+def _same_code(value: Any, expected: bool | int | float | str) -> bool:
+    """Compare codes, which gateways write as numbers or strings: "0" is 0, but 1 is not true."""
+    if isinstance(value, bool) or isinstance(expected, bool):
+        return value is expected
+    return isinstance(value, int | float | str) and _normalise_code(value) == _normalise_code(
+        expected
+    )
 
 
-def _as_text(value: int | float | str) -> str:
+def _normalise_code(value: int | float | str) -> str:
     text = str(int(value) if isinstance(value, float) and value.is_integer() else value).strip()
-    whole = _WHOLE.fullmatch(text)
+    whole = _WHOLE_NUMBER.fullmatch(text)
     return whole[1] if whole else text
 
 
@@ -192,7 +197,7 @@ def _as_text(value: int | float | str) -> str:
 
 
 def read_body(response: Response, answers: Answers) -> ParsedBody:
-    """What is said where ``answers`` looks for it; nothing, where the body is broken off."""
+    """Read the fields that the profile names. An incomplete body has no fields."""
     if not response.whole:
         return ParsedBody()
     if answers.format == "text":
@@ -222,7 +227,7 @@ def read_body(response: Response, answers: Answers) -> ParsedBody:
 
 
 def find(value: Any, path: str) -> Any:
-    """What stands at a path such as ``messages.0.id``; None if nothing does."""
+    """Return the value at a path such as ``messages.0.id``, or None."""
     for step in path.split("."):
         if isinstance(value, dict):
             value = value.get(step)
@@ -241,31 +246,34 @@ def _first(value: Any, paths: Sequence[str]) -> Any:
 # Reading how long the server asks us to wait.
 
 
-def _wait(response: Response, parsed: ParsedBody, now: datetime, *, too_much: bool) -> float | None:
-    asked = wait_asked(response.headers, now, too_much=too_much)
-    return read_wait(parsed.wait, now) if asked is None else asked
-
-
-def wait_asked(
-    headers: Mapping[str, str], now: datetime, *, too_much: bool = False
+def _requested_wait(
+    response: Response, parsed: ParsedBody, now: datetime, *, rate_limited: bool
 ) -> float | None:
-    """Seconds to wait according to ``Retry-After``, at most a day; None if it says nothing.
+    """Return the wait from the headers, or else from the body."""
+    requested = retry_after(response.headers, now, rate_limited=rate_limited)
+    return _parse_wait(parsed.wait, now) if requested is None else requested
 
-    Who gets ``too_much`` may name the end of its rate limit instead. Instants count from the
-    answer's own ``Date``, so that a wrong clock does not matter.
+
+def retry_after(
+    headers: Mapping[str, str], now: datetime, *, rate_limited: bool = False
+) -> float | None:
+    """Return the seconds that ``Retry-After`` asks for, at most a day, or None.
+
+    If we are ``rate_limited``, the headers with the end of the rate limit count too. Timestamps are
+    relative to the response's own ``Date``, so that a wrong clock does not matter.
     """
     base = _parse_date(headers.get("date", "")) or now
-    names = ("retry-after", *(_RESETS if too_much else ()))
-    found = (read_wait(headers.get(name, ""), base) for name in names)
+    names = ("retry-after", *(_RESET_HEADERS if rate_limited else ()))
+    found = (_parse_wait(headers.get(name, ""), base) for name in names)
     return next((seconds for seconds in found if seconds is not None), None)
 
 
-def read_wait(text: str, now: datetime) -> float | None:
-    """Seconds from a number of them or an instant; None where it is neither, or has passed."""
+def _parse_wait(text: str, now: datetime) -> float | None:
+    """Parse a duration or a timestamp into seconds from now; None if it is invalid or past."""
     text = text.strip()
     until = _parse_date(text)
     if until is not None and not _SECONDS.fullmatch(text):
-        return _ahead((until - now).total_seconds())
+        return _wait_until((until - now).total_seconds())
     # Repeated headers arrive as a list: the longest wait satisfies all of them.
     waits: list[float | None] = []
     for part in text.split(","):
@@ -275,17 +283,19 @@ def read_wait(text: str, now: datetime) -> float | None:
             if seconds > _EPOCH_MS:
                 seconds /= 1000
             instant = seconds > _EPOCH
-            waits.append(_ahead(seconds - now.timestamp()) if instant else min(seconds, LONGEST))
+            waits.append(
+                _wait_until(seconds - now.timestamp()) if instant else min(seconds, MAX_WAIT)
+            )
     return max((wait for wait in waits if wait is not None), default=None)
 
 
-def _ahead(seconds: float) -> float | None:
-    """An instant that has passed asks for nothing."""
-    return min(seconds, LONGEST) if seconds > 0 else None
+def _wait_until(seconds: float) -> float | None:
+    """Limit the wait until a timestamp; None if that has passed."""
+    return min(seconds, MAX_WAIT) if seconds > 0 else None
 
 
 def _parse_date(text: str) -> datetime | None:
-    """The three forms of HTTP (RFC 9110, 5.6.7), and ISO 8601, which some send instead."""
+    """Parse HTTP's three date formats (RFC 9110, 5.6.7), and ISO 8601, which some servers send."""
     for parse in (parsedate_to_datetime, datetime.fromisoformat):
         try:
             parsed = parse(text.strip())

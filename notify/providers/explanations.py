@@ -43,8 +43,11 @@ def meaning(settings: Settings, channel: str | None, provider: str, code: str) -
 
 
 def listed_meaning(answers: Answers, code: str) -> str:
-    """The first entry: where the status or the text of an answer chose another, the attempt's
-    detail has that one's words."""
+    """Return the meaning of the profile's first entry for a code.
+
+    If the status or text of the response selected a later entry, the attempt's detail has that
+    entry's meaning.
+    """
     for each in answers.codes:
         if str(each.status if each.code is None else each.code) == code:
             return each.means
@@ -52,7 +55,7 @@ def listed_meaning(answers: Answers, code: str) -> str:
 
 
 def http_meaning(code: str) -> str:
-    """What a status of HTTP is called; "" for what is none."""
+    """Return the phrase of an HTTP status, or "" for any other code."""
     if not (code.isascii() and code.isdecimal()) or not 100 <= int(code) <= 599:
         return ""
     try:
@@ -62,7 +65,7 @@ def http_meaning(code: str) -> str:
 
 
 def smtp_meaning(code: str) -> str:
-    """What a mail server means by its code; "" for what is no refusal."""
+    """Explain a mail server's reply code; "" unless it is a refusal."""
     known = _SMTP.get(code)
     if known or len(code) != 3 or not (code.isascii() and code.isdecimal()):
         return known or ""
@@ -72,13 +75,13 @@ def smtp_meaning(code: str) -> str:
 
 
 def enhanced_code(text: str) -> str:
-    """The enhanced status code (RFC 3463) in what a mail server said; "" without one."""
+    """Find an enhanced status code (RFC 3463) anywhere in an attempt's detail or answer."""
     found = _ENHANCED.search(text)
     return found[0] if found else ""
 
 
 def enhanced_meaning(code: str) -> str:
-    """What an enhanced status code says, such as 5.1.1; "" where nobody has said."""
+    """Explain an enhanced status code such as 5.1.1; "" if it is unknown."""
     kind, _, rest = code.partition(".")
     subject = rest.partition(".")[0]
     means = _DETAILS.get(rest) or _SUBJECTS.get(subject, "")
@@ -89,159 +92,163 @@ _UNKNOWN: Final = Explanation(
     "a reason that this version of Notify does not know", "update Notify, then look again"
 )
 _REPLAY_LATER: Final = "replay it when the provider works again (notify providers)"
-_PROVIDER: Final = "provider-down"
-_ONE: Final = "not-delivered"
-_MAYBE: Final = "unknown-outcomes"
-_BROKEN: Final = "unexpected-letters"
-_TLS: Final = "let the certificate of the other side be mended, then replay it"
+_PROVIDER_DOWN: Final = "provider-down"
+_NOT_DELIVERED: Final = "not-delivered"
+_UNKNOWN_OUTCOMES: Final = "unknown-outcomes"
+_UNEXPECTED: Final = "unexpected-letters"
+_FIX_CERTIFICATE: Final = "let the certificate of the other side be mended, then replay it"
 
 EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CONNECTION_FAILED: Explanation(
-        "the provider could not be reached", _REPLAY_LATER, _PROVIDER
+        "the provider could not be reached", _REPLAY_LATER, _PROVIDER_DOWN
     ),
     Reason.PROVIDER_BUSY: Explanation(
         "the provider had too much to do, or we sent too fast",
         "replay it later; if it happens often, lower the provider's rate",
-        _PROVIDER,
+        _PROVIDER_DOWN,
     ),
     Reason.PROVIDER_ERROR: Explanation(
-        "the provider had a fault of its own", _REPLAY_LATER, _PROVIDER
+        "the provider had a fault of its own", _REPLAY_LATER, _PROVIDER_DOWN
     ),
     Reason.PROVIDER_DENIED: Explanation(
         "the provider refused our account or server, not the recipient: login, token, credit,"
         " sender's address, blocklist",
         "mend the account, check it with notify providers test, then replay it",
-        _PROVIDER,
+        _PROVIDER_DOWN,
     ),
     Reason.GREYLISTED: Explanation(
-        "the mail server wanted to be asked again later, and went on wanting it", "replay it", _ONE
+        "the mail server wanted to be asked again later, and went on wanting it",
+        "replay it",
+        _NOT_DELIVERED,
     ),
     Reason.TLS_FAILED: Explanation(
-        "no secure connection to the other side was possible", _TLS, _ONE
+        "no secure connection to the other side was possible", _FIX_CERTIFICATE, _NOT_DELIVERED
     ),
-    Reason.TLS_EXPIRED: Explanation("the certificate of the other side has expired", _TLS, _ONE),
+    Reason.TLS_EXPIRED: Explanation(
+        "the certificate of the other side has expired", _FIX_CERTIFICATE, _NOT_DELIVERED
+    ),
     Reason.TLS_WRONG_HOST: Explanation(
-        "the certificate of the other side is for another name", _TLS, _ONE
+        "the certificate of the other side is for another name", _FIX_CERTIFICATE, _NOT_DELIVERED
     ),
     Reason.TLS_UNTRUSTED: Explanation(
         "nobody whom we trust has signed the certificate of the other side",
         "let it be mended or, if it is your own, set ca_file; then replay it",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.RECIPIENT_UNAVAILABLE: Explanation(
         "the recipient could not be reached: mailbox full, phone off, endpoint failing",
         "replay it when the recipient can be reached again",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.REFUSED: Explanation(
         "the provider refused the message itself: its content, its form or its sender",
         "read the provider's answer, correct the cause and send it anew",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.RECIPIENT_REFUSED: Explanation(
         "the provider says that this recipient does not exist or takes nothing",
         "correct the recipient where it is kept and send it anew",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.ENDPOINT_GONE: Explanation(
         "the endpoint answered that it is gone for good",
         "ask its owner for the new URL; notify suppression remove webhook URL, if it is back",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.REDIRECTED: Explanation(
         "the endpoint wanted to send us to another address, where we do not go",
         "register the new URL and send it anew",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.ADDRESS_FORBIDDEN: Explanation(
         "the URL leads to an address, port or scheme that webhooks may not reach",
         "use a public https URL, or allow the network in channels/webhook.toml; then replay it",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.CONNECTION_LOST: Explanation(
         "the connection broke after the message had left: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
-        _MAYBE,
+        _UNKNOWN_OUTCOMES,
     ),
     Reason.DEADLINE_PASSED: Explanation(
         "the provider did not answer in time: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
-        _MAYBE,
+        _UNKNOWN_OUTCOMES,
     ),
     Reason.WORKER_DIED: Explanation(
         "our worker died while it was sending: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
-        _MAYBE,
+        _UNKNOWN_OUTCOMES,
     ),
     Reason.LEDGER_LOST: Explanation(
         "our own record of it was lost: it may have arrived",
         "ask the provider; replay it only if it did not arrive",
-        _MAYBE,
+        _UNKNOWN_OUTCOMES,
     ),
     Reason.RETRIES_EXHAUSTED: Explanation(
         "it was tried until its time was up, and failed each time",
         "see the last attempt for the cause, mend that, then replay it",
-        _PROVIDER,
+        _PROVIDER_DOWN,
     ),
     Reason.EXPIRED: Explanation(
         "the time after which it must not be sent had passed",
         "nothing: it is too late. If it is still wanted, send it anew",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.CANCELLED: Explanation(
         "somebody cancelled it while it waited in a queue, so nothing was sent",
         "nothing; notify dead replay --reason cancelled sends it all the same",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.CONFLICT: Explanation(
         "its id had been used before with other content, so it was not sent",
         "let the sender use one id for each message, and send it anew with a new id",
-        _BROKEN,
+        _UNEXPECTED,
     ),
     Reason.UNKNOWN_OUTCOME: Explanation(
         "nobody knows whether it arrived, and this channel does not send twice",
         "ask the provider or the recipient; replay it only if it did not arrive",
-        _MAYBE,
+        _UNKNOWN_OUTCOMES,
     ),
     Reason.INTERNAL_ERROR: Explanation(
         "a fault in Notify or in a provider's code",
         "see the worker's log at that time and report it; replay it when it is mended",
-        _BROKEN,
+        _UNEXPECTED,
     ),
     Reason.SUPPRESSED: Explanation(
         "the recipient opted out, or was found not to exist, so nothing was sent",
         "nothing, or notify suppression remove if that was a mistake; then replay it",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.ENDPOINT_DISABLED: Explanation(
         "the endpoint has been given up because it only failed, so nothing was sent",
         "when it works again: notify suppression remove webhook URL, then replay it",
-        _ONE,
+        _NOT_DELIVERED,
     ),
     Reason.INVALID: Explanation(
         "it is not a valid notification; the detail names the field",
         "correct the program that published it, and send it anew",
-        _BROKEN,
+        _UNEXPECTED,
     ),
     Reason.UNPARSEABLE: Explanation(
         "somebody published what is no notification; it is kept as it came",
         "find out who publishes to these exchanges",
-        _BROKEN,
+        _UNEXPECTED,
     ),
     Reason.UNROUTABLE: Explanation(
         "its queue was not there any more when it came back for a retry",
         "notify queues diff, declare what is missing, then replay it",
-        _BROKEN,
+        _UNEXPECTED,
     ),
     Reason.DELIVERY_LIMIT: Explanation(
         "workers took it and handed it back too many times",
         "look for workers that die in the log; then replay it",
-        _BROKEN,
+        _UNEXPECTED,
     ),
     Reason.POISON: Explanation(
         "its worker died of it more than once",
         "report it together with the worker's log; do not replay it before that is mended",
-        _BROKEN,
+        _UNEXPECTED,
     ),
 }
 
@@ -272,7 +279,7 @@ _SMTP: Final = {
     "556": "the domain takes no mail",
 }
 
-# Not "for good" for 5: a full mailbox may be emptied, and a host be taken from a suppression_list.
+# Class 5 is not called permanent: a full mailbox may be emptied, and a host may leave a blocklist.
 _KINDS: Final = {"4": ", for the moment"}
 _SUBJECTS: Final = {
     "0": "no more is said",

@@ -1,7 +1,7 @@
-"""One HTTP request over libcurl, and honestly what came of it.
+"""The HTTP client: sends a request once with libcurl, and says whether it may have arrived.
 
-What libcurl does by itself, and must not do here: it takes proxies from the environment, and it
-repeats a request whose kept connection ends without an answer, although the server may have it.
+We suppress two habits of libcurl. It takes proxies from the environment, and it repeats a request
+when a reused connection closes without a response, although the server may have received it.
 """
 
 import codecs
@@ -34,43 +34,43 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.addresses import Forbidden, Guard
+from notify.providers.addresses import AddressForbidden, AddressGuard
 
 MAX_BODY: Final = 65536
-# Of all heads together, with interim answers and trailers.
+# These limit all header lines together, including interim responses and trailers.
 _MAX_HEAD: Final = 65536
 _MAX_LINES: Final = 500
 # Many servers close a connection that was idle for 5 seconds, and a request that crosses with the
 # close may or may not have arrived. So we give up idle connections first.
 MAX_IDLE: Final = 4
-_KEPT_CONNECTIONS: Final = 4
-# What is written at once is one record of TLS: of a part of one the server can read nothing, and so
-# REQUEST_SIZE is 0 only if it has nothing.
-_WRITTEN_AT_ONCE: Final = 16384
-# CURLOPT_QUICK_EXIT, for which pycurl has no name: who closes a handle does not wait for the name
-# lookups that were given up.
+_MAX_CONNECTIONS: Final = 4
+# Each write fits one TLS record. The server can read nothing of a partial record, so REQUEST_SIZE
+# is 0 only if the server has received nothing.
+_WRITE_SIZE: Final = 16384
+# CURLOPT_QUICK_EXIT, for which pycurl has no name: closing a handle does not wait for abandoned
+# name lookups.
 _QUICK_EXIT: Final = 322
-# Fedora's, for a Python that was built elsewhere and looks for them elsewhere.
+# A Python that was built on another distribution does not find Fedora's certificates.
 _FEDORA_CERTIFICATES: Final = "/etc/pki/tls/certs/ca-bundle.crt"
-# As libcurl takes them: a header without a value ends in a semicolon.
+# A header line in libcurl's notation, where a header without a value ends in a semicolon.
 _HEADER_LINE: Final = re.compile(
     r"[!-9;-~]+(?:;|: [^\s\x00\ud800-\udfff][^\r\n\x00\ud800-\udfff]*)"
 )
-# Verification results of OpenSSL, see x509_vfy.h. libcurl compares names itself, when OpenSSL has
-# nothing to complain about (0), and before it takes that over (1).
+# OpenSSL's verification results (x509_vfy.h). libcurl checks the host name itself, so a mismatch
+# shows as "no error" (0), or as the value from before libcurl fetched OpenSSL's result (1).
 _NO_RESULT: Final = (0, 1)
 _HOSTNAME_MISMATCH: Final = 62
-# The signs that have a meaning in URLs (RFC 3986), and what is encoded already.
-_SENT_AS_IS: Final = "!#$%&'()*+,/:;=?@[]~"
+# The reserved characters of URLs (RFC 3986), and "%", so that nothing is encoded twice.
+_URL_SAFE: Final = "!#$%&'()*+,/:;=?@[]~"
 _TLS_ERROR: Final = re.compile(r"::([a-z0-9 ]+)$")
 
-_USUAL_HEADERS: Final = {
+_DEFAULT_HEADERS: Final = {
     "User-Agent": "notify/0.1",
     "Accept": "application/json, */*;q=0.1",
     "Accept-Encoding": "identity",
 }
-# The text encodings that servers name, and no other codec that Python has. Whatever is valid
-# UTF-8 is not taken for one of the last kind, in which everything is valid.
+# The charsets that a server may name; Python's other codecs must not be reachable. Any bytes are
+# valid in the narrow charsets, so UTF-8 is tried before those.
 _CHARSET: Final = re.compile(
     r"""charset \s*=\s* ["']? (?:
         (?P<gb> gb2312 | (?:x-)?gbk | gb-?18030 | cp936 )
@@ -79,13 +79,13 @@ _CHARSET: Final = re.compile(
     ) (?![\w.:-])""",
     re.IGNORECASE | re.VERBOSE,
 )
-# What only stands in a text of ASCII that is none: UTF-16 and 32, ISO 2022.
+# These bytes reveal UTF-16, UTF-32 and ISO 2022 in a body that otherwise looks like ASCII.
 _NOT_ASCII: Final = re.compile(rb"[\x00\x1b]")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Request:
-    """``method`` is GET, POST or PUT. ``Host`` and the length of the body are added."""
+    """A GET, POST or PUT request. libcurl adds ``Host`` and ``Content-Length``."""
 
     method: str = "POST"
     url: str = field(repr=False)
@@ -96,15 +96,18 @@ class Request:
     def all_headers(self) -> dict[str, str]:
         """The default headers, overridden by those of this request."""
         own = {name.lower() for name in self.headers}
-        defaults = {name: text for name, text in _USUAL_HEADERS.items() if name.lower() not in own}
+        defaults = {
+            name: text for name, text in _DEFAULT_HEADERS.items() if name.lower() not in own
+        }
         return {**defaults, **self.headers}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Response:
-    """``headers`` have their names in lower case, and lists with commas where they are repeated.
+    """A response, with its body converted to UTF-8.
 
-    ``whole`` is whether all of the body came, and was not too long.
+    Header names are in lower case, and repeated headers are joined with commas. ``whole`` is false
+    if the body broke off or exceeded ``MAX_BODY``.
     """
 
     status: int
@@ -122,13 +125,13 @@ class HttpClient:
     def __init__(
         self,
         *,
-        guard: Guard | None = None,
+        guard: AddressGuard | None = None,
         proxy: str | None = None,
         certificates: str | None = None,
     ) -> None:
-        """``certificates`` (PEM) are trusted instead of what this machine trusts.
+        """``certificates`` (PEM) replace this machine's trusted certificates.
 
-        Without a guard, requests may go anywhere: their URLs are the operator's own.
+        Without a guard, requests may go anywhere: that is for URLs which the operator configured.
         """
         self._guard = guard
         self._options: dict[int, Any] = {
@@ -140,9 +143,9 @@ class HttpClient:
             pycurl.PROXY: proxy or "",
             pycurl.NOPROXY: "",
             pycurl.MAXAGE_CONN: MAX_IDLE,
-            pycurl.MAXCONNECTS: _KEPT_CONNECTIONS,
+            pycurl.MAXCONNECTS: _MAX_CONNECTIONS,
             pycurl.DNS_CACHE_TIMEOUT: 0,
-            pycurl.UPLOAD_BUFFERSIZE: _WRITTEN_AT_ONCE,
+            pycurl.UPLOAD_BUFFERSIZE: _WRITE_SIZE,
             pycurl.SSLVERSION: pycurl.SSLVERSION_TLSv1_2,
             pycurl.SSL_OPTIONS: pycurl.SSLOPT_NO_PARTIALCHAIN,
         }
@@ -151,22 +154,22 @@ class HttpClient:
         if certificates is not None:
             self._options[pycurl.CAINFO_BLOB] = certificates.encode()
         else:
-            self._options |= _trusted_by_this_machine()
+            self._options |= _system_certificates()
         self._proxied = proxy is not None
         self._local = local()
 
     def check(self, request: Request) -> None:
-        """Raises ``PermanentFailure`` where the request cannot be sent, or must not.
+        """Raise ``PermanentFailure`` if the request is malformed or its scheme is forbidden.
 
-        Which addresses its host has is only known, and checked, when it is connected to.
+        The host's addresses are checked later, when ``send`` connects to them.
         """
         self._encode(request)
 
     def _encode(self, request: Request) -> tuple[str, list[bytes]]:
-        """URL and headers as libcurl takes them. Raises ``PermanentFailure``."""
+        """Encode URL and headers for libcurl. Raises ``PermanentFailure``."""
         try:
             url = _encode_url(request.url)
-            # libcurl counts the body, and sends a login that stands in the URL.
+            # libcurl writes these itself: the length, and the login if the URL contains one.
             own = {"content-length", "authorization" if "@" in urlsplit(url).netloc else ""}
             lines = [
                 f"{name}: {value}" if value else f"{name};"
@@ -199,16 +202,18 @@ class HttpClient:
         url, headers = self._encode(request)
         if self._guard is None or not self._proxied:
             return self._send(request, url, headers, ends)
-        # The proxy is told an address that was checked, or it would look the name up once more.
+        # Give the proxy a checked address; otherwise it would resolve the name again.
         failure = TemporaryFailure(Reason.CONNECTION_FAILED, "timed out")
-        addresses = self._look_up(url, self._guard, ends)
+        addresses = self._resolve(url, self._guard, ends)
         for position, address in enumerate(addresses):
-            left = ends - monotonic()
-            if left <= 0:
+            remaining = ends - monotonic()
+            if remaining <= 0:
                 break
             try:
-                share = left / (len(addresses) - position)
-                return self._send(request, url, headers, ends, address=address, connecting=share)
+                share = remaining / (len(addresses) - position)
+                return self._send(
+                    request, url, headers, ends, address=address, connect_timeout=share
+                )
             except TemporaryFailure as error:
                 failure = error
         raise failure
@@ -221,11 +226,11 @@ class HttpClient:
         ends: float,
         *,
         address: str | None = None,
-        connecting: float = 0.0,
+        connect_timeout: float = 0.0,
     ) -> Response:
-        """``address`` is where a proxy is to connect to, within ``connecting`` seconds."""
+        """Run the transfer. A proxy must reach ``address`` within ``connect_timeout`` seconds."""
         handle: _Handle | None = getattr(self._local, "handle", None)
-        if handle is None or handle.process != os.getpid():
+        if handle is None or handle.pid != os.getpid():
             guard = None if self._proxied else self._guard
             handle = self._local.handle = _Handle(self._options, guard)
         curl, transfer = handle.curl, handle.transfer
@@ -238,7 +243,7 @@ class HttpClient:
         curl.setopt(pycurl.HTTPHEADER, headers)
         if address is not None:
             curl.setopt(pycurl.CONNECT_TO, [f"::{address}:"])
-            curl.setopt(pycurl.CONNECTTIMEOUT_MS, _milliseconds(connecting))
+            curl.setopt(pycurl.CONNECTTIMEOUT_MS, _milliseconds(connect_timeout))
         while True:
             transfer.begin()
             curl.setopt(pycurl.TIMEOUT_MS, _milliseconds(ends - monotonic()))
@@ -246,31 +251,32 @@ class HttpClient:
             try:
                 curl.perform()
             except pycurl.error as caught:
-                # Its text has the host.
+                # Keep only the number, because the message names the host.
                 error = int(caught.args[0])
             status = curl.getinfo(pycurl.RESPONSE_CODE)
             if status >= 200:
                 return transfer.response(status, finished=error is None)
             if transfer.repeats and not curl.getinfo(pycurl.REQUEST_SIZE):
-                # A kept connection was closed before it took a single byte.
+                # A reused connection closed before we wrote a byte, so it is safe to retry.
                 continue
             raise _failure(curl, error, transfer)
 
-    def _look_up(self, url: str, guard: Guard, ends: float) -> list[str]:
-        """The addresses of a host that are allowed, for a proxy to connect to.
+    def _resolve(self, url: str, guard: AddressGuard, ends: float) -> list[str]:
+        """Resolve the host, and return the allowed addresses for a proxy to connect to.
 
-        libcurl shows each before it connects; here it never does. Raises ``PermanentFailure`` where
-        none is allowed, and ``TemporaryFailure`` where there is none.
+        libcurl asks for a socket for each address; we note the address and refuse the socket.
+        Raises ``PermanentFailure`` if no address is allowed, and ``TemporaryFailure`` if there is
+        none.
         """
         found: list[str] = []
-        refusals: list[Forbidden] = []
+        refusals: list[AddressForbidden] = []
 
         def note(_: int, address: Any) -> int:
             host, port = address.addr[:2]
             try:
                 guard.check(host, port)
                 found.append(f"[{host}]" if ":" in host else host)
-            except Forbidden as error:
+            except AddressForbidden as error:
                 refusals.append(error)
             return int(pycurl.SOCKET_BAD)
 
@@ -291,16 +297,16 @@ class HttpClient:
 
 
 class _Transfer:
-    """What libcurl tells about the request under way. Its methods are called by libcurl."""
+    """The state of the current request, collected by the callbacks that libcurl calls."""
 
-    def __init__(self, guard: Guard | None) -> None:
+    def __init__(self, guard: AddressGuard | None) -> None:
         self._guard = guard
         self.begin()
 
     def begin(self) -> None:
         self.body = bytearray()
         self.opened = False
-        self.refusal: Forbidden | None = None
+        self.refusal: AddressForbidden | None = None
         # Whether libcurl wanted to send the request a second time.
         self.repeats = False
         self._sent = False
@@ -323,7 +329,7 @@ class _Transfer:
                 headers[name] = f"{headers[name]}, {value}" if name in headers else value
         if not head_ended:
             headers = {}
-        body = _unpack(bytes(self.body), headers)
+        body = _decompress(bytes(self.body), headers)
         return Response(
             status=status,
             headers=headers,
@@ -340,7 +346,7 @@ class _Transfer:
             if self._guard is not None:
                 self._guard.check(*address.addr[:2])
             opened = socket.socket(address.family, address.socktype, address.protocol)
-        except Forbidden as error:
+        except AddressForbidden as error:
             self.refusal = error
             return int(pycurl.SOCKET_BAD)
         except OSError:
@@ -348,22 +354,22 @@ class _Transfer:
         self.opened = True
         return opened.detach()
 
-    def may_send(self, *_: object) -> int:
-        """Called on a connection that stands, before the request is written to it."""
+    def before_request(self, *_: object) -> int:
+        """Called on an established connection, before the request is written to it."""
         if self._sent:
             self.repeats = True
             return int(pycurl.PREREQFUNC_ABORT)
         self._sent = True
         return int(pycurl.PREREQFUNC_OK)
 
-    def take_header(self, line: bytes) -> int | None:
+    def on_header(self, line: bytes) -> int | None:
         """Called with each line of each head, those of interim answers and trailers included."""
         self._lines.append(line)
         self._head_size += len(line)
-        too_much = self._head_size > _MAX_HEAD or len(self._lines) > _MAX_LINES
-        return 0 if too_much else None
+        too_large = self._head_size > _MAX_HEAD or len(self._lines) > _MAX_LINES
+        return 0 if too_large else None
 
-    def take_body(self, chunk: bytes) -> int | None:
+    def on_body(self, chunk: bytes) -> int | None:
         self.body += chunk
         if len(self.body) > MAX_BODY:
             del self.body[MAX_BODY:]
@@ -374,16 +380,17 @@ class _Transfer:
 class _Handle:
     """libcurl's handle of one thread in one process, with its connections."""
 
-    def __init__(self, options: Mapping[int, Any], guard: Guard | None) -> None:
-        self.process = os.getpid()
+    def __init__(self, options: Mapping[int, Any], guard: AddressGuard | None) -> None:
+        self.pid = os.getpid()
         self.curl = pycurl.Curl()
-        # It knows nothing of the handle, so that a thread that ends closes its connections at once.
+        # The transfer has no reference to the handle. Without such a cycle, the connections close
+        # as soon as their thread ends.
         self.transfer = _Transfer(guard)
         callbacks = {
             pycurl.OPENSOCKETFUNCTION: self.transfer.open_socket,
-            pycurl.PREREQFUNCTION: self.transfer.may_send,
-            pycurl.HEADERFUNCTION: self.transfer.take_header,
-            pycurl.WRITEFUNCTION: self.transfer.take_body,
+            pycurl.PREREQFUNCTION: self.transfer.before_request,
+            pycurl.HEADERFUNCTION: self.transfer.on_header,
+            pycurl.WRITEFUNCTION: self.transfer.on_body,
         }
         if current_thread() is main_thread():
             # libcurl calls it each second, and only then does Python see Ctrl+C.
@@ -392,19 +399,19 @@ class _Handle:
             self.curl.setopt(option, value)
 
     def __del__(self) -> None:
-        if self.process != os.getpid():
+        if self.pid != os.getpid():
             _INHERITED.append(self.curl)
 
 
-# A forked process must not close the connections of its parent: TLS would say goodbye.
+# A forked process must not close its parent's handles, which would end the TLS sessions.
 _INHERITED: Final[list[pycurl.Curl]] = []
 
 
 def _failure(curl: pycurl.Curl, error: int | None, transfer: _Transfer) -> DeliveryFailure:
-    """Why there is no response, in words that name neither host nor content."""
+    """Classify a transfer that got no response. The detail names neither host nor content."""
     if curl.getinfo(pycurl.REQUEST_SIZE):
-        late = error == pycurl.E_OPERATION_TIMEDOUT
-        reason = Reason.DEADLINE_PASSED if late else Reason.CONNECTION_LOST
+        timed_out = error == pycurl.E_OPERATION_TIMEDOUT
+        reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
         return UnknownOutcome(reason, "no answer to the request")
     if transfer.refusal is not None and not transfer.opened:
         return PermanentFailure(Reason.ADDRESS_FORBIDDEN, str(transfer.refusal))
@@ -433,14 +440,14 @@ def _failure(curl: pycurl.Curl, error: int | None, transfer: _Transfer) -> Deliv
     return TemporaryFailure(reason, detail)
 
 
-def _unpack(body: bytes, headers: Mapping[str, str]) -> bytes:
-    """What comes packed although nobody asked for that; not much more than a body may have.
+def _decompress(body: bytes, headers: Mapping[str, str]) -> bytes:
+    """Decompress a body that the server compressed unasked, up to one byte beyond the limit.
 
-    libcurl could do it, but takes no body at all from servers that call UTF-8 an encoding.
+    libcurl could do this, but it rejects the body of servers that send "Content-Encoding: UTF-8".
     """
     if headers.get("content-encoding", "").lower() not in ("gzip", "x-gzip", "deflate"):
         return body
-    # The window size, which also says: gzip or zlib, or neither's head.
+    # The window size selects the format: gzip or zlib first, then raw deflate.
     for size in (47, -15):
         with suppress(zlib.error):
             return zlib.decompressobj(size).decompress(body, MAX_BODY + 1)
@@ -448,10 +455,10 @@ def _unpack(body: bytes, headers: Mapping[str, str]) -> bytes:
 
 
 def to_utf8(body: bytes, content_type: str) -> bytes:
-    """The body in UTF-8, without byte order marks; what is not valid becomes U+FFFD.
+    """Convert a body to UTF-8 without byte order marks; invalid bytes become U+FFFD.
 
-    A mark counts first, then zero bytes as in JSON (RFC 4627, section 3), then the ``charset`` of
-    the Content-Type.
+    A byte order mark decides first, then the pattern of zero bytes (RFC 4627, section 3), then the
+    ``charset`` of the Content-Type.
     """
     if body.isascii() and not _NOT_ASCII.search(body):
         return body
@@ -472,31 +479,31 @@ def to_utf8(body: bytes, content_type: str) -> bytes:
 
 
 def _milliseconds(seconds: float) -> int:
-    """libcurl takes 0 for "without end"."""
+    """Return at least 1, because 0 means "no timeout" to libcurl."""
     return max(1, int(seconds * 1000))
 
 
 @lru_cache(256)
 def _encode_url(url: str) -> str:
-    """The URL in ASCII. Raises ``ValueError`` where it has no host, or is not one of HTTP."""
+    """Encode a URL in ASCII. Raises ``ValueError`` unless it is an HTTP URL with a host."""
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError("not a URL of HTTP")
-    place = parts.netloc
-    if not place.isascii():
-        login, at, place = place.rpartition("@")
-        host, colon, port = place.partition(":")
+    netloc = parts.netloc
+    if not netloc.isascii():
+        login, at, netloc = netloc.rpartition("@")
+        host, colon, port = netloc.partition(":")
         host = idna.encode(host, uts46=True).decode()
-        place = f"{quote(login, safe=':%')}{at}{host}{colon}{port}"
+        netloc = f"{quote(login, safe=':%')}{at}{host}{colon}{port}"
     target = f"{parts.path}?{parts.query}" if parts.query else parts.path
-    return f"{parts.scheme}://{place}{quote(target, safe=_SENT_AS_IS)}"
+    return f"{parts.scheme}://{netloc}{quote(target, safe=_URL_SAFE)}"
 
 
-def _trusted_by_this_machine() -> dict[int, str]:
-    """libcurl's option for the certificates that this machine trusts; where it has none, certifi's.
+def _system_certificates() -> dict[int, str]:
+    """Return libcurl's option for this machine's trusted certificates, or else for certifi's.
 
-    A folder is better than a file, of which each handle would have a copy in memory; OpenSSL finds
-    a certificate there by its hash. ``SSL_CERT_FILE`` is somebody's wish.
+    We prefer a folder, in which OpenSSL finds certificates by hash, because each handle would load
+    its own copy of a file. An explicit ``SSL_CERT_FILE`` overrides that preference.
     """
     paths = ssl.get_default_verify_paths()
     hashed = paths.capath is not None and any(Path(paths.capath).glob("*.0"))

@@ -1,4 +1,9 @@
-"""x"""
+"""A provider over HTTP, as a profile describes it.
+
+``RequestComposer`` fills the profile's placeholders from a notification, and ``HttpProvider`` sends
+that request and turns the response into an outcome. Each value is encoded for where it stands: URL,
+header, form or JSON. A field that is only one placeholder is omitted if that has no value.
+"""
 
 import json
 import re
@@ -18,34 +23,41 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt, TemporaryFailure
 from notify.core.segments import count
 from notify.errors import ConfigError
-from notify.providers.addresses import Guard
-from notify.providers.answers import TokenRefused, judge, read_body
+from notify.providers.addresses import AddressGuard
+from notify.providers.answers import TokenRefused, classify, read_body
 from notify.providers.http import HttpClient, Request, Response
-from notify.providers.redaction import Private, excerpt, hide, names, private_to, url_credentials
-from notify.providers.signatures import SIGNERS, Signing
+from notify.providers.redaction import (
+    PrivateData,
+    excerpt,
+    hide,
+    identifiers,
+    private_to,
+    url_credentials,
+)
+from notify.providers.signatures import SIGNERS, SigningContext
 from notify.providers.tokens import TokenCache, fetch_token
 
-Filling = Mapping[str, Any]
-# In place of a token, where a request is not to be sent.
+Placeholders = Mapping[str, Any]
+# Stands in for the token in a request that is only checked or shown.
 NO_TOKEN: Final = "***"
 _MISSING: Final = object()
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _UNSENDABLE: Final = re.compile(r"[\r\n\x00]|^\s|\s$")
-_OF_TEXTS: Final = frozenset({"subject", "body", "text", "message"})
+_TEXT_PLACEHOLDERS: Final = frozenset({"subject", "body", "text", "message"})
 _SECRET_NAME: Final = re.compile(r"authorization|signature|secret|token|key$", re.IGNORECASE)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Reply:
+class HttpAttempt:
     """What a provider answered to one request, and what that means for the notification."""
 
     outcome: Outcome
     response: Response = field(repr=False)
-    private: Callable[[], Private] = field(repr=False)
+    private: Callable[[], PrivateData] = field(repr=False)
 
     @property
     def excerpt(self) -> str:
-        """The start of the answer, without anything that is not the provider's own."""
+        """The start of the response body, without personal data and secrets."""
         return excerpt(self.response.body, self.private())
 
 
@@ -53,14 +65,14 @@ class HttpProvider:
     """One account at one provider. Used by many threads at once."""
 
     def __init__(self, settings: ProfileProvider, clock: Callable[[], float] = time.time) -> None:
-        """Raises ``ConfigError`` where nothing could be sent with these settings."""
+        """Raises ``ConfigError`` if no notification could be sent with these settings."""
         self.name = settings.name
         self._to_recipient = settings.to_recipient
         self._answers = settings.all_answers
         self._composer = RequestComposer(settings, clock)
-        self._secrets = tuple(_spellings(settings))
-        # Without a guard, its URLs are the operator's own.
-        guard = Guard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
+        self._secrets = tuple(_configured_secrets(settings))
+        # Only URLs that publishers choose need the guard; the operator's own are trusted.
+        guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
         self._client = HttpClient(
             guard=guard if settings.to_recipient else None,
             proxy=settings.proxy,
@@ -69,89 +81,92 @@ class HttpProvider:
         self._tokens: TokenCache | None = None
         if (endpoint := settings.profile.token) is not None:
             given = settings.given
-            kind, body = encode_body(given, content=endpoint.content, form=endpoint.form)
+            content_type, body = _encode_body(given, content=endpoint.content, form=endpoint.form)
             request = Request(
                 method=endpoint.method,
-                url=add_query(fill_url(endpoint.url, given), fill_pairs(endpoint.query, given)),
-                headers={"Content-Type": kind} if body else {},
+                url=add_query(fill_url(endpoint.url, given), _fill_pairs(endpoint.query, given)),
+                headers={"Content-Type": content_type} if body else {},
                 body=body,
             )
             fetch = partial(fetch_token, self._client, request, endpoint, given.values())
             self._tokens = TokenCache(fetch)
 
     def send(self, notification: Notification, *, deadline: float) -> Receipt:
-        """Make the request of the profile, once, and once more where only the token was refused.
+        """Make one attempt. Raises ``DeliveryFailure``."""
+        result = self.attempt(notification, deadline=deadline)
+        if isinstance(result.outcome, Receipt):
+            return result.outcome
+        result.outcome.answer = result.excerpt
+        raise result.outcome
 
-        Raises ``DeliveryFailure``.
+    def attempt(self, notification: Notification, *, deadline: float) -> HttpAttempt:
+        """Make one attempt, and return the response together with the outcome.
+
+        If only the token is refused, the request is repeated once with a new token. Raises
+        ``DeliveryFailure`` if there is no response.
         """
-        reply = self.ask(notification, deadline=deadline)
-        if isinstance(reply.outcome, Receipt):
-            return reply.outcome
-        reply.outcome.answer = reply.excerpt
-        raise reply.outcome
-
-    def ask(self, notification: Notification, *, deadline: float) -> Reply:
-        """As ``send``, with the answer. Raises ``DeliveryFailure`` where there is none."""
         ends = monotonic() + deadline
-        # What cannot be sent at all needs no token.
+        # Compose first, so that no token is fetched for a notification that cannot be sent.
         request = self._composer.compose(notification)
         if self._tokens is None:
-            return self._ask(notification, request, ends)
+            return self._exchange(notification, request, ends)
         token = self._tokens.get(ends)
         request = self._composer.compose(notification, token.text)
-        reply = self._ask(notification, request, ends, token.text)
-        if isinstance(reply.outcome, TokenRefused):
+        result = self._exchange(notification, request, ends, token.text)
+        if isinstance(result.outcome, TokenRefused):
             newer = self._tokens.get(ends, refused=token)
             request = self._composer.compose(notification, newer.text)
-            reply = self._ask(notification, request, ends, newer.text, token.text)
-        return reply
+            result = self._exchange(notification, request, ends, newer.text, token.text)
+        return result
 
-    def _ask(
+    def _exchange(
         self, notification: Notification, request: Request, ends: float, *tokens: str
-    ) -> Reply:
-        """``tokens`` are the one that the request has, and older ones: the answer may have both."""
-        left = ends - monotonic()
-        if left <= 0:
+    ) -> HttpAttempt:
+        """Send one request. ``tokens`` are all those used so far, which the response may quote."""
+        remaining = ends - monotonic()
+        if remaining <= 0:
             raise TemporaryFailure(Reason.CONNECTION_FAILED, "no time was left to send")
-        response = self._client.send(request, left)
+        response = self._client.send(request, remaining)
         parsed = read_body(response, self._answers)
         private = partial(self._private, notification, *tokens)
-        failure = judge(
+        failure = classify(
             response,
             self._answers,
             parsed,
             datetime.now(UTC),
-            harmless=lambda code: excerpt(code.encode(), private()) == code,
+            may_quote=lambda code: excerpt(code.encode(), private()) == code,
         )
         outcome: Outcome
         if failure is None:
             code = str(response.status)
             outcome = Receipt(provider=self.name, provider_id=parsed.id, code=code)
         else:
-            # Only the status says that a recipient itself wants nothing more.
+            # Only the status 410 from the recipient's own server suppresses that recipient.
             gone = failure.reason is Reason.ENDPOINT_GONE and response.status == 410
             failure.suppress |= gone and self._to_recipient
             outcome = failure
-        return Reply(outcome=outcome, response=response, private=private)
+        return HttpAttempt(outcome=outcome, response=response, private=private)
 
-    def _private(self, notification: Notification, *tokens: str) -> Private:
-        """What must not be kept, or shown, of a request about this notification."""
+    def _private(self, notification: Notification, *tokens: str) -> PrivateData:
+        """Collect what must be redacted in an exchange about this notification."""
         logins = map(self._composer.credentials, tokens or (NO_TOKEN,))
         return private_to(notification, (*self._secrets, *tokens, *logins))
 
     def preview(self, notification: Notification) -> str:
-        """The request in HTTP's own form, without secrets and recipient; what is sent to a person
-        stands in it. Raises ``PermanentFailure`` where it cannot be sent."""
+        """Return the request as text, with its content but without secrets and recipient.
+
+        Raises ``PermanentFailure`` if it cannot be sent.
+        """
         request = self._composer.compose(notification)
         self._client.check(request)
         secrets = self._private(notification, NO_TOKEN).secrets
         parts = urlsplit(request.url)
-        place = hide(f"{parts.path}?{parts.query}" if parts.query else parts.path, secrets)
+        target = hide(f"{parts.path}?{parts.query}" if parts.query else parts.path, secrets)
         if notification.channel == "webhook":
-            # The URL of a robot is its password, and its query may be a signature.
-            place = f"/{NO_TOKEN}"
+            # A chat bot's URL is its password, and the query may hold a signature.
+            target = f"/{NO_TOKEN}"
         port = f":{parts.port}" if parts.port else ""
-        lines = [f"{request.method} {parts.scheme}://{parts.hostname}{port}{place}"]
+        lines = [f"{request.method} {parts.scheme}://{parts.hostname}{port}{target}"]
         for name, value in request.all_headers.items():
             secret = _SECRET_NAME.search(name) and name.lower() != "idempotency-key"
             lines.append(f"{name}: {NO_TOKEN if secret else hide(value, secrets)}")
@@ -159,75 +174,75 @@ class HttpProvider:
 
 
 class RequestComposer:
-    """Makes the requests of one provider. Used by many threads."""
+    """Builds the requests of one provider. Thread-safe, and pure except for the clock."""
 
     def __init__(self, settings: ProfileProvider, clock: Callable[[], float] = time.time) -> None:
-        """``clock`` tells the seconds since 1970.
+        """``clock`` returns the seconds since 1970.
 
-        Raises ``ConfigError`` where no notification could be sent with these values and secrets.
+        Raises ``ConfigError`` if no notification could be sent with these values and secrets.
         """
         self._matches = settings.matches
         self._profile = settings.profile
         self._clock = clock
-        self._given = settings.given
-        self._used = settings.profile.placeholders()
+        self._configured = settings.given
+        self._used_placeholders = settings.profile.placeholders()
         url = settings.url_file
         self._url = url.get_secret_value() if url else settings.profile.request.url
-        self._keys = {name.partition(".")[2]: text for name, text in self._given.items()}
-        # A mistake in the configuration is none of each notification.
+        self._keys = {name.partition(".")[2]: text for name, text in self._configured.items()}
+        # Report a mistake in the configuration now, instead of failing every notification.
         token = self._profile.token
         urls = [] if settings.to_recipient else [self._url]
         urls += [] if token is None else [token.url]
         problem = ""
-        if not all(HTTP.match(fill_url(url, self._given)) for url in urls):
+        if not all(HTTP.match(fill_url(url, self._configured)) for url in urls):
             problem = "the URL of its requests must start with http:// or https:// and a host"
         try:
-            self._headers({**dict.fromkeys((*PLACEHOLDERS, TOKEN), "x"), **self._given})
+            self._headers({**dict.fromkeys((*PLACEHOLDERS, TOKEN), "x"), **self._configured})
         except PermanentFailure as failure:
             problem = failure.detail
         if problem:
             raise ConfigError([f"provider {settings.name}: {problem}"])
 
     def compose(self, notification: Notification, token: str = NO_TOKEN) -> Request:
-        """The whole request, with its signature. Raises ``PermanentFailure``."""
+        """Build and sign the request for a notification. Raises ``PermanentFailure``."""
         if self._matches and not any(each.holds(notification.recipient) for each in self._matches):
-            # It would get what is meant for others: a signature, or a token.
+            # This recipient would receive a signature or token that is meant for others.
             problem = "the recipient is not one of this provider's"
             raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, problem)
         now, profile = self._clock(), self._profile
         request = profile.request
-        filling = {**self._given, TOKEN: token, **self._fill(notification, now)}
+        values = {**self._configured, TOKEN: token, **self._notification_values(notification, now)}
         if request.data_as_is and notification.data is not None:
-            kind, body = "application/json", encode_json(notification.data)
+            content_type, body = "application/json", _encode_json(notification.data)
         else:
-            kind, body = encode_body(
-                filling, content=request.content, form=request.form, plain=request.plain
+            content_type, body = _encode_body(
+                values, content=request.content, form=request.form, plain=request.plain
             )
-        made = Request(
+        composed = Request(
             method=request.method,
-            url=add_query(fill_url(self._url, filling), fill_pairs(request.query, filling)),
-            headers={**({"Content-Type": kind} if body else {}), **self._headers(filling)},
+            url=add_query(fill_url(self._url, values), _fill_pairs(request.query, values)),
+            headers={**({"Content-Type": content_type} if body else {}), **self._headers(values)},
             body=body,
         )
         if request.signer is not None:
-            signing = Signing(id=notification.id, now=now, keys=self._keys)
-            made = SIGNERS[request.signer](made, signing)
-        most = profile.text.max_request_bytes
-        if most is not None and len(made.body) > most:
-            problem = f"the request has {len(made.body)} bytes; {profile.name} takes {most}"
+            signing = SigningContext(id=notification.id, now=now, keys=self._keys)
+            composed = SIGNERS[request.signer](composed, signing)
+        limit = profile.text.max_request_bytes
+        if limit is not None and len(composed.body) > limit:
+            problem = f"the request has {len(composed.body)} bytes; {profile.name} takes {limit}"
             raise PermanentFailure(Reason.INVALID, problem)
-        return made
+        return composed
 
     def credentials(self, token: str) -> str:
-        """What stands in the header Authorization after "Basic"; empty where nothing does."""
+        """Return the encoded credentials for basic authentication, or "" if there are none."""
         pair = self._profile.request.basic
-        return _basic(pair, {**self._given, TOKEN: token}) if pair else ""
+        return _basic_credentials(pair, {**self._configured, TOKEN: token}) if pair else ""
 
-    def _headers(self, filling: Filling) -> dict[str, str]:
-        """Raises ``PermanentFailure`` where a text cannot be the value of a header."""
+    def _headers(self, values: Placeholders) -> dict[str, str]:
+        """Fill in the headers. Raises ``PermanentFailure`` for a value that no header can carry."""
         request = self._profile.request
-        headers = fill_pairs(request.headers, filling)
-        bearer = fill_text(request.bearer, filling) if request.bearer else None
+        headers = _fill_pairs(request.headers, values)
+        bearer = _fill_text(request.bearer, values) if request.bearer else None
         if bearer is not None:
             headers["Authorization"] = bearer
         for name, text in headers.items():
@@ -236,11 +251,11 @@ class RequestComposer:
         if bearer is not None:
             headers["Authorization"] = f"Bearer {bearer}"
         elif request.basic is not None:
-            headers["Authorization"] = f"Basic {_basic(request.basic, filling)}"
+            headers["Authorization"] = f"Basic {_basic_credentials(request.basic, values)}"
         return headers
 
-    def _fill(self, notification: Notification, now: float) -> dict[str, Any]:
-        """What the placeholders stand for that are about the notification, or the time."""
+    def _notification_values(self, notification: Notification, now: float) -> dict[str, Any]:
+        """Return the values of the placeholders that depend on the notification or the time."""
         profile, request = self._profile, self._profile.request
         priority: Any = notification.priority
         found = {
@@ -254,39 +269,42 @@ class RequestComposer:
             "timestamp_ms": str(int(now * 1000)),
         }
         if notification.expires_at is not None:
-            left = notification.expires_at.timestamp() - now
-            seconds = int(max(request.min_validity, min(left, request.max_validity)))
+            remaining = notification.expires_at.timestamp() - now
+            seconds = int(max(request.min_validity, min(remaining, request.max_validity)))
             found |= {"validity": seconds, "validity_ms": seconds * 1000}
-        if self._used & _OF_TEXTS:
+        if self._used_placeholders & _TEXT_PLACEHOLDERS:
             found |= self._texts(notification)
-        if "encoding" in self._used:
+        if "encoding" in self._used_placeholders:
             encoding = count(notification.body or "").encoding
             found["encoding"] = profile.encodings.get(encoding, encoding)
-        if any(name.startswith(OF_RECIPIENT) for name in self._used):
+        if any(name.startswith(OF_RECIPIENT) for name in self._used_placeholders):
             pairs = parse_qsl(urlsplit(notification.recipient).query)
             found |= {f"{OF_RECIPIENT}{name}": text for name, text in pairs}
         return found
 
     def _texts(self, notification: Notification) -> dict[str, str | None]:
-        """Subject, body, both together, and what there is without the subject."""
+        """Return the text placeholders, escaped and within the profile's limits.
+
+        ``{text}`` is subject and body together; ``{message}`` is the content without the subject.
+        """
         rules = self._profile.text
         table = str.maketrans(rules.escapes)
         subject, body = (
             None if text is None else text.translate(table)
             for text in (notification.subject, notification.body)
         )
-        data = as_text(notification.data).translate(table)
+        data = _as_text(notification.data).translate(table)
         text = "\n".join(part for part in (subject, body) if part) or data
         found = {"subject": subject, "body": body, "text": text, "message": body or data or subject}
         as_is = self._profile.request.data_as_is and notification.data is not None
         if as_is or _fits(text, rules):
             return found
         if rules.truncate:
-            return {name: each and _cut(each, rules) for name, each in found.items()}
-        size, most, unit = len(text), rules.max_characters, "characters"
-        if most is None or size <= most:
-            size, most, unit = len(text.encode()), rules.max_bytes, "bytes"
-        problem = f"the text has {size} {unit}; {self._profile.name} takes {most}"
+            return {name: each and _truncate(each, rules) for name, each in found.items()}
+        size, limit, unit = len(text), rules.max_characters, "characters"
+        if limit is None or size <= limit:
+            size, limit, unit = len(text.encode()), rules.max_bytes, "bytes"
+        problem = f"the text has {size} {unit}; {self._profile.name} takes {limit}"
         raise PermanentFailure(Reason.INVALID, problem)
 
 
@@ -297,29 +315,29 @@ def _fits(text: str, rules: Text) -> bool:
     )
 
 
-def _cut(text: str, rules: Text) -> str:
-    """The text, and three dots in place of its end where it is too long."""
+def _truncate(text: str, rules: Text) -> str:
+    """Shorten a text that is too long, ending it with an ellipsis."""
     if _fits(text, rules):
         return text
     text = text[: (rules.max_characters or len(text)) - 1]
-    most = (rules.max_bytes or len(text.encode()) + 3) - len("…".encode())
-    return text.encode()[: max(most, 0)].decode(errors="ignore") + "…"
+    limit = (rules.max_bytes or len(text.encode()) + 3) - len("…".encode())
+    return text.encode()[: max(limit, 0)].decode(errors="ignore") + "…"
 
 
-def _basic(pair: tuple[str, str], filling: Filling) -> str:
-    login = ":".join(fill_text(part, filling) or "" for part in pair)
+def _basic_credentials(pair: tuple[str, str], values: Placeholders) -> str:
+    login = ":".join(_fill_text(part, values) or "" for part in pair)
     return b64encode(login.encode()).decode()
 
 
-def _spellings(settings: ProfileProvider) -> Iterator[str]:
-    """What opens the provider, in the forms in which it is used and quoted."""
+def _configured_secrets(settings: ProfileProvider) -> Iterator[str]:
+    """Yield the provider's credentials in each form in which a response may quote them."""
     yield from url_credentials(settings.proxy or "")
     if settings.url_file is not None:
-        yield from names(settings.url_file.get_secret_value())
+        yield from identifiers(settings.url_file.get_secret_value())
     for name, text in settings.given.items():
         if name.startswith("secret."):
             yield from (text, text.removeprefix("whsec_"))
-            yield from names(text) if "://" in text else ()
+            yield from identifiers(text) if "://" in text else ()
         elif "://" in text:
             yield from url_credentials(text)
 
@@ -327,64 +345,64 @@ def _spellings(settings: ProfileProvider) -> Iterator[str]:
 # Filling in placeholders.
 
 
-def encode_body(
-    filling: Filling,
+def _encode_body(
+    values: Placeholders,
     *,
     content: Any = None,
     form: Mapping[str, Any] | None = None,
     plain: str | None = None,
 ) -> tuple[str, bytes]:
-    """The Content-Type of a body, and its bytes; there is one of the three, or no body."""
+    """Return the Content-Type and the bytes of a JSON, form or plain body, or of no body."""
     if form is not None:
-        return "application/x-www-form-urlencoded", urlencode(fill_pairs(form, filling)).encode()
+        return "application/x-www-form-urlencoded", urlencode(_fill_pairs(form, values)).encode()
     if plain is not None:
-        return "text/plain; charset=utf-8", (fill_text(plain, filling) or "").encode()
+        return "text/plain; charset=utf-8", (_fill_text(plain, values) or "").encode()
     if content is None:
         return "", b""
-    filled = fill_json(content, filling)
-    return "application/json", encode_json(None if filled is _MISSING else filled)
+    filled = _fill_json(content, values)
+    return "application/json", _encode_json(None if filled is _MISSING else filled)
 
 
-def fill_text(
-    template: str, filling: Filling, encode: Callable[[str], str] = lambda text: text
+def _fill_text(
+    template: str, values: Placeholders, encode: Callable[[str], str] = lambda text: text
 ) -> str | None:
-    """The text, with what is filled in encoded; None if it only stands for what is missing."""
+    """Fill a text with encoded values; None if it is a single placeholder without a value."""
     whole = PLACEHOLDER.fullmatch(template)
-    if whole and filling.get(whole[1]) is None:
+    if whole and values.get(whole[1]) is None:
         return None
-    return PLACEHOLDER.sub(lambda found: encode(as_text(filling.get(found[1]))), template)
+    return PLACEHOLDER.sub(lambda found: encode(_as_text(values.get(found[1]))), template)
 
 
-def fill_json(template: Any, filling: Filling) -> Any:
-    """The value; a text that is only a placeholder becomes what it stands for, of any type."""
+def _fill_json(template: Any, values: Placeholders) -> Any:
+    """Fill a JSON value. A string that is a single placeholder takes the type of its value."""
     if isinstance(template, str):
         whole = PLACEHOLDER.fullmatch(template)
-        value = filling.get(whole[1]) if whole else fill_text(template, filling)
+        value = values.get(whole[1]) if whole else _fill_text(template, values)
         return _MISSING if value is None else value
     if isinstance(template, dict):
-        pairs = ((fill_text(n, filling) or n, fill_json(i, filling)) for n, i in template.items())
+        pairs = ((_fill_text(n, values) or n, _fill_json(i, values)) for n, i in template.items())
         return {name: item for name, item in pairs if item is not _MISSING}
     if isinstance(template, list):
-        items = (fill_json(item, filling) for item in template)
+        items = (_fill_json(item, values) for item in template)
         return [item for item in items if item is not _MISSING]
     return template
 
 
-def fill_pairs(template: Mapping[str, Any], filling: Filling) -> dict[str, str]:
-    """Names and texts that are encoded later, all together; what is no text is JSON."""
+def _fill_pairs(template: Mapping[str, Any], values: Placeholders) -> dict[str, str]:
+    """Fill a query, a form or headers, still unencoded. Other values than strings become JSON."""
     filled = {
-        name: fill_text(item, filling)
+        name: _fill_text(item, values)
         if isinstance(item, str)
-        else as_text(fill_json(item, filling))
+        else _as_text(_fill_json(item, values))
         for name, item in template.items()
     }
     return {name: text for name, text in filled.items() if text is not None}
 
 
-def fill_url(template: str, filling: Filling) -> str:
-    """A URL. A placeholder it begins with is a URL itself; others are parts of its path.
+def fill_url(template: str, values: Placeholders) -> str:
+    """Fill a URL. A leading placeholder is the base URL, and the others are path segments.
 
-    Raises ``PermanentFailure`` where a text would lead to another path.
+    Raises ``PermanentFailure`` if a value would lead to another path.
     """
 
     def segment(text: str) -> str:
@@ -393,25 +411,25 @@ def fill_url(template: str, filling: Filling) -> str:
         return quote(text, safe=":")
 
     start = PLACEHOLDER.match(template)
-    base = as_text(filling.get(start[1])) if start else ""
-    return base + (fill_text(template[start.end() if start else 0 :], filling, segment) or "")
+    base = _as_text(values.get(start[1])) if start else ""
+    return base + (_fill_text(template[start.end() if start else 0 :], values, segment) or "")
 
 
 def add_query(url: str, pairs: Mapping[str, str]) -> str:
-    """The URL with further pairs; what it has already stays as it is."""
+    """Append parameters to a URL, leaving its existing query unchanged."""
     if not pairs:
         return url
-    joint = "?" if "?" not in url else "" if url.endswith(("?", "&")) else "&"
-    return f"{url}{joint}{urlencode(pairs, quote_via=quote, safe='')}"
+    separator = "?" if "?" not in url else "" if url.endswith(("?", "&")) else "&"
+    return f"{url}{separator}{urlencode(pairs, quote_via=quote, safe='')}"
 
 
-def as_text(value: Any) -> str:
-    """A text as it is, and JSON of all else; nothing for None."""
+def _as_text(value: Any) -> str:
+    """Return a string unchanged, "" for None, and JSON for any other value."""
     if value is None:
         return ""
-    return value if isinstance(value, str) else encode_json(value).decode()
+    return value if isinstance(value, str) else _encode_json(value).decode()
 
 
-def encode_json(value: Any) -> bytes:
-    """The bytes in which we send a JSON value."""
+def _encode_json(value: Any) -> bytes:
+    """Encode a value as compact JSON in UTF-8."""
     return _ENCODER.encode(value).encode()

@@ -26,20 +26,20 @@ from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import ConfigError
 
-_LONGEST_LINE: Final = 998
-# RFC 2045: the most that no server and no relay breaks.
-_LONGEST_SAFE: Final = 76
-# A text in a header, and a piece of a file's name, with what stands around them in their lines.
-_LONGEST_PLAIN: Final = 60
-_LONGEST_PIECE: Final = 48
+_MAX_LINE: Final = 998
+# RFC 2045: the longest line that no server or relay will break.
+_MAX_SAFE_LINE: Final = 76
+# The limits for a header's text and a piece of a file name leave room for the rest of the line.
+_MAX_PLAIN_HEADER: Final = 60
+_MAX_NAME_PIECE: Final = 48
 _PLAIN: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
 _PLAIN_NAME: Final = re.compile(r"(?:[ !#-~](?<![\\%]))+")
-_NO_ADDRESS: Final = re.compile(r'[<>,;:"()\\]|=\?')
+_NOT_IN_ADDRESSES: Final = re.compile(r'[<>,;:"()\\]|=\?')
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 
-# All that a reader sees or acts on, whether or not it is there: signing what is missing keeps
-# others from adding it. Each of ours stands once, and is signed once more than it stands.
-# RFC 8058 wants both headers about unsubscribing signed.
+# DKIM signs every header that a reader sees or acts on, present or not, so that nobody can add it.
+# Signing a header once more than it occurs keeps others from adding a second one. RFC 8058 requires
+# both unsubscribe headers to be signed.
 _SIGNED: Final = (
     b"from",
     b"to",
@@ -67,7 +67,7 @@ class Mail:
 
 
 class MailComposer:
-    """Writes the mails of one provider. Raises ``ConfigError`` for what no mail can have."""
+    """Writes the mails of one provider. Raises ``ConfigError`` for an unusable sender or key."""
 
     def __init__(self, settings: SmtpProvider, attachments: AttachmentSettings) -> None:
         self._attachments = attachments
@@ -78,7 +78,7 @@ class MailComposer:
         if name := settings.sender_name:
             if has_control(name):
                 raise ConfigError([f"provider {settings.name}: sender_name must be one line"])
-            encoded = _encoded("From", name)
+            encoded = _encode_header("From", name)
             self._from = (
                 formataddr((name, self._sender))
                 if encoded == name
@@ -88,7 +88,7 @@ class MailComposer:
 
     @property
     def domain(self) -> str:
-        """The sender's, in ASCII."""
+        """The sender's domain, in ASCII."""
         return self._sender.rpartition("@")[2]
 
     def compose(
@@ -100,13 +100,13 @@ class MailComposer:
         8BITMIME. Raises ``DeliveryFailure`` if the notification cannot become a mail; no detail
         names a file or an address.
         """
-        recipient = _recipient(notification.recipient)
+        recipient = _encode_recipient(notification.recipient)
         message = MIMEPart(policy=_POLICY)
         headers = {
             "From": self._from,
             "To": recipient,
             "Reply-To": self._reply_to,
-            "Subject": _encoded("Subject", notification.subject or ""),
+            "Subject": _encode_header("Subject", notification.subject or ""),
             "Date": format_datetime(now),
             # The same for each attempt, so that a receiver can tell a repeat.
             "Message-ID": f"<{notification.id.replace(':', '=3A')}@{self.domain}>",
@@ -115,7 +115,7 @@ class MailComposer:
             "MIME-Version": "1.0",
         }
         if notification.unsubscribe:
-            # RFC 8058: both headers together, and an https URL, which notifications see to.
+            # RFC 8058 requires both headers, and an https URL, which ``Notification`` ensures.
             links = [f"<{notification.unsubscribe}>"]
             if self._unsubscribe:
                 links.append(f"<mailto:{quote(self._unsubscribe, safe='@+')}>")
@@ -134,11 +134,17 @@ class MailComposer:
     def _add_content(
         self, message: MIMEPart, notification: Notification, *, eight_bit: bool
     ) -> None:
-        """Texts, the images that the HTML shows, and files, in the fewest parts that they need."""
+        """Add the texts, inline images and attachments, in as few MIME parts as possible."""
         files = _read_files(notification.attachments, self._attachments)
-        images = [_file_part(about, content) for about, content in files if about.inline]
-        others = [_file_part(about, content) for about, content in files if not about.inline]
-        # No text can contain it, as it is made of the texts' digest; a repeat has the same.
+        images = [
+            _file_part(attachment, content) for attachment, content in files if attachment.inline
+        ]
+        attached = [
+            _file_part(attachment, content)
+            for attachment, content in files
+            if not attachment.inline
+        ]
+        # No text can contain its own digest, and every attempt gets the same boundary.
         boundary = f"=_{notification.digest}"
         html = MIMEPart(policy=_POLICY) if notification.body else message
         if notification.html:
@@ -152,14 +158,14 @@ class MailComposer:
             if notification.html:
                 message.make_alternative(boundary=f"{boundary}.2")
                 message.attach(html)
-        if others:
+        if attached:
             message.make_mixed(boundary=f"{boundary}.3")
-            for other in others:
-                message.attach(other)
+            for part in attached:
+                message.attach(part)
 
 
 class DkimSigner:
-    """One key of one domain. Raises ``ConfigError`` if the key cannot sign."""
+    """Signs mails with a domain's key (RFC 6376). Raises ``ConfigError`` if the key cannot sign."""
 
     def __init__(self, provider: str, settings: DkimSettings) -> None:
         self._settings = settings
@@ -167,11 +173,11 @@ class DkimSigner:
         try:
             self._signature(b"From: probe@example.com\r\n\r\nprobe\r\n")
         except Exception:
-            # What went wrong might quote the key.
+            # The exception's message might quote the key.
             raise ConfigError([f"provider {provider}: dkim: the key cannot sign"]) from None
 
     def sign(self, mail: bytes) -> bytes:
-        """The mail with its signature. Raises ``PermanentFailure``: it is never sent without."""
+        """Prepend the signature. Raises ``PermanentFailure``, so that no mail leaves unsigned."""
         try:
             return self._signature(mail) + mail
         except Exception:
@@ -180,7 +186,7 @@ class DkimSigner:
             ) from None
 
     def _signature(self, mail: bytes) -> bytes:
-        # It brings a DNS client and a crypto library, which a worker that signs nothing spares.
+        # The import is lazy, because dkimpy loads a DNS client and a crypto library.
         import dkim
 
         header: bytes = dkim.sign(
@@ -220,7 +226,7 @@ _POLICY: Final = _HeadersAsGiven()
 def _read_files(
     attachments: Sequence[Attachment], settings: AttachmentSettings
 ) -> list[tuple[Attachment, bytes]]:
-    """The attachments with their content, which must be what it was when they were published."""
+    """Read the attachments, and verify that they have not changed since they were published."""
     if sum(each.size for each in attachments) > settings.max_bytes:
         raise PermanentFailure(
             Reason.INVALID, f"attachments: more than {settings.max_bytes} bytes together"
@@ -239,7 +245,7 @@ def _read_files(
         except FileMissing as error:
             raise PermanentFailure(Reason.INVALID, f"attachment {number}: {error}") from None
         except FolderUnreadable as error:
-            # Of this host, perhaps for a moment: neither the provider's fault nor the file's.
+            # This host has a problem that may pass; neither provider nor file is at fault.
             detail = f"attachment {number}: its folder cannot be read: {error}"
             raise TemporaryFailure(Reason.INTERNAL_ERROR, detail) from None
         if content is None or hashlib.sha256(content).hexdigest() != each.sha256:
@@ -249,30 +255,27 @@ def _read_files(
     return files
 
 
-def _file_part(about: Attachment, content: bytes) -> MIMEPart:
+def _file_part(attachment: Attachment, content: bytes) -> MIMEPart:
     part = MIMEPart(policy=_POLICY)
     part.set_content(
         content,
-        *about.type.split("/"),
-        disposition=f"{'inline' if about.inline else 'attachment'};\r\n {_filename(about.name)}",
-        cid=f"<{about.file}>" if about.inline else None,
+        *attachment.type.split("/"),
+        disposition=f"{'inline' if attachment.inline else 'attachment'};\r\n {_filename(attachment.name)}",
+        cid=f"<{attachment.file}>" if attachment.inline else None,
     )
     return part
 
 
 def _filename(name: str) -> str:
-    """The parameter with the name of a file, in lines that are short enough.
-
-    The library writes any name into one line, however long.
-    """
-    if len(name) <= _LONGEST_PIECE and _PLAIN_NAME.fullmatch(name) and "=?" not in name:
+    """Return the ``filename`` parameter, folded: ``email`` would write any name on one line."""
+    if len(name) <= _MAX_NAME_PIECE and _PLAIN_NAME.fullmatch(name) and "=?" not in name:
         return f'filename="{name}"'
     pieces = [""]
     for character in name:
-        coded = quote(character, safe="")
-        if len(pieces[-1]) + len(coded) > _LONGEST_PIECE:
+        quoted = quote(character, safe="")
+        if len(pieces[-1]) + len(quoted) > _MAX_NAME_PIECE:
             pieces.append("")
-        pieces[-1] += coded
+        pieces[-1] += quoted
     if len(pieces) == 1:
         return f"filename*=utf-8''{pieces[0]}"
     # RFC 2231, section 4.1: the charset stands in the first piece.
@@ -281,21 +284,21 @@ def _filename(name: str) -> str:
 
 
 def _set_text(part: MIMEPart, text: str, subtype: str, *, eight_bit: bool) -> None:
-    """Make the text the part's content, in lines that every server takes as they are."""
+    """Set the part's content, in a transfer encoding that no server will need to change."""
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     longest = max(map(len, text.encode().split(b"\n")))
     encoding = "base64"
     if not _CONTROL.search(text):
         if text.isascii():
-            encoding = "7bit" if longest <= _LONGEST_SAFE else "base64"
-        elif eight_bit and longest <= _LONGEST_LINE:
+            encoding = "7bit" if longest <= _MAX_SAFE_LINE else "base64"
+        elif eight_bit and longest <= _MAX_LINE:
             encoding = "8bit"
     part.set_content(text, subtype=subtype, cte=encoding)
 
 
-def _encoded(name: str, text: str) -> str:
-    """Text as a header has it: in encoded words (RFC 2047), unless nobody can misread it."""
-    if len(text) <= _LONGEST_PLAIN and _PLAIN.fullmatch(text) and "=?" not in text:
+def _encode_header(name: str, text: str) -> str:
+    """Encode a header's text as RFC 2047 words, unless it is short and unambiguous ASCII."""
+    if len(text) <= _MAX_PLAIN_HEADER and _PLAIN.fullmatch(text) and "=?" not in text:
         return text
     return Header(text, "utf-8", header_name=name).encode(linesep="\r\n")
 
@@ -306,8 +309,8 @@ def _with_ascii_domain(address: str) -> str:
     return address if domain.isascii() else f"{local}@{idna.encode(domain, uts46=True).decode()}"
 
 
-def _recipient(address: str) -> str:
-    # Some readers decode it in an address, too.
+def _encode_recipient(address: str) -> str:
+    # Some mail clients decode an encoded word even inside an address.
     if "=?" in address:
         raise PermanentFailure(Reason.REFUSED, "a header cannot be encoded safely")
     try:
@@ -319,12 +322,12 @@ def _recipient(address: str) -> str:
 
 
 def _configured_address(settings: SmtpProvider, key: str) -> str:
-    """An address of the configuration in ASCII, or "" where there is none."""
-    given: str | None = getattr(settings, key)
-    if given is None:
+    """Return a configured address in ASCII, or "" if it is not set. Raises ``ConfigError``."""
+    configured: str | None = getattr(settings, key)
+    if configured is None:
         return ""
     with suppress(ValueError):
-        address = _with_ascii_domain(given)
-        if address.isascii() and address.isprintable() and not _NO_ADDRESS.search(address):
+        address = _with_ascii_domain(configured)
+        if address.isascii() and address.isprintable() and not _NOT_IN_ADDRESSES.search(address):
             return address
     raise ConfigError([f"provider {settings.name}: {key} cannot be used as an address"])

@@ -1,7 +1,7 @@
-"""Signatures by name, for what a profile cannot say as data. Pure.
+"""The request signatures that a profile can name, because it cannot express them as data. Pure.
 
-A signer gets a whole request with the exact bytes of its body, and returns it signed. A robot
-without its secret gets the request as it is: it may be protected in another way.
+A signer takes a complete request with the exact bytes of its body, and returns it signed. Requests
+to a chat bot without a configured secret stay unsigned: the bot may be protected in another way.
 """
 
 import hmac
@@ -19,34 +19,34 @@ from notify.providers.http import Request
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Signing:
-    """The id of the notification, the seconds since 1970, and the provider's values and secrets
-    by their names."""
+class SigningContext:
+    """A signer's inputs: the notification's id, the Unix time, and the provider's values and
+    secrets by name."""
 
     id: str
     now: float
     keys: Mapping[str, str] = field(repr=False)
 
 
-Signer = Callable[[Request, Signing], Request]
+Signer = Callable[[Request, SigningContext], Request]
 
 
-def dingtalk(request: Request, signing: Signing) -> Request:
-    """``timestamp`` in milliseconds and ``sign`` in the query: the secret is the key."""
+def dingtalk(request: Request, signing: SigningContext) -> Request:
+    """Add ``timestamp`` in milliseconds and ``sign`` to the query. The secret is the HMAC key."""
     secret = signing.keys.get("secret")
     if not secret:
         return request
-    stamp = str(int(signing.now * 1000))
-    sign = b64encode(_hmac(secret.encode(), f"{stamp}\n{secret}")).decode()
-    joint = "&" if "?" in request.url else "?"
-    pairs = urlencode({"timestamp": stamp, "sign": sign})
-    return replace(request, url=f"{request.url}{joint}{pairs}")
+    timestamp = str(int(signing.now * 1000))
+    sign = b64encode(_hmac(secret.encode(), f"{timestamp}\n{secret}")).decode()
+    separator = "&" if "?" in request.url else "?"
+    pairs = urlencode({"timestamp": timestamp, "sign": sign})
+    return replace(request, url=f"{request.url}{separator}{pairs}")
 
 
-def feishu(request: Request, signing: Signing) -> Request:
-    """``timestamp`` in seconds and ``sign`` in the body: time and secret are the key.
+def feishu(request: Request, signing: SigningContext) -> Request:
+    """Add ``timestamp`` in seconds and ``sign`` to the body.
 
-    Nothing at all is signed with it.
+    Time and secret together are the HMAC key, and the signed message is empty.
     """
     secret = signing.keys.get("secret")
     if not secret:
@@ -57,16 +57,16 @@ def feishu(request: Request, signing: Signing) -> Request:
         content = None
     if not isinstance(content, dict):
         raise PermanentFailure(Reason.INVALID, "data: must be an object to be signed")
-    stamp = str(int(signing.now))
-    sign = b64encode(_hmac(f"{stamp}\n{secret}".encode(), "")).decode()
-    signed = {"timestamp": stamp, "sign": sign, **content}
+    timestamp = str(int(signing.now))
+    sign = b64encode(_hmac(f"{timestamp}\n{secret}".encode(), "")).decode()
+    signed = {"timestamp": timestamp, "sign": sign, **content}
     body = json.dumps(signed, ensure_ascii=False, separators=(",", ":")).encode()
     return replace(request, body=body)
 
 
-def standard_webhooks(request: Request, signing: Signing) -> Request:
-    """The headers of Standard Webhooks, with a signature for each of two secrets."""
-    # Its library is memory in every worker whose requests are signed otherwise, or not at all.
+def standard_webhooks(request: Request, signing: SigningContext) -> Request:
+    """Add the Standard Webhooks headers, signed with the current and the previous secret."""
+    # The import is lazy, so that workers that do not sign this way save the library's memory.
     from notify.providers.standard_webhooks import headers
 
     secrets = [signing.keys[name] for name in ("secret", "previous") if name in signing.keys]
@@ -74,15 +74,15 @@ def standard_webhooks(request: Request, signing: Signing) -> Request:
     return replace(request, headers={**request.headers, **signed})
 
 
-def aliyun(request: Request, signing: Signing) -> Request:
-    """Signature V3 of Alibaba Cloud (ACS3-HMAC-SHA256): over the query and the own headers."""
-    hashed = sha256(request.body).hexdigest()
-    once = sha256(f"{signing.id} {signing.now}".encode()).hexdigest()[:32]
+def aliyun(request: Request, signing: SigningContext) -> Request:
+    """Sign query and headers with Alibaba Cloud's signature V3 (ACS3-HMAC-SHA256)."""
+    body_hash = sha256(request.body).hexdigest()
+    nonce = sha256(f"{signing.id} {signing.now}".encode()).hexdigest()[:32]
     headers = {
         "x-acs-date": f"{datetime.fromtimestamp(signing.now, UTC):%Y-%m-%dT%H:%M:%SZ}",
-        "x-acs-signature-nonce": once,
+        "x-acs-signature-nonce": nonce,
         **request.headers,
-        "x-acs-content-sha256": hashed,
+        "x-acs-content-sha256": body_hash,
     }
     parts = urlsplit(request.url)
     query = sorted(parse_qsl(parts.query, keep_blank_values=True))
@@ -92,7 +92,7 @@ def aliyun(request: Request, signing: Signing) -> Request:
         parts.path or "/",
         urlencode(query, quote_via=quote, safe=""),
         {"host": _host(request), **signed},
-        hashed,
+        body_hash,
     )
     text = f"ACS3-HMAC-SHA256\n{sha256(canonical.encode()).hexdigest()}"
     signature = _hmac(signing.keys["secret"].encode(), text).hex()
@@ -100,9 +100,9 @@ def aliyun(request: Request, signing: Signing) -> Request:
     return replace(request, headers={**headers, "Authorization": f"ACS3-HMAC-SHA256 {login}"})
 
 
-def tencent(request: Request, signing: Signing) -> Request:
+def tencent(request: Request, signing: SigningContext) -> Request:
     """Signature v3 of Tencent Cloud (TC3-HMAC-SHA256), with a key for each day and service."""
-    stamp = str(int(signing.now))
+    timestamp = str(int(signing.now))
     day = f"{datetime.fromtimestamp(signing.now, UTC):%Y-%m-%d}"
     host = _host(request)
     service = host.partition(".")[0]
@@ -118,7 +118,7 @@ def tencent(request: Request, signing: Signing) -> Request:
         sha256(request.body).hexdigest(),
     )
     scope = f"{day}/{service}/tc3_request"
-    text = f"TC3-HMAC-SHA256\n{stamp}\n{scope}\n{sha256(canonical.encode()).hexdigest()}"
+    text = f"TC3-HMAC-SHA256\n{timestamp}\n{scope}\n{sha256(canonical.encode()).hexdigest()}"
     key = f"TC3{signing.keys['secret']}".encode()
     for part in (day, service, "tc3_request"):
         key = _hmac(key, part)
@@ -128,7 +128,7 @@ def tencent(request: Request, signing: Signing) -> Request:
         request,
         headers={
             **request.headers,
-            "X-TC-Timestamp": stamp,
+            "X-TC-Timestamp": timestamp,
             "Authorization": f"TC3-HMAC-SHA256 {login}Signature={signature}",
         },
     )
@@ -144,12 +144,12 @@ SIGNERS: Final[Mapping[str, Signer]] = {
 
 
 def _canonical(
-    method: str, path: str, query: str, headers: Mapping[str, str], hashed: str
+    method: str, path: str, query: str, headers: Mapping[str, str], body_hash: str
 ) -> tuple[str, str]:
-    """The names of the signed headers, and the text in which both clouds write a request."""
+    """Return the names of the signed headers and the canonical request, as both clouds want it."""
     names = ";".join(sorted(headers))
     lines = "".join(f"{name}:{headers[name].strip()}\n" for name in sorted(headers))
-    return names, f"{method}\n{path}\n{query}\n{lines}\n{names}\n{hashed}"
+    return names, f"{method}\n{path}\n{query}\n{lines}\n{names}\n{body_hash}"
 
 
 def _host(request: Request) -> str:

@@ -1,8 +1,8 @@
-"""Hands mails to a mail server, with ``smtplib``, and knows how far it got when something fails.
+"""The mail provider: sends with ``smtplib``, and tracks how far it got when something fails.
 
-A mail goes over a connection that was used before, if it still answers, else over a new one.
-Everything together ends at the deadline: looking the name up, connecting, TLS, logging in, and a
-server that sends or takes a byte now and then.
+A mail reuses a pooled connection if that still responds, and opens a new one otherwise. One
+deadline covers everything: name lookup, connecting, TLS, login, and a server that sends or reads
+only a byte at a time.
 """
 
 import errno
@@ -41,10 +41,10 @@ from notify.providers.smtp_replies import (
 if TYPE_CHECKING:
     from notify.providers.tokens import TokenCache
 
-# Servers hang up on a connection that rests for some minutes.
+# Servers close a connection that is idle for a few minutes.
 MAX_IDLE: Final = 60.0
-_LONGEST_REPLY: Final = 100_000
-# What fits in one record of TLS, so that Python's timeout is for all of it.
+_MAX_REPLY: Final = 100_000
+# A chunk fits one TLS record, so that Python's timeout covers all of it.
 _CHUNK: Final = 16_384
 
 
@@ -60,7 +60,7 @@ class MailProvider:
 
     def send(self, notification: Notification, *, deadline: float) -> Receipt:
         """Hand one mail over. Raises ``DeliveryFailure``."""
-        # What a reply may quote.
+        # A reply can quote these only once the mail has been composed.
         recipient = subject = ""
         try:
             with self._pool.connection(deadline) as connection:
@@ -72,7 +72,7 @@ class MailProvider:
             failure = refusal(
                 refused.stage, refused.code, refused.text, recipient=recipient, subject=subject
             )
-            # The server was told the recipient with the domain in ASCII.
+            # The server got the recipient with an ASCII domain, so redact that spelling too.
             private = private_to(notification, (*refused.secrets, recipient))
             failure.answer = excerpt(readable(refused.text).encode(), private)
             raise failure from None
@@ -80,10 +80,10 @@ class MailProvider:
 
 
 class SmtpRefusal(Exception):
-    """The server answered with another code than the one hoped for.
+    """The server replied with an unexpected code.
 
-    ``text`` is what it said, which may quote the mail: it must not be kept as it is, nor may
-    ``secrets``, with which we logged in.
+    ``text`` must be redacted before it is kept: it may quote the mail, or the ``secrets`` with
+    which we logged in.
     """
 
     def __init__(
@@ -97,41 +97,38 @@ class SmtpRefusal(Exception):
 
 
 class SmtpPool:
-    """One server, and the connections to it that rest between two mails.
-
-    There are as many as there were mails under way at once. Used by many threads.
-    """
+    """A thread-safe pool of connections to one server. It grows with the concurrent mails."""
 
     def __init__(self, settings: SmtpProvider, sender_domain: str) -> None:
         self._settings = settings
-        own = socket.gethostname()
-        self._own_name = own if "." in own and own.isascii() else sender_domain
+        hostname = socket.gethostname()
+        self._helo_name = hostname if "." in hostname and hostname.isascii() else sender_domain
         self._tls = verifying(settings.ca_file)
-        # Other people's servers may have their name as the common name only.
+        # Some mail servers have their name only in the certificate's common name.
         self._tls.hostname_checks_common_name = True
         if settings.ca_file is None:
             self._tls.load_verify_locations(certifi.where())
         self._tokens: TokenCache | None = None
         if settings.oauth2 is not None:
-            # It loads libcurl, which nobody else needs for mail.
+            # The import is lazy, because it loads libcurl, which mail does not otherwise need.
             from notify.providers.tokens import access_tokens
 
             self._tokens = access_tokens(settings.oauth2)
-        self._begin()
+        self._reset()
 
-    def _begin(self) -> None:
-        """No connection rests in this process yet."""
-        self._process = os.getpid()
+    def _reset(self) -> None:
+        """Start with an empty pool that belongs to this process."""
+        self._pid = os.getpid()
         self._lock = Lock()
-        # The one used last is at the end, and taken first: the others may grow old.
-        self._resting: deque[SmtpConnection] = deque()
+        # The most recently used connection is taken first, so that surplus ones expire.
+        self._idle: deque[SmtpConnection] = deque()
 
     @contextmanager
     def connection(self, seconds: float) -> Iterator["SmtpConnection"]:
-        """A connection that takes a mail; it and what is done with it end after ``seconds``.
+        """Lend an open connection. Opening and using it must end within ``seconds``.
 
-        Raises ``TemporaryFailure`` where the connection failed and the mail was surely not taken,
-        ``UnknownOutcome`` where it may have been, and ``SmtpRefusal``.
+        If the connection fails, this raises ``TemporaryFailure`` when the mail was surely not
+        taken, and ``UnknownOutcome`` when it may have been. A refusal raises ``SmtpRefusal``.
         """
         ends = monotonic() + seconds
         connection = self._take(ends)
@@ -140,57 +137,57 @@ class SmtpPool:
                 connection.open()
             yield connection
         except OSError as error:
-            # smtplib raises errors of its own, which quote the server, while it handles another.
+            # smtplib wraps the socket's error in one of its own, which may quote the server.
             cause = error.__context__ if isinstance(error.__context__, OSError) else error
             raise connection_failure(
                 connection.stage,
-                passed=monotonic() >= ends,
-                error=_described(cause),
+                timed_out=monotonic() >= ends,
+                error=_describe(cause),
                 tls=tls_reason(cause),
             ) from None
         finally:
             if connection.reusable:
-                connection.rests_since = monotonic()
+                connection.idle_since = monotonic()
                 with self._lock:
-                    self._resting.append(connection)
+                    self._idle.append(connection)
             else:
                 connection.close()
 
     def _take(self, ends: float) -> "SmtpConnection":
-        """A connection that rested and still answers, else one that is not open yet."""
-        if self._process != os.getpid():
-            # A fork: those are our parent's.
-            self._begin()
+        """Return an idle connection that still responds, or else a new, unopened one."""
+        if self._pid != os.getpid():
+            # After a fork, the pooled connections belong to the parent.
+            self._reset()
         with self._lock:
-            while self._resting and monotonic() - self._resting[0].rests_since > MAX_IDLE:
-                self._resting.popleft().close()
-            rested = self._resting.pop() if self._resting else None
-        if rested is not None and rested.answers(ends):
-            return rested
-        if rested is not None:
-            rested.close()
-        return SmtpConnection(self._settings, self._tls, self._own_name, ends, self._tokens)
+            while self._idle and monotonic() - self._idle[0].idle_since > MAX_IDLE:
+                self._idle.popleft().close()
+            idle = self._idle.pop() if self._idle else None
+        if idle is not None:
+            if idle.probe(ends):
+                return idle
+            idle.close()
+        return SmtpConnection(self._settings, self._tls, self._helo_name, ends, self._tokens)
 
 
 class SmtpConnection(smtplib.SMTP):
-    """One connection.
+    """An SMTP connection with a deadline.
 
-    ``ends`` is when everything is over (monotonic), ``stage`` what is being done when something is
-    raised, and ``reusable`` whether the connection is good for another mail.
+    ``ends`` is that deadline (monotonic), ``stage`` is the current step of the conversation, and
+    ``reusable`` says whether the connection can carry another mail.
     """
 
     def __init__(
         self,
         settings: SmtpProvider,
         tls: ssl.SSLContext,
-        own_name: str,
+        helo_name: str,
         ends: float,
-        tokens: "TokenCache | None" = None,
+        tokens: "TokenCache | None",
     ) -> None:
-        # Without a name of ours the library would ask the resolver, and wait for it.
-        super().__init__(local_hostname=own_name)
+        # Without ``local_hostname``, smtplib would block on a name lookup.
+        super().__init__(local_hostname=helo_name)
         self.ends = ends
-        self.rests_since = 0.0
+        self.idle_since = 0.0
         self.stage = SmtpStage.CONNECT
         self.reusable = False
         self._settings = settings
@@ -198,7 +195,7 @@ class SmtpConnection(smtplib.SMTP):
         password = settings.password_file
         self._secrets: tuple[str, ...] = (password.get_secret_value(),) if password else ()
         self._tls = tls
-        # Whom TLS verifies: ``connect`` does not say it (python/cpython#80275).
+        # TLS verifies this name, which ``connect`` fails to set (python/cpython#80275).
         self._host = settings.host.strip("[]")
 
     def __del__(self) -> None:
@@ -215,7 +212,7 @@ class SmtpConnection(smtplib.SMTP):
             try:
                 self.starttls(context=self._tls)
             except smtplib.SMTPResponseException as error:
-                raise self._refused(error.smtp_code, error.smtp_error) from None
+                raise self._refusal(error.smtp_code, error.smtp_error) from None
             self._greet()
         if self._settings.username is not None:
             self.stage = SmtpStage.LOGIN
@@ -223,7 +220,7 @@ class SmtpConnection(smtplib.SMTP):
         self.reusable = True
 
     def _log_in(self, username: str) -> None:
-        """With the password, or with a token and, where that is refused, with a newer one."""
+        """Log in with the password or a token. A refused token is replaced once."""
         try:
             if self._tokens is None:
                 code, text = self.login(_Utf8(username), _Utf8(self._secrets[0]))
@@ -239,7 +236,7 @@ class SmtpConnection(smtplib.SMTP):
             else:
                 raise smtplib.SMTPNotSupportedError("XOAUTH2")
         except smtplib.SMTPResponseException as error:
-            raise self._refused(error.smtp_code, error.smtp_error) from None
+            raise self._refusal(error.smtp_code, error.smtp_error) from None
         except smtplib.SMTPServerDisconnected:
             raise
         except (smtplib.SMTPException, ValueError):
@@ -247,7 +244,7 @@ class SmtpConnection(smtplib.SMTP):
             raise TemporaryFailure(Reason.PROVIDER_DENIED, detail) from None
         # The library takes 503 for "logged in already".
         if code != 235:
-            raise self._refused(code, text)
+            raise self._refusal(code, text)
 
     def _xoauth2(self, username: str, token: str) -> tuple[int, bytes]:
         """https://developers.google.com/workspace/gmail/imap/xoauth2-protocol"""
@@ -255,32 +252,33 @@ class SmtpConnection(smtplib.SMTP):
         self._secrets = (*self._secrets, token, login)
 
         def answer(challenge: bytes | None = None) -> str:
-            # The server says what is wrong with a token, and refuses it when it got an empty line.
+            # A challenge describes a bad token; the server sends its refusal after our empty line.
             return login if challenge is None else ""
 
         return self.auth("XOAUTH2", answer)
 
-    def answers(self, ends: float) -> bool:
-        """Whether a connection that rested is good for another mail, which ends then.
+    def probe(self, ends: float) -> bool:
+        """Probe an idle connection with RSET, and set its new deadline.
 
-        One that died silently leaves half of the time for another.
+        The probe gets half of the time, so that a silently dead connection leaves time for a new
+        one.
         """
         self.ends = (monotonic() + ends) / 2
         self.stage = SmtpStage.CONNECT
         try:
-            good = self.rset()[0] == 250
+            alive = self.rset()[0] == 250
         except OSError:
             return False
         self.ends = ends
-        return good
+        return alive
 
     def deliver(self, mail: Mail) -> tuple[int, str]:
-        """Hand one mail over; the code and the text of the last reply.
+        """Send one mail, and return the code and text of the final reply.
 
-        Raises ``PermanentFailure`` for a mail that the server has said it does not take,
-        ``SmtpRefusal`` and ``OSError``.
+        Raises ``PermanentFailure`` if the server's capabilities rule the mail out, and otherwise
+        ``SmtpRefusal`` or ``OSError``.
         """
-        options = self._options(mail)
+        options = self._mail_parameters(mail)
         self.reusable = False
         self.stage = SmtpStage.MAIL
         self._check(self.docmd("MAIL", f"FROM:<{mail.sender}>{options}"))
@@ -290,13 +288,13 @@ class SmtpConnection(smtplib.SMTP):
         try:
             reply = self.data(mail.content)
         except smtplib.SMTPDataError as error:
-            raise self._refused(error.smtp_code, error.smtp_error) from None
+            raise self._refusal(error.smtp_code, error.smtp_error) from None
         self._check(reply)
         self.reusable = True
         return reply[0], reply[1].decode(errors="replace")
 
-    def _options(self, mail: Mail) -> str:
-        """What is said of the mail with MAIL."""
+    def _mail_parameters(self, mail: Mail) -> str:
+        """Return the parameters of the MAIL command, checked against the server's capabilities."""
         options = ""
         size = len(mail.content)
         if self.has_extn("size"):
@@ -319,16 +317,16 @@ class SmtpConnection(smtplib.SMTP):
     def _greet(self) -> None:
         self.stage = SmtpStage.HELLO
         reply = self.ehlo()
-        # 421: it closes the connection, and has said why.
+        # After a 421 the server closes the connection, so HELO is not worth trying.
         self._check(reply if reply[0] in (250, 421) else self.helo())
 
     def _check(self, reply: tuple[int, bytes]) -> None:
         """Raises ``SmtpRefusal`` unless the server has done what it was asked."""
         code, text = reply
         if code // 100 != 2:
-            raise self._refused(code, text)
+            raise self._refusal(code, text)
 
-    def _refused(self, code: int, text: bytes | str) -> SmtpRefusal:
+    def _refusal(self, code: int, text: bytes | str) -> SmtpRefusal:
         self.reusable = is_reusable_after(self.stage, code)
         return SmtpRefusal(self.stage, code, text, self._secrets)
 
@@ -346,11 +344,11 @@ class SmtpConnection(smtplib.SMTP):
         in_utf8: Any = answer
         return super().auth(mechanism, in_utf8, initial_response_ok=initial_response_ok)
 
-    # What follows gives the library's own steps the time that is left, and no more.
+    # The following overrides limit each step of smtplib to the remaining time.
 
     def _get_socket(self, host: str, port: int, timeout: float | None) -> socket.socket:
-        """A connection to the first address that answers; each has its share of the time."""
-        addresses = _look_up(host, port, _remaining(self.ends))
+        """Connect to the first address that answers, giving each an equal share of the time."""
+        addresses = _resolve(host, port, _remaining(self.ends))
         failure = OSError("the host has no address")
         for position, (family, kind, protocol, _, address) in enumerate(addresses):
             opened = socket.socket(family, kind, protocol)
@@ -374,12 +372,13 @@ class SmtpConnection(smtplib.SMTP):
         return secured
 
     def send(self, s: Any) -> None:
-        """The library sends commands as text, and nothing but a mail as bytes.
+        """Write a command (which smtplib passes as text) or the mail (as bytes).
 
-        Nobody can have taken the mail before its last byte, which ends the final dot, has left.
+        The server cannot have accepted the mail until its last byte, the end of the final dot, is
+        written.
         """
         if self.file is not None and self.file.unread:
-            # It would be taken for the reply to what is sent now.
+            # The unread data would be mistaken for the reply to this command.
             raise smtplib.SMTPServerDisconnected("more replies than commands")
         data = memoryview(s.encode() if isinstance(s, str) else s)
         if not isinstance(s, str):
@@ -392,14 +391,14 @@ class SmtpConnection(smtplib.SMTP):
             self.stage = SmtpStage.DOT
 
     def getreply(self) -> tuple[int, bytes]:
-        """The next reply, whose end is there in time."""
+        """Read the next reply, which must be complete by the deadline."""
         if self.file is None and self.sock is not None:
-            self.file = _Replies(self.sock)
+            self.file = _ReplyReader(self.sock)
         if self.file is not None:
             self.file.begin(self.ends)
         reply = super().getreply()
         if self.stage is SmtpStage.TLS and self.sock is not None:
-            # For the handshake.
+            # The TLS handshake follows, and gets the remaining time.
             self.sock.settimeout(_remaining(self.ends))
         return reply
 
@@ -412,11 +411,11 @@ class _Utf8(str):
         return super().encode("utf-8", errors)
 
 
-class _Replies:
-    """What ``smtplib`` reads replies from.
+class _ReplyReader:
+    """The file from which ``smtplib`` reads replies, with a deadline and a size limit.
 
-    It drops this when TLS begins, so that what came before is not read as if it came through TLS
-    (RFC 3207).
+    smtplib drops it when TLS begins, so that earlier plaintext is not read as if it had come
+    through TLS (RFC 3207).
     """
 
     def __init__(self, connection: socket.socket) -> None:
@@ -426,9 +425,9 @@ class _Replies:
         self.unread = b""
 
     def begin(self, ends: float) -> None:
-        """The next reply must be there by then (monotonic), and have an end."""
+        """Set the deadline (monotonic) and reset the size limit for the next reply."""
         self._ends = ends
-        self._allowed = _LONGEST_REPLY
+        self._allowed = _MAX_REPLY
 
     def readline(self, limit: int) -> bytes:
         while b"\n" not in self.unread and len(self.unread) < limit:
@@ -448,18 +447,17 @@ class _Replies:
 
 
 def _remaining(ends: float) -> float:
-    """Seconds until then. Raises ``TimeoutError`` if there are none."""
+    """Return the seconds until the deadline. Raises ``TimeoutError`` if it has passed."""
     remaining = ends - monotonic()
     if remaining <= 0:
         raise TimeoutError("the deadline has passed")
     return remaining
 
 
-def _look_up(host: str, port: int, seconds: float) -> list[Any]:
-    """The addresses of a host.
+def _resolve(host: str, port: int, seconds: float) -> list[Any]:
+    """Resolve a host within ``seconds``.
 
-    A lookup cannot be interrupted: one that takes longer goes on in its own thread until the
-    resolver gives up, and nobody waits for it.
+    A lookup cannot be interrupted, so it runs in a thread, which we abandon if it takes too long.
     """
     found: Future[list[Any]] = Future()
 
@@ -476,8 +474,8 @@ def _look_up(host: str, port: int, seconds: float) -> list[Any]:
         raise socket.gaierror("the name cannot be looked up") from None
 
 
-def _described(error: OSError) -> str:
-    """What went wrong, in words that name neither host nor content."""
+def _describe(error: OSError) -> str:
+    """Describe a connection error without naming host or content."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"certificate not verified ({error.verify_code})"
     if isinstance(error, ssl.SSLError):

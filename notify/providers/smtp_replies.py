@@ -1,12 +1,12 @@
-"""What a mail server's replies mean. Pure.
+"""Maps a mail server's replies to the outcome of the attempt. Pure.
 
-One table says whose fault a refusal is: the recipient's, this mail's, our account's at the
-provider, or the server's. Only the last two are told to the provider's breaker, and give the mail
-to the next provider at once; no stranger may bring them about. So what a reply quotes is no part of
-its meaning, and what another server has said is about the recipient only.
+The table ``RULES`` attributes a refusal to the recipient, this mail, our account, or the server.
+The last two count against the provider's circuit breaker and cause a failover, so no outsider must
+be able to provoke them. We therefore ignore what a reply quotes, and attribute anything that
+another server said to the recipient.
 
-We mostly speak to a smart host or an account that we log in to, now and then to the recipients' own
-server. Both refuse a recipient at RCPT; what they say there about us is told apart by its words.
+The server is usually a smart host or an account that we log in to, and sometimes the recipients'
+own. Both refuse recipients at RCPT, so only the wording shows when a refusal there is about us.
 """
 
 import re
@@ -25,12 +25,12 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 
-# Of a reply: who says more than this means nothing by the rest.
-_READ: Final = 2000
+# Only this many characters of a reply are examined.
+_MAX_EXAMINED: Final = 2000
 
 
 class SmtpStage(StrEnum):
-    """Where in a conversation with a mail server we are."""
+    """A step in the conversation with a mail server."""
 
     CONNECT = "connect"
     TLS = "TLS"
@@ -56,59 +56,64 @@ class RefusalKind:
     suppress: bool = False
 
 
-# The recipient's: there is none, it does not take this, or not now.
-NOBODY: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True, suppress=True)
-NOT_TAKEN: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True)
-NOT_NOW: Final = RefusalKind(reason=Reason.RECIPIENT_UNAVAILABLE)
-# This mail's: refused, or to be offered again after some minutes.
+# The recipient does not exist, refuses this mail, or is unavailable for now.
+NO_MAILBOX: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True, suppress=True)
+RECIPIENT_REFUSES: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True)
+MAILBOX_UNAVAILABLE: Final = RefusalKind(reason=Reason.RECIPIENT_UNAVAILABLE)
+# This mail is refused, or must be offered again in a few minutes.
 BAD_MAIL: Final = RefusalKind(reason=Reason.REFUSED, permanent=True)
-ASK_AGAIN: Final = RefusalKind(reason=Reason.GREYLISTED)
-# Our account's: a person must mend it, or it sends more than it may.
+GREYLISTED: Final = RefusalKind(reason=Reason.GREYLISTED)
+# Our account needs an operator's attention, or sends more than it may.
 DENIED: Final = RefusalKind(reason=Reason.PROVIDER_DENIED)
 PAUSED: Final = RefusalKind(reason=Reason.PROVIDER_DENIED, slow_down=True)
-TOO_MUCH: Final = RefusalKind(reason=Reason.PROVIDER_BUSY, slow_down=True)
-# The server's.
+RATE_LIMITED: Final = RefusalKind(reason=Reason.PROVIDER_BUSY, slow_down=True)
+# The server has a problem.
 BUSY: Final = RefusalKind(reason=Reason.PROVIDER_BUSY)
-FAULT: Final = RefusalKind(reason=Reason.PROVIDER_ERROR)
+SERVER_ERROR: Final = RefusalKind(reason=Reason.PROVIDER_ERROR)
 CLOSED: Final = RefusalKind(reason=Reason.CONNECTION_FAILED)
 NO_TLS: Final = RefusalKind(reason=Reason.TLS_FAILED)
 
-# RFC 5321, section 4.2.1: 4yz is never for good, whatever else a reply says.
-_FOR_NOW: Final = {NOBODY: NOT_NOW, NOT_TAKEN: NOT_NOW, BAD_MAIL: ASK_AGAIN}
+# RFC 5321, section 4.2.1: 4yz is never permanent, whatever else the reply says.
+_AS_TEMPORARY: Final = {
+    NO_MAILBOX: MAILBOX_UNAVAILABLE,
+    RECIPIENT_REFUSES: MAILBOX_UNAVAILABLE,
+    BAD_MAIL: GREYLISTED,
+}
 
 _ANY: Final = frozenset(SmtpStage)
 _EARLY: Final = frozenset({SmtpStage.CONNECT, SmtpStage.HELLO})
 _IN_MAIL: Final = frozenset({SmtpStage.MAIL, SmtpStage.RCPT, SmtpStage.DATA, SmtpStage.DOT})
-# One mail has one recipient: what is said of a mailbox later is said of that one too.
+# Each mail has one recipient, so a later reply about a mailbox is about that recipient too.
 _FROM_RCPT: Final = frozenset({SmtpStage.RCPT, SmtpStage.DATA, SmtpStage.DOT})
 
 
 def phrases(*each: str) -> re.Pattern[str]:
-    """Finds any of these in the words of a reply.
+    """Compile a pattern that finds any of these phrases in the words of a reply.
 
-    " ... " stands for up to four other words, and "*" after a letter for the rest of the word; else
-    they are regular expressions.
+    A phrase is a regular expression in which " ... " stands for up to four words, and "*" after a
+    letter for the rest of the word.
     """
-    either = "|".join(each).replace(" ... ", r" (?:\w+ ){0,4}")
-    either = re.sub(r"(?<=[a-z])(?<!\\w)\*", r"\\w*", either)
-    return re.compile(rf"\b(?:{either})\b")
+    pattern = "|".join(each).replace(" ... ", r" (?:\w+ ){0,4}")
+    pattern = re.sub(r"(?<=[a-z])(?<!\\w)\*", r"\\w*", pattern)
+    return re.compile(rf"\b(?:{pattern})\b")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Rule:
-    """One row of the table. What it does not name may be anything.
+class ReplyRule:
+    """One row of the table. A condition that is not set matches any reply.
 
-    ``code`` is how the basic code begins, ``status`` the enhanced one without its class (2.2 of
-    5.2.2, "-" for none): regular expressions both. ``words`` are those of ``own_words``.
+    ``code`` is a regular expression for the start of the basic code, and ``status`` one for the
+    enhanced code without its class (2.2 of 5.2.2, "-" for none). ``words`` is searched in the
+    result of ``own_words``.
     """
 
-    verdict: RefusalKind
+    kind: RefusalKind
     at: Collection[SmtpStage] = _ANY
     code: str = ""
     status: str = ""
     words: re.Pattern[str] | None = None
 
-    def fits(self, stage: SmtpStage, code: int, status: str, words: str) -> bool:
+    def matches(self, stage: SmtpStage, code: int, status: str, words: str) -> bool:
         return (
             stage in self.at
             and (not self.code or re.match(self.code, str(code)) is not None)
@@ -117,8 +122,8 @@ class Rule:
         )
 
 
-# More than is taken in a time. Not "too many recipients", which is about one mail; Postfix says
-# "too many recipients from" and "too much mail from" a client.
+# Phrases for rate limits. "Too many recipients" alone is about one mail, but Postfix says "too many
+# recipients from" and "too much mail from" about a client.
 _RATE: Final = phrases(
     r"rate (?:limit|exceed)\w*",
     "(?:sending|submission|message|connection|unusual|maximum|high) rate",
@@ -142,31 +147,31 @@ _RATE: Final = phrases(
     "(?:exceeded|reached) (?:(?!spam|score|size|hop|header)[a-z]+ ){0,4}(?:limits?|quota)",
 )
 
-# The first that fits counts.
+# The first matching rule wins.
 RULES: Final = (
     # --- Before there is a mail.
-    Rule(at={SmtpStage.TLS}, code="(?!421)", verdict=NO_TLS),
+    ReplyRule(at={SmtpStage.TLS}, code="(?!421)", kind=NO_TLS),
     # RFC 4954, sections 4 and 6: a login is wanted, too weak or wrong.
-    Rule(at={SmtpStage.LOGIN}, code="5", verdict=DENIED),
-    Rule(code="53[0458]", verdict=DENIED),
+    ReplyRule(at={SmtpStage.LOGIN}, code="5", kind=DENIED),
+    ReplyRule(code="53[0458]", kind=DENIED),
     #
     # --- This mail or its recipient, whatever else the reply sounds like.
     # RFC 6647. Some greylist with 5yz.
-    Rule(words=phrases("gr[ae]y ?list*"), verdict=ASK_AGAIN),
+    ReplyRule(words=phrases("gr[ae]y ?list*"), kind=GREYLISTED),
     # RFC 1870; RFC 3463, X.2.3 and X.3.4: too large, for this mailbox or for the server.
-    Rule(at=_IN_MAIL, status=r"2\.3|3\.4", verdict=BAD_MAIL),
-    Rule(
+    ReplyRule(at=_IN_MAIL, status=r"2\.3|3\.4", kind=BAD_MAIL),
+    ReplyRule(
         at=_IN_MAIL,
         words=phrases(
             "(?:message|mail|header|content|attachment)s? ... too (?:large|big|long)",
             r"(?:message|mail|header|content|attachment)s? (?:size|length) ... (?:exceed|limit)\w*",
         ),
-        verdict=BAD_MAIL,
+        kind=BAD_MAIL,
     ),
     # RFC 3463, X.2.2: a full mailbox is "a persistent transient failure", for it may be emptied.
     # Many say so with another code: Orange and Comcast with 552 5.1.1, Free and GMX with 550.
-    Rule(at=_FROM_RCPT, status=r"2\.2", verdict=NOT_NOW),
-    Rule(
+    ReplyRule(at=_FROM_RCPT, status=r"2\.2", kind=MAILBOX_UNAVAILABLE),
+    ReplyRule(
         at=_FROM_RCPT,
         words=phrases(
             "over ?quota",
@@ -181,12 +186,12 @@ RULES: Final = (
             "storage allocation",
             "enough storage",
         ),
-        verdict=NOT_NOW,
+        kind=MAILBOX_UNAVAILABLE,
     ),
     # The recipient, their organisation or the provider's list of former complaints wants no mail
     # from us: Exchange Online 5.7.12, 124, 133 to 136, 504 to 513; QQ, Facebook, SES.
-    Rule(at=_FROM_RCPT, status=r"7\.(12|124|13[3-6]|50[457]|510|513)", verdict=NOT_TAKEN),
-    Rule(
+    ReplyRule(at=_FROM_RCPT, status=r"7\.(12|124|13[3-6]|50[457]|510|513)", kind=RECIPIENT_REFUSES),
+    ReplyRule(
         at=_FROM_RCPT,
         words=phrases(
             "(?<!owned )by (?:the |this |your )?(?:recipient|user|addressee)s?",
@@ -203,11 +208,11 @@ RULES: Final = (
             "resolver rst",
             "mailing list",
         ),
-        verdict=NOT_TAKEN,
+        kind=RECIPIENT_REFUSES,
     ),
     # A smart host that asks the recipient's server meanwhile quotes it (Postfix: address
     # verification; Exim: callout). That server is a stranger's, and may say what it likes about us.
-    Rule(
+    ReplyRule(
         at=_FROM_RCPT,
         words=phrases(
             r"said \d{3}",
@@ -215,75 +220,75 @@ RULES: Final = (
             "callout",
             "remote (?:mail )?server",
         ),
-        verdict=NOT_TAKEN,
+        kind=RECIPIENT_REFUSES,
     ),
     # RFC 7489, RFC 7372: by the policy of the domain that the mail says it is from. Exchange Online
     # 5.7.509 and 515, 163 MI:DMA.
-    Rule(at=_FROM_RCPT, status=r"7\.(2[0126]|509|515)", verdict=BAD_MAIL),
-    Rule(at=_FROM_RCPT, words=phrases("dmarc", "mi dma"), verdict=BAD_MAIL),
-    # Something in the text is on a list, and not we: iCloud, SURBL, URIBL.
-    Rule(
+    ReplyRule(at=_FROM_RCPT, status=r"7\.(2[0126]|509|515)", kind=BAD_MAIL),
+    ReplyRule(at=_FROM_RCPT, words=phrases("dmarc", "mi dma"), kind=BAD_MAIL),
+    # A link in the text is on a blocklist, not our server: iCloud, SURBL, URIBL.
+    ReplyRule(
         at=_FROM_RCPT,
         words=phrases(
             r"(?:url|uri|link|contain|contains|body) ... (?:list|block|reject)\w*",
             "black ?listed ur[il]",
             "dbl|uribl|surbl",
         ),
-        verdict=BAD_MAIL,
+        kind=BAD_MAIL,
     ),
     #
     # --- Our account sends too much.
-    # SES: a person must ask for it to go on.
-    Rule(
+    # SES: an operator must ask for sending to be resumed.
+    ReplyRule(
         words=phrases(
             "sending (?:is |has been |was )?(?:paused|suspended|disabled)",
             "your (?:[a-z]+ )?account (?:is|has been|was) (?:[a-z]+ )?"
             "(?:paused|suspended|disabled|blocked|locked|restricted)",
         ),
-        verdict=PAUSED,
+        kind=PAUSED,
     ),
     # RFC 3463, X.4.5: congestion; Gmail: the quota of the day. Exchange Online 5.1.90 to 92: the
     # same; 5.7.508: too much from these addresses.
-    Rule(status=r"4\.5|1\.9[0-2]|7\.508", verdict=TOO_MUCH),
+    ReplyRule(status=r"4\.5|1\.9[0-2]|7\.508", kind=RATE_LIMITED),
     # Exchange Online 5.2.121 and 122: this recipient had too much within the hour, nobody else.
-    Rule(at=_FROM_RCPT, status=r"2\.12[12]", verdict=NOT_NOW),
+    ReplyRule(at=_FROM_RCPT, status=r"2\.12[12]", kind=MAILBOX_UNAVAILABLE),
     # Exchange Online 5.2.0, Google's relay 4.2.1, GoDaddy 5.1.1: not about the mailbox after all.
-    Rule(
+    ReplyRule(
         words=phrases("submission ?quota*", "relay limit", "has sent (?:to )?too many"),
-        verdict=TOO_MUCH,
+        kind=RATE_LIMITED,
     ),
     # A recipient who gets too much slows nobody else down: Gmail 5.2.1, Yahoo, Yandex, iCloud.
-    Rule(at=_FROM_RCPT, status=r"[12]\.\d+", words=_RATE, verdict=NOT_NOW),
-    Rule(
+    ReplyRule(at=_FROM_RCPT, status=r"[12]\.\d+", words=_RATE, kind=MAILBOX_UNAVAILABLE),
+    ReplyRule(
         at=_FROM_RCPT,
         words=phrases(
             "receiving (?:e ?mail |mail |messages )?(?:too|at a rate)",
             "(?:to|for|this|the) recipient ... (?:exceeded|too many|too much|deferred|limit*)",
         ),
-        verdict=NOT_NOW,
+        kind=MAILBOX_UNAVAILABLE,
     ),
-    Rule(words=_RATE, verdict=TOO_MUCH),
+    ReplyRule(words=_RATE, kind=RATE_LIMITED),
     # 163 and 126: too many mails, recipients or connections.
-    Rule(
+    ReplyRule(
         words=phrases(
             "mi (?:sfq|stc|dmc|ccl|cel)",
             "rp (?:trc|qrc|drc|rcl|cel|ccl)",
             "hl (?:icc|ifc|ifq|itc|ihu)",
         ),
-        verdict=TOO_MUCH,
+        kind=RATE_LIMITED,
     ),
     #
     # --- Our account is refused: its address, its host, what it may do.
     # RFC 3463, X.1.7 and X.1.8: the sender's address; RFC 4954, RFC 5248: login and encryption;
     # RFC 7372: SPF, reverse DNS; RFC 7505, 5.7.27.
     # Exchange Online 5.2.252, 5.7.57, 60 and 64, 501 to 511, 606 to 649, 700 to 750.
-    Rule(
+    ReplyRule(
         code="5",
         status=r"1\.[78]|7\.(8|1[014]|2[3457]|57|6[04]|50[1236]|511|6[0-4]\d|7[0-4]\d|750)|2\.252",
-        verdict=DENIED,
+        kind=DENIED,
     ),
     # Postfix, Exim, Sendmail, qmail, Exchange; 163 RP:FRL.
-    Rule(
+    ReplyRule(
         words=phrases(
             "relay(?:ing)?(?: (?:access|mail|email|is|to|for|has|been|recipient))*"
             " (?:denied|prohibited|disallowed|disabled|refused"
@@ -295,11 +300,11 @@ RULES: Final = (
             "local user only",
             "rp frl",
         ),
-        verdict=DENIED,
+        kind=DENIED,
     ),
     # Blocklists, and hosts without a proper name: Postfix, Spamhaus, Yahoo, Outlook.com, Orange,
     # T-Online, GMX, AT&T, Comcast, Mimecast, Coremail ("black ip"); 163 HL:IPB.
-    Rule(
+    ReplyRule(
         words=phrases(
             "(?:client|sending|sender|your|source|connecting) (?:mail )?"
             "(?:host|ips?|mta|server|network)"
@@ -330,10 +335,10 @@ RULES: Final = (
             "without a valid sender domain",
             "hl (?:rep|mep|ipb)|dt rbl|wm bli",
         ),
-        verdict=DENIED,
+        kind=DENIED,
     ),
     # Our address: Postfix, Exim, Orange, Cox, QQ, Sohu, 163, SendGrid, SES; RFC 7208 (SPF).
-    Rule(
+    ReplyRule(
         words=phrases(
             "(?:sender|mailfrom|originator|emetteur|from (?=address|domain))"
             "(?: ?(?:address|domain|email|verify|identity|has|been|is|was|a))*"
@@ -350,10 +355,10 @@ RULES: Final = (
             "user in blacklist",
             "wm blu|mi spb",
         ),
-        verdict=DENIED,
+        kind=DENIED,
     ),
     # SES, SendGrid, Mailgun, Exchange, qmail.
-    Rule(
+    ReplyRule(
         words=phrases(
             "not (?:[a-z]+ )?(?:allowed|authori[sz]ed|permitted) to (?:send|perform)",
             "permissions? to send",
@@ -368,11 +373,11 @@ RULES: Final = (
             "tenant ... (?:threshold|blocked|banned)",
             "unregistered domains?",
         ),
-        verdict=DENIED,
+        kind=DENIED,
     ),
     #
     # --- The content.
-    Rule(
+    ReplyRule(
         at=_FROM_RCPT,
         words=phrases(
             "spam*",
@@ -385,67 +390,62 @@ RULES: Final = (
             r"rfc (?:\d+ )?compliant",
             "dt spm",
         ),
-        verdict=BAD_MAIL,
+        kind=BAD_MAIL,
     ),
     #
     # --- The server.
     # RFC 5321, section 3.8: it is about to close the connection.
-    Rule(code="421", verdict=BUSY),
-    Rule(at=_EARLY, code="5", verdict=CLOSED),
+    ReplyRule(code="421", kind=BUSY),
+    ReplyRule(at=_EARLY, code="5", kind=CLOSED),
     # RFC 3463, X.3.1 and X.3.2: no room for any mail, or no mail now.
-    Rule(code="5", status=r"3\.[12]", verdict=FAULT),
-    Rule(
+    ReplyRule(code="5", status=r"3\.[12]", kind=SERVER_ERROR),
+    ReplyRule(
         code="5",
         words=phrases(
             "service (?:is |currently |temporarily )*(?:unavailable|not available|refused?)",
             "esmtp not accepting",
             "internal (?:[a-z]+ )?error",
         ),
-        verdict=FAULT,
+        kind=SERVER_ERROR,
     ),
     #
     # --- By the code alone, for good.
     # RFC 5321, section 4.5.3.1.10: 552 at RCPT is to be taken for 452.
-    Rule(at={SmtpStage.RCPT}, code="552", verdict=NOT_NOW),
-    Rule(
+    ReplyRule(at={SmtpStage.RCPT}, code="552", kind=MAILBOX_UNAVAILABLE),
+    ReplyRule(
         at=_FROM_RCPT,
         code="5",
         words=phrases("try (?:it )?(?:again )?(?:[a-z]+ )?later", "temporar(?:y|ily)", "quota"),
-        verdict=NOT_NOW,
+        kind=MAILBOX_UNAVAILABLE,
     ),
     # RFC 3463: no such mailbox (X.1.1), domain (X.1.2) or address (X.1.3), moved without a trace
     # (X.1.6), disabled (X.2.1); RFC 7505: the domain takes no mail (X.1.10); RFC 7504: 556.
-    Rule(at=_FROM_RCPT, code="5", status=r"1\.([1236]|10)|2\.1", verdict=NOBODY),
-    Rule(at=_FROM_RCPT, code="556", verdict=NOBODY),
-    Rule(at={SmtpStage.RCPT}, code="5", verdict=NOT_TAKEN),
+    ReplyRule(at=_FROM_RCPT, code="5", status=r"1\.([1236]|10)|2\.1", kind=NO_MAILBOX),
+    ReplyRule(at=_FROM_RCPT, code="556", kind=NO_MAILBOX),
+    ReplyRule(at={SmtpStage.RCPT}, code="5", kind=RECIPIENT_REFUSES),
     # RFC 5321, section 3.3: at MAIL a server knows who we are, and of the mail only its size and
     # its characters: 552, 555, 50z, X.5 and X.6 are about those.
-    Rule(at={SmtpStage.MAIL}, code="552|555|50", verdict=BAD_MAIL),
-    Rule(at={SmtpStage.MAIL}, code="5", status=r"[56]\.\d+", verdict=BAD_MAIL),
-    Rule(at={SmtpStage.MAIL}, code="5", verdict=DENIED),
-    Rule(code="5", verdict=BAD_MAIL),
+    ReplyRule(at={SmtpStage.MAIL}, code="552|555|50", kind=BAD_MAIL),
+    ReplyRule(at={SmtpStage.MAIL}, code="5", status=r"[56]\.\d+", kind=BAD_MAIL),
+    ReplyRule(at={SmtpStage.MAIL}, code="5", kind=DENIED),
+    ReplyRule(code="5", kind=BAD_MAIL),
     #
     # --- By the code alone, for the moment.
     # RFC 6647, section 2.7, asks for 451; 450 and 4.7.1 are as usual.
-    Rule(code="45[01]", status=r"7\.1", verdict=ASK_AGAIN),
-    Rule(at=_FROM_RCPT, status=r"2\.\d+|1\.[12346]", verdict=NOT_NOW),
-    Rule(at={SmtpStage.RCPT}, code="45[02]", status="-", verdict=NOT_NOW),
-    Rule(verdict=FAULT),
+    ReplyRule(code="45[01]", status=r"7\.1", kind=GREYLISTED),
+    ReplyRule(at=_FROM_RCPT, status=r"2\.\d+|1\.[12346]", kind=MAILBOX_UNAVAILABLE),
+    ReplyRule(at={SmtpStage.RCPT}, code="45[02]", status="-", kind=MAILBOX_UNAVAILABLE),
+    ReplyRule(kind=SERVER_ERROR),
 )
-
-
-def is_reusable_after(stage: SmtpStage, code: int) -> bool:
-    """Whether the connection is good for another mail after this refusal."""
-    return stage in _IN_MAIL and 400 <= code <= 599 and code != 421
 
 
 def refusal(
     stage: SmtpStage, code: int, text: str, *, recipient: str = "", subject: str = ""
 ) -> DeliveryFailure:
-    """The failure that a reply other than the hoped-for one means.
+    """Return the failure that an unexpected reply means; its detail contains only codes.
 
-    ``recipient`` and ``subject`` are the mail's, which the reply may quote. The failure's detail
-    has codes only.
+    ``recipient`` and ``subject`` are those of the mail, and are ignored where the reply quotes
+    them.
     """
     if not 400 <= code <= 599:
         if stage is SmtpStage.DOT:
@@ -454,21 +454,39 @@ def refusal(
         return TemporaryFailure(reason, f"no usable reply at {stage}")
     text = _unquoted(text, recipient, subject)
     enhanced = enhanced_code(text)
-    verdict = judge(stage, code, enhanced[2:], own_words(text))
-    kind = PermanentFailure if verdict.permanent else TemporaryFailure
-    return kind(
-        verdict.reason,
+    words = own_words(text)
+    kind = next(rule.kind for rule in RULES if rule.matches(stage, code, enhanced[2:], words))
+    if code < 500:
+        kind = _AS_TEMPORARY.get(kind, kind)
+    failure = PermanentFailure if kind.permanent else TemporaryFailure
+    return failure(
+        kind.reason,
         " ".join(filter(None, (str(code), enhanced, "at", stage))),
         code=str(code),
-        slow_down=verdict.slow_down,
-        suppress=verdict.suppress,
+        slow_down=kind.slow_down,
+        suppress=kind.suppress,
     )
 
 
-def judge(stage: SmtpStage, code: int, status: str, words: str) -> RefusalKind:
-    """The verdict of the first rule that fits."""
-    verdict = next(rule.verdict for rule in RULES if rule.fits(stage, code, status, words))
-    return _FOR_NOW.get(verdict, verdict) if code < 500 else verdict
+def connection_failure(
+    stage: SmtpStage, *, timed_out: bool, error: str, tls: Reason = Reason.TLS_FAILED
+) -> DeliveryFailure:
+    """Return the failure that a broken connection means.
+
+    ``timed_out`` says that our deadline ended it. ``tls`` is the reason to use if it broke during the
+    handshake.
+    """
+    if stage is SmtpStage.DOT:
+        reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
+        return UnknownOutcome(reason, "no reply to the final dot")
+    detail = f"{'deadline timed_out' if timed_out else error} at {stage}"
+    handshake = stage is SmtpStage.TLS and not timed_out
+    return TemporaryFailure(tls if handshake else Reason.CONNECTION_FAILED, detail)
+
+
+def is_reusable_after(stage: SmtpStage, code: int) -> bool:
+    """Whether the connection is good for another mail after this refusal."""
+    return stage in _IN_MAIL and 400 <= code <= 599 and code != 421
 
 
 _QUEUE_IDS: Final = (
@@ -483,7 +501,7 @@ _ENHANCED: Final = re.compile(
     r"^#?([245]\.[0-9]{1,3}\.[0-9]{1,3})(?:\s|$)|\(#([245]\.[0-9]{1,3}\.[0-9]{1,3})\)",
     re.MULTILINE,
 )
-# Not in an address, whose local part may look like one.
+# An encoded word must stand alone, because the local part of an address may look like one.
 _ENCODED: Final = re.compile(r"(?<!\S)=\?[\w-]{1,40}\?[bBqQ]\?[!->@-~]{1,500}\?=(?!\S)")
 _QUOTED: Final = re.compile(r"<[^<>]*>")
 # Hosts, their addresses, versions, enhanced codes.
@@ -502,9 +520,9 @@ def enhanced_code(text: str) -> str:
 
 
 def own_words(text: str) -> str:
-    """What the server says itself: in small letters, with single spaces and no other signs.
+    """Return the server's own words, in lower case and separated by single spaces.
 
-    Without addresses, hosts, URLs and ids, which strangers may have chosen.
+    Addresses, hosts, URLs and ids are dropped, because outsiders may have chosen them.
     """
     text = " ".join(each for each in text.split() if "@" not in each and "://" not in each)
     text = _DOTTED.sub(_without_hosts, text).replace(_RECIPIENT, " recipient ")
@@ -512,29 +530,28 @@ def own_words(text: str) -> str:
 
 
 def _unquoted(text: str, recipient: str, subject: str) -> str:
-    """The reply without the subject and what stands in angle brackets, and with one sign in place
-    of the recipient or the local part."""
-    text = text[:_READ]
+    """Drop the subject and anything in angle brackets, and replace the recipient by a marker."""
+    text = text[:_MAX_EXAMINED]
     if subject:
         text = text.replace(subject, " ")
     if recipient:
         text = re.sub(re.escape(recipient), _RECIPIENT, text, flags=re.IGNORECASE)
     local = recipient.rpartition("@")[0]
     if len(local) > 2:
-        # As it is written: "Relay access denied" is no word about relay@example.com.
+        # Case matters here: "Relay access denied" is not about relay@example.com.
         text = re.sub(rf"(?<!\w){re.escape(local)}(?!\w)", _RECIPIENT, text)
     return _QUOTED.sub(lambda found: _RECIPIENT if _RECIPIENT in found[0] else " ", text)
 
 
 def _without_hosts(found: re.Match[str]) -> str:
-    """What Exchange calls its exceptions is dotted, too: no host has such a top-level domain."""
+    """Drop a dotted name, unless it is an exception of Exchange, which no host name resembles."""
     name = found[0]
     kept = name.startswith("RESOLVER.") or "Exception" in name.rpartition(".")[2]
     return name if kept else " "
 
 
 def readable(text: str) -> str:
-    """For people: with encoded words (RFC 2047), the one way for a reply to name a charset."""
+    """Decode the encoded words (RFC 2047) in a reply, its only way to name a charset."""
     return _ENCODED.sub(_decoded, text)
 
 
@@ -546,23 +563,8 @@ def _decoded(found: re.Match[str]) -> str:
         return found[0]
 
 
-def connection_failure(
-    stage: SmtpStage, *, passed: bool, error: str, tls: Reason = Reason.TLS_FAILED
-) -> DeliveryFailure:
-    """The failure that a broken connection means; ``passed`` if we broke it ourselves.
-
-    ``tls`` is the reason if it broke in the handshake.
-    """
-    if stage is SmtpStage.DOT:
-        reason = Reason.DEADLINE_PASSED if passed else Reason.CONNECTION_LOST
-        return UnknownOutcome(reason, "no reply to the final dot")
-    detail = f"{'deadline passed' if passed else error} at {stage}"
-    handshake = stage is SmtpStage.TLS and not passed
-    return TemporaryFailure(tls if handshake else Reason.CONNECTION_FAILED, detail)
-
-
 def queue_id(text: str) -> str:
-    """The server's name for the mail, if its last reply has one that we recognise."""
+    """Return the server's id for the mail from its final reply, or "" if we recognise none."""
     for pattern in _QUEUE_IDS:
         found = pattern.search(text)
         if found:

@@ -1,8 +1,8 @@
-"""Standard Webhooks: the headers of a webhook, and how its receiver checks them. Pure.
+"""Signs and verifies webhooks as https://www.standardwebhooks.com specifies. Pure.
 
-What is signed, by HMAC-SHA256 with a key that both sides know, is ``id.timestamp.body``, byte
-for byte (https://www.standardwebhooks.com). The id stays the same for every attempt; timestamp
-and signature are new each time, because receivers refuse what is older than five minutes.
+The signature is an HMAC-SHA256 of ``id.timestamp.body`` with a shared key. The id is the same for
+every attempt. Timestamp and signature are new each time, because receivers reject webhooks that are
+older than five minutes.
 """
 
 import hmac
@@ -18,7 +18,7 @@ from standardwebhooks import Webhook
 
 from notify.core.nesting import read_json
 
-# What the libraries of Standard Webhooks accept, in either direction.
+# The clock difference that the Standard Webhooks libraries accept, in either direction.
 TOLERANCE: Final = 300.0
 _SECONDS: Final = re.compile(r"[0-9]{1,11}")
 _DIGEST_SIZE: Final = 32
@@ -37,7 +37,7 @@ def headers(id: str, timestamp: int, body: bytes, secrets: Sequence[str]) -> dic
     return values
 
 
-def problem(
+def rejection_reason(
     secret: str,
     *,
     id: str,

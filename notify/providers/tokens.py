@@ -1,4 +1,8 @@
-"""Tokens that run out: got when first needed, shared by all threads, renewed shortly before."""
+"""Access tokens that expire: fetched on first use, shared by all threads, renewed early.
+
+HTTP providers get theirs from the endpoint in their profile. Mail providers get theirs from an
+OAuth 2 endpoint, a command or a file.
+"""
 
 import re
 import subprocess
@@ -24,73 +28,77 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.answers import find, judge, read_body
+from notify.providers.answers import classify, find, read_body
 from notify.providers.http import HttpClient, Request
 
-# What a URL, a header and a JSON text can carry, and what is long enough to be hidden.
+# A token must fit into a URL, a header and JSON, and be long enough to be redacted.
 _TOKEN: Final = re.compile(r"[!-~]{3,8192}")
-# Words and short numbers: wherever a profile looks for the code, a token is not taken for one.
+# Only words and short numbers count as error codes, so that a token is never quoted as one.
 _CODE: Final = re.compile(r"-?[0-9]{1,10}|[A-Za-z_]{1,32}")
-_MARGIN: Final = 60.0
-_SHORTEST: Final = 1.0
-_LONGEST: Final = 366 * 86400.0
+_RENEWAL_MARGIN: Final = 60.0
+_MIN_LIFETIME: Final = 1.0
+_MAX_LIFETIME: Final = 366 * 86400.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class Token:
-    """``renew_at`` is when another one is to be got (monotonic). Two are never the same one, though
-    some servers give out the same text again."""
+    """A token, and when to renew it (monotonic).
+
+    Tokens compare by identity, because some servers issue the same text again.
+    """
 
     text: str = field(repr=False)
     renew_at: float
 
     @classmethod
     def good_for(cls, text: str, seconds: float, since: float) -> "Token":
-        """Renewed a minute before its end, or a tenth of its time before. Raises
-        ``TemporaryFailure`` for what is no token."""
+        """Return a token that is renewed early by a tenth of its lifetime, at most by a minute.
+
+        Raises ``TemporaryFailure`` if the text cannot be a token.
+        """
         if not _TOKEN.fullmatch(text):
             raise TemporaryFailure(Reason.PROVIDER_ERROR, "no token: got something else")
-        seconds = min(max(seconds, _SHORTEST), _LONGEST)
-        return cls(text=text, renew_at=since + seconds - min(_MARGIN, seconds / 10))
+        seconds = min(max(seconds, _MIN_LIFETIME), _MAX_LIFETIME)
+        return cls(text=text, renew_at=since + seconds - min(_RENEWAL_MARGIN, seconds / 10))
 
 
 class TokenCache:
-    """One token for all threads: one of them gets it, the others wait for that."""
+    """Holds one token for all threads. One thread fetches it while the others wait."""
 
     def __init__(self, fetch: Callable[[float], Token]) -> None:
-        """``fetch`` gets a token within so many seconds, or raises ``TemporaryFailure``."""
+        """``fetch`` takes a timeout in seconds, and may raise ``TemporaryFailure``."""
         self._fetch = fetch
         self._lock = Lock()
         self._token: Token | None = None
-        # Of the last fetch, where it failed before its time was up; and how many there were.
+        # The failure of the last fetch, unless that only ran out of time.
         self._failure: TemporaryFailure | None = None
         self._fetches = 0
 
     def get(self, ends: float, refused: Token | None = None) -> Token:
-        """A token, and another than the ``refused`` one. Raises ``TemporaryFailure``.
+        """Return a valid token other than ``refused``. Raises ``TemporaryFailure``.
 
-        ``ends`` is when the attempt is over (monotonic).
+        ``ends`` is the deadline of the attempt (monotonic).
         """
         fetches = self._fetches
-        token = self._good(refused)
+        token = self._cached(refused)
         if token is not None:
             return token
         if not self._lock.acquire(timeout=max(ends - monotonic(), 0.0)):
             problem = "no token: waited for another fetch"
             raise TemporaryFailure(Reason.CONNECTION_FAILED, problem)
         try:
-            token = self._good(refused)
+            token = self._cached(refused)
             if token is None and self._fetches != fetches and self._failure is not None:
-                # Who waited for a refusal would only get another.
+                # The fetch that this thread waited for has failed, and another would fail too.
                 raise _copy(self._failure)
             return token or self._renew(ends)
         finally:
             self._lock.release()
 
-    def _good(self, refused: Token | None) -> Token | None:
+    def _cached(self, refused: Token | None) -> Token | None:
         token = self._token
-        good = token is not None and token is not refused and monotonic() < token.renew_at
-        return token if good else None
+        valid = token is not None and token is not refused and monotonic() < token.renew_at
+        return token if valid else None
 
     def _renew(self, ends: float) -> Token:
         self._token = self._failure = None
@@ -98,7 +106,7 @@ class TokenCache:
             self._token = self._fetch(ends - monotonic())
             return self._token
         except TemporaryFailure as error:
-            # Who has more time than this one had tries again.
+            # A timeout is not shared: a thread with more time left tries again.
             self._failure = _copy(error) if monotonic() < ends else None
             raise
         finally:
@@ -106,7 +114,7 @@ class TokenCache:
 
 
 def _copy(failure: TemporaryFailure) -> TemporaryFailure:
-    """The same for another thread: who catches one may change it."""
+    """Copy a failure for another thread, because the code that catches it may modify it."""
     return TemporaryFailure(
         failure.reason, failure.detail, code=failure.code, retry_after=failure.retry_after
     )
@@ -125,7 +133,7 @@ def fetch_token(
     response is meant to contain a secret, so a failure quotes only its code, and no code that is
     among ``secrets``.
     """
-    asked = monotonic()
+    started = monotonic()
     try:
         response = client.send(request, deadline)
     except DeliveryFailure as error:
@@ -134,12 +142,12 @@ def fetch_token(
         reason = Reason.CONNECTION_FAILED if unknown else error.reason
         raise TemporaryFailure(reason, f"no token: {error.detail}") from None
     answers = Answers(code=settings.code, success=settings.success)
-    failure = judge(
+    failure = classify(
         response,
         answers,
         read_body(response, answers),
         datetime.now(UTC),
-        harmless=lambda code: bool(_CODE.fullmatch(code)) and code not in secrets,
+        may_quote=lambda code: bool(_CODE.fullmatch(code)) and code not in secrets,
     )
     if failure is not None:
         reason = failure.reason
@@ -165,7 +173,7 @@ def fetch_token(
         lifetime = int(lifetime)
     if isinstance(lifetime, bool) or not isinstance(lifetime, int | float) or isnan(lifetime):
         lifetime = settings.lifetime
-    return Token.good_for(text, lifetime, since=asked)
+    return Token.good_for(text, lifetime, since=started)
 
 
 def access_tokens(settings: OAuth2Settings) -> TokenCache:
@@ -194,10 +202,10 @@ def access_tokens(settings: OAuth2Settings) -> TokenCache:
 
 
 def _from_command(command: tuple[str, ...], lifetime: float, deadline: float) -> Token:
-    """What the command prints, whose errors may quote a secret."""
+    """Run a command that prints a token. Its error output may quote a secret, and is dropped."""
     started = monotonic()
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, timeout=deadline, check=False
         )
     except subprocess.TimeoutExpired:
@@ -206,14 +214,14 @@ def _from_command(command: tuple[str, ...], lifetime: float, deadline: float) ->
     except OSError as error:
         problem = f"no token: the command cannot be run: {error.strerror}"
         raise TemporaryFailure(Reason.PROVIDER_DENIED, problem) from None
-    if done.returncode != 0:
-        problem = f"no token: the command ended with {done.returncode}"
+    if process.returncode != 0:
+        problem = f"no token: the command ended with {process.returncode}"
         raise TemporaryFailure(Reason.PROVIDER_DENIED, problem)
-    return Token.good_for(done.stdout.decode(errors="replace").strip(), lifetime, since=started)
+    return Token.good_for(process.stdout.decode(errors="replace").strip(), lifetime, since=started)
 
 
 def _from_file(path: Path, lifetime: float, deadline: float) -> Token:
-    """What stands in a file that somebody else keeps fresh."""
+    """Read a token from a file that another program keeps fresh."""
     try:
         text = path.read_text(encoding="utf-8", errors="replace")
     except OSError as error:

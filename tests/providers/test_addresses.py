@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import InvalidNotification
 from notify.providers import build_provider
-from notify.providers.addresses import FORBIDDEN, Forbidden, Guard, is_public
+from notify.providers.addresses import FORBIDDEN, AddressForbidden, AddressGuard, is_public
 
 from .names import Opened, Resolver
 from .peers import OK, Peer, answering
@@ -78,13 +78,13 @@ SPECIAL = [
 
 @pytest.mark.parametrize("address", PUBLIC)
 def test_public_addresses(address: str) -> None:
-    Guard().check(address, 443)
+    AddressGuard().check(address, 443)
 
 
 @pytest.mark.parametrize("address", SPECIAL)
 def test_special_addresses(address: str) -> None:
-    with pytest.raises(Forbidden, match=r"^address not allowed$"):
-        Guard().check(address, 443)
+    with pytest.raises(AddressForbidden, match=r"^address not allowed$"):
+        AddressGuard().check(address, 443)
 
 
 @pytest.mark.parametrize("network", FORBIDDEN, ids=str)
@@ -118,22 +118,22 @@ def test_nothing_public_is_private_to_python(address: Any) -> None:
 
 
 def test_what_is_allowed_is_allowed_on_every_port() -> None:
-    guard = Guard(allow=(ip_network("10.20.0.0/16"), ip_network("64:ff9b::/96")))
+    guard = AddressGuard(allow=(ip_network("10.20.0.0/16"), ip_network("64:ff9b::/96")))
     for address in ("10.20.255.255", "64:ff9b::8.8.8.8", "8.8.8.8"):
         guard.check(address, 443)
     guard.check("10.20.0.1", 6379)
     for address in ("10.21.0.1", "::ffff:10.20.0.1", "::10.20.0.1", "127.0.0.1"):
-        with pytest.raises(Forbidden, match="address"):
+        with pytest.raises(AddressForbidden, match="address"):
             guard.check(address, 443)
-    with pytest.raises(Forbidden, match="port"):
+    with pytest.raises(AddressForbidden, match="port"):
         guard.check("8.8.8.8", 6379)
 
 
 @pytest.mark.parametrize("port", [0, 22, 25, 6379, 8080, 65535])
 def test_ports(port: int) -> None:
-    with pytest.raises(Forbidden, match=r"^port not allowed$"):
-        Guard().check("8.8.8.8", port)
-    Guard(ports=(port,)).check("8.8.8.8", port)
+    with pytest.raises(AddressForbidden, match=r"^port not allowed$"):
+        AddressGuard().check("8.8.8.8", port)
+    AddressGuard(ports=(port,)).check("8.8.8.8", port)
 
 
 # What follows goes through a whole attempt.

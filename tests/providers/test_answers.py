@@ -15,7 +15,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
-from notify.providers.answers import judge, read_body
+from notify.providers.answers import classify, read_body
 from notify.providers.http import Response, to_utf8
 
 from .values import kind
@@ -41,7 +41,7 @@ def outcome(
     content = body if isinstance(body, bytes) else body.encode()
     response = Response(status=status, headers=dict(headers), body=content, whole=True)
     table = Answers.model_validate(answers)
-    return judge(response, table, read_body(response, table), NOW)
+    return classify(response, table, read_body(response, table), NOW)
 
 
 def meant_by(status: int) -> tuple[type, Reason] | None:

@@ -14,7 +14,7 @@ from pydantic import SecretStr
 
 from notify.providers import build_provider
 from notify.providers.http_provider import HttpProvider
-from notify.providers.redaction import KEPT, Private, excerpt, hide, private_to
+from notify.providers.redaction import MAX_EXCERPT, PrivateData, excerpt, hide, private_to
 
 from .mailpeers import mail_server
 from .peers import Peer, answering
@@ -33,11 +33,11 @@ from .values import (
     sms_settings,
 )
 
-NOBODY = Private()
+NOBODY = PrivateData()
 
 
 def _plain(text: str, *secrets: str, texts: tuple[str, ...] = ()) -> str:
-    return excerpt(text.encode(), Private(secrets=secrets, texts=texts))
+    return excerpt(text.encode(), PrivateData(secrets=secrets, texts=texts))
 
 
 def test_what_is_harmless_stays() -> None:
@@ -50,7 +50,7 @@ def test_what_is_harmless_stays() -> None:
 def test_nothing_but_printable_characters(answer: bytes) -> None:
     kept = excerpt(answer, NOBODY)
     assert kept.isprintable()
-    assert len(kept) <= KEPT
+    assert len(kept) <= MAX_EXCERPT
 
 
 def test_control_characters_are_escaped() -> None:
@@ -98,15 +98,15 @@ def test_no_secret_survives(secret: str, before: str, after: str) -> None:
 
 def test_a_secret_that_the_excerpt_cuts_in_two() -> None:
     text = f"{TOKEN} " * 200
-    assert TOKEN[:5] not in excerpt(text.encode(), Private(secrets=(TOKEN,)))
+    assert TOKEN[:5] not in excerpt(text.encode(), PrivateData(secrets=(TOKEN,)))
     long = "x" * 1990 + TOKEN
-    assert TOKEN[:5] not in excerpt(long.encode(), Private(secrets=(TOKEN, "x" * 1985)))
+    assert TOKEN[:5] not in excerpt(long.encode(), PrivateData(secrets=(TOKEN, "x" * 1985)))
 
 
 def test_a_secret_that_is_longer_than_what_is_read() -> None:
     secret = "".join(f"{n:x}" for n in range(1500))
     assert len(secret) > 2000
-    kept = excerpt(f"no such token: {secret}".encode(), Private(secrets=(secret,)))
+    kept = excerpt(f"no such token: {secret}".encode(), PrivateData(secrets=(secret,)))
     assert kept == "no such token: ***"
     assert hide(f"X-Auth: {secret}", [secret]) == "X-Auth: ***"
 
@@ -142,7 +142,7 @@ class Counted(str):
 def test_a_text_is_not_looked_through_for_each_character_of_an_answer() -> None:
     Counted.looked = 0
     texts = tuple(Counted(letter * 19_000 + "b") for letter in "aaaa")
-    assert excerpt(b"aaaaaaaaaaac" * 160, Private(texts=texts)) == "aaaaaaaaaaac" * 25
+    assert excerpt(b"aaaaaaaaaaac" * 160, PrivateData(texts=texts)) == "aaaaaaaaaaac" * 25
     assert Counted.looked < 10
 
 

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.providers.answers import LONGEST, wait_asked
+from notify.providers.answers import MAX_WAIT, retry_after
 
 NOW = datetime(2026, 5, 1, 12, tzinfo=UTC)
 
@@ -27,8 +27,8 @@ def _in(seconds: float) -> str:
         ("1e9", None, None),
         ("soon", None, None),
         ("٣", None, None),
-        ("9999999999", None, LONGEST),
-        ("9" * 6000, None, LONGEST),
+        ("9999999999", None, MAX_WAIT),
+        ("9" * 6000, None, MAX_WAIT),
         ("1777636890", None, 90.0),  # an instant in seconds since 1970
         ("1777636710", None, None),
         ("1777636890500", None, 90.5),  # in milliseconds
@@ -48,7 +48,7 @@ def _in(seconds: float) -> str:
         (_in(90), None, 90.0),
         (_in(-90), None, None),
         ("Wed, 21 Oct 2015 07:28:00 GMT", None, None),
-        ("Fri, 31 Dec 9999 23:59:59 GMT", None, LONGEST),
+        ("Fri, 31 Dec 9999 23:59:59 GMT", None, MAX_WAIT),
         ("Fri, 01 May 2026 12:01:00 -0000", None, 60.0),
         ("Fri, 99 May 2026 12:01:00 GMT", None, None),
         (_in(3690), _in(3600), 90.0),
@@ -59,7 +59,7 @@ def _in(seconds: float) -> str:
 def test_retry_after(value: str | None, date: str | None, seconds: float | None) -> None:
     headers = {"retry-after": value, "date": date}
     given = {name: text for name, text in headers.items() if text is not None}
-    assert wait_asked(given, NOW) == seconds
+    assert retry_after(given, NOW) == seconds
 
 
 TEXTS = st.one_of(
@@ -75,13 +75,13 @@ TEXTS = st.one_of(
 @given(TEXTS, TEXTS, st.datetimes(timezones=st.just(UTC)))
 def test_nothing_that_a_server_says_breaks_it(value: str, date: str, now: datetime) -> None:
     headers = {"retry-after": value, "date": date, "x-ratelimit-reset": value}
-    for wait in (wait_asked(headers, now), wait_asked(headers, now, too_much=True)):
-        assert wait is None or 0 <= wait <= LONGEST
+    for wait in (retry_after(headers, now), retry_after(headers, now, rate_limited=True)):
+        assert wait is None or 0 <= wait <= MAX_WAIT
 
 
 def test_who_gets_too_much_may_name_its_limit_instead() -> None:
     reset = {"x-ratelimit-reset": "30"}
-    assert wait_asked(reset, NOW, too_much=True) == 30.0
-    assert wait_asked({"x-ogw-ratelimit-reset": "52"}, NOW, too_much=True) == 52.0
-    assert wait_asked({**reset, "retry-after": "0"}, NOW, too_much=True) == 0.0
-    assert wait_asked(reset, NOW) is None
+    assert retry_after(reset, NOW, rate_limited=True) == 30.0
+    assert retry_after({"x-ogw-ratelimit-reset": "52"}, NOW, rate_limited=True) == 52.0
+    assert retry_after({**reset, "retry-after": "0"}, NOW, rate_limited=True) == 0.0
+    assert retry_after(reset, NOW) is None

@@ -16,20 +16,20 @@ from notify.core.outcomes import PermanentFailure
 from notify.providers.http import Request
 from notify.providers.signatures import (
     SIGNERS,
-    Signing,
+    SigningContext,
     aliyun,
     dingtalk,
     feishu,
     standard_webhooks,
     tencent,
 )
-from notify.providers.standard_webhooks import problem
+from notify.providers.standard_webhooks import rejection_reason
 
 ROBOT = Request(url="https://robot.example/send?access_token=x", body=b"{}")
 
 
-def signing(now: float, secret: str = "this is secret", **keys: str) -> Signing:
-    return Signing(id="n-1", now=now, keys={"secret": secret, **keys})
+def signing(now: float, secret: str = "this is secret", **keys: str) -> SigningContext:
+    return SigningContext(id="n-1", now=now, keys={"secret": secret, **keys})
 
 
 def test_the_names_in_profiles_are_those_of_signers() -> None:
@@ -131,7 +131,7 @@ def test_standard_webhooks_signs_with_both_secrets() -> None:
     secrets = {"secret": "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "previous": "A" * 32}
     signed = standard_webhooks(ROBOT, signing(1.7e9, **secrets))
     for secret in secrets.values():
-        assert not problem(
+        assert not rejection_reason(
             secret,
             id="n-1",
             timestamp=signed.headers["webhook-timestamp"],
@@ -143,7 +143,7 @@ def test_standard_webhooks_signs_with_both_secrets() -> None:
 
 @pytest.mark.parametrize("signer", [dingtalk, feishu])
 def test_a_robot_without_a_secret_gets_no_signature(signer: Any) -> None:
-    assert signer(ROBOT, Signing(id="n-1", now=1.7e9, keys={})) is ROBOT
+    assert signer(ROBOT, SigningContext(id="n-1", now=1.7e9, keys={})) is ROBOT
 
 
 @pytest.mark.parametrize("body", [b"[1]", b'"text"', b"", b"\xff"])

@@ -265,13 +265,13 @@ def test_nonsense(code: int) -> None:
 
 @pytest.mark.parametrize("stage", [*SmtpStage])
 @pytest.mark.parametrize("passed", [True, False])
-def test_a_lost_connection_is_unknown_only_after_the_dot(stage: SmtpStage, passed: bool) -> None:
-    failure = connection_failure(stage, passed=passed, error="ECONNRESET")
+def test_a_lost_connection_is_unknown_only_after_the_dot(stage: SmtpStage, timed_out: bool) -> None:
+    failure = connection_failure(stage, timed_out=timed_out, error="ECONNRESET")
     if stage is SmtpStage.DOT:
-        expected = Reason.DEADLINE_PASSED if passed else Reason.CONNECTION_LOST
+        expected = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
         assert (type(failure), failure.reason) == (UnknownOutcome, expected)
         return
-    tls = stage is SmtpStage.TLS and not passed
+    tls = stage is SmtpStage.TLS and not timed_out
     assert type(failure) is TemporaryFailure
     assert failure.reason is (Reason.TLS_FAILED if tls else Reason.CONNECTION_FAILED)
 

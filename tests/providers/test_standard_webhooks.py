@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from standardwebhooks import Webhook, WebhookVerificationError
 
-from notify.providers.standard_webhooks import TOLERANCE, headers, problem
+from notify.providers.standard_webhooks import TOLERANCE, headers, rejection_reason
 
 # The published example: secret, id, timestamp, body and the signature that they make.
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
@@ -26,7 +26,7 @@ def check(**changes: Any) -> str:
     values: dict[str, Any] = {"id": ID, "timestamp": str(AT), "signature": SIGNATURE}
     values |= {"body": BODY, "now": AT}
     secret = changes.pop("secret", SECRET)
-    return problem(secret, **values | changes)
+    return rejection_reason(secret, **values | changes)
 
 
 def test_the_published_example() -> None:
@@ -51,7 +51,7 @@ def test_in_a_rotation_receivers_with_either_secret_are_content() -> None:
     assert before == headers(ID, now, BODY, [SECRET])["webhook-signature"]
     for secret in (SECRET, OTHER):
         assert Webhook(secret).verify(BODY, both) == json.loads(BODY)
-        assert problem(secret, **_given(both), body=BODY, now=now) == ""
+        assert rejection_reason(secret, **_given(both), body=BODY, now=now) == ""
 
 
 def _given(values: dict[str, str]) -> dict[str, Any]:
@@ -69,11 +69,11 @@ def test_the_library_believes_what_we_sign_and_we_what_it_signs(
     coded, now = f"whsec_{b64encode(secret).decode()}", int(time.time())
     signed = headers(id, now, body, [coded])
     Webhook(secret).verify(body, signed, json_parse=False)
-    assert problem(coded, **_given(signed), body=body, now=now) == ""
+    assert rejection_reason(coded, **_given(signed), body=body, now=now) == ""
     # One byte more is another body.
     with pytest.raises(WebhookVerificationError):
         Webhook(secret).verify(body + b"x", signed, json_parse=False)
-    assert problem(coded, **_given(signed), body=body + b"x", now=now)
+    assert rejection_reason(coded, **_given(signed), body=body + b"x", now=now)
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_a_body_that_was_parsed_and_written_again_is_recognised() -> None:
     sent = '{"a":1,"b":"é"}'.encode()
     signed = _given(headers(ID, AT, sent, [SECRET]))
     for received in (b'{"a": 1, "b": "\\u00e9"}', b'{\n "a": 1,\n "b": "\xc3\xa9"\n}'):
-        says = problem(SECRET, **signed, body=received, now=AT)
+        says = rejection_reason(SECRET, **signed, body=received, now=AT)
         assert says.startswith("changed body: it was read as JSON and written again")
 
 

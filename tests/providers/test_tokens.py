@@ -376,7 +376,7 @@ def test_nobody_sees_token_or_secret(
     caplog.set_level(logging.DEBUG, logger="notify")
     with served(gateway, **place) as ours:
         error = failure(ours, sms())
-        again = ours.ask(sms(), deadline=2.0)
+        again = ours.attempt(sms(), deadline=2.0)
         shown = ours.preview(sms())
     assert (error.code, gateway.fetches, len(gateway.sends)) == ("7", 2, 3)
     assert "***" in error.answer

@@ -1,10 +1,16 @@
-"""Templates: content from files, filled with values that stay values.
+"""Templates: the content of notifications from files, filled with untrusted values.
 
-``variables`` says what a value may be, ``environment`` where in a file it may stand, and
-``template`` reads the folders and renders them.
+``template`` reads the folders and renders them, ``variables`` validates the values, and
+``environment`` makes sure that no value becomes markup or a link.
+
+Called by the rooms that publish (``client``, ``batches``, ``schedules``), and by ``operations`` and
+``cli`` to check and show templates. Workers get rendered content, and never load this room.
+
+Touches the files below the templates directory, which it only reads, and no server. It uses Jinja2
+and pydantic.
 """
 
-from notify.templates.template import Rendered, Template, Templates, check_templates
+from notify.templates.template import RenderedContent, Template, Templates, check_templates
 from notify.templates.variables import Variable
 
-__all__ = ["Rendered", "Template", "Templates", "Variable", "check_templates"]
+__all__ = ["RenderedContent", "Template", "Templates", "Variable", "check_templates"]

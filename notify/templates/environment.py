@@ -1,7 +1,8 @@
-"""Jinja2's sandbox for the files of a template, and where in a file a value may stand.
+"""The Jinja2 sandbox for a template's files, and the rules for where a value may appear.
 
-Who writes templates is trusted, and warned; values are not. Whatever a value is, it stays text in
-HTML, one whole value in JSON, and is never a link unless its variable is declared as one.
+Template authors are trusted, and are warned of mistakes; values are not trusted. A value always
+stays text in HTML and a single value in JSON, and becomes a link only if its variable is declared
+as one.
 """
 
 import json
@@ -22,18 +23,19 @@ from jinja2.runtime import BlockReference, Context, Macro
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
 from notify.config.zonenames import zone
-from notify.templates.variables import Link, NotGiven
+from notify.templates.variables import CheckedUrl, NotGiven
 
-# Of Jinja2's own: none that makes markup or links, or that a value could make huge.
+# The built-in filters that we allow: none makes markup or links, or lets a value inflate the
+# result.
 _FILTERS: Final = (
     "capitalize default first forceescape join last length lower map selectattr sort sum title trim"
     " truncate upper urlencode"
 )
 
-# What a rendered file may have: more is a mistake in the values, or an attack with them.
+# A longer result means a mistake in the values, or an attack through them.
 _MAX_CHARACTERS: Final = 1_000_000
-# What operators and filters raise for values of types that they are not for.
-_FAILURES: Final = (
+# Operators and filters raise these for values of the wrong type.
+_VALUE_ERRORS: Final = (
     ArithmeticError,
     AssertionError,
     AttributeError,
@@ -43,12 +45,13 @@ _FAILURES: Final = (
     ValueError,
 )
 
-# Stands for a value in the text of a file; without quotes around it, its blank ends an attribute.
+# The marker for a value while a file is checked. It contains a space, so that it falls apart in an
+# unquoted attribute.
 _MARK: Final = "\ue000{} \ue001"
 _MARKS: Final = re.compile("\ue000([0-9]+) \ue001")
 _IN_TAGS: Final = re.compile("<[/!?]?\ue000([0-9]+)")
 _LINKS: Final = {("a", "href"), ("area", "href"), ("img", "src")}
-# The host is the template's, and the values stand in the query.
+# A link whose host and path come from the template, so that values can only be in its query.
 _QUERY: Final = re.compile(r"https?://[A-Za-z0-9.:-]+(?:/[^?#\ue000]*)?\?")
 _ATTRIBUTES: Final = (
     "abbr, align, alt, aria-label, class, datetime, dir, height, lang, title, valign, width"
@@ -61,7 +64,7 @@ _MISPLACED_IN_JSON: Final = re.compile(r'"(?:[^"\\]|\\.)*"|\ue000[0-9]+ \ue001\s
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Parsed:
+class ParsedFile:
     """A file of a template: its problems, variables and included files, each with its line."""
 
     problems: list[tuple[int, str]]
@@ -69,13 +72,13 @@ class Parsed:
     included: Mapping[str, int] = field(default_factory=dict)
 
 
-class Environment(ImmutableSandboxedEnvironment):
+class TemplateEnvironment(ImmutableSandboxedEnvironment):
     """Renders the files of one template. A value has no way to make the result huge."""
 
     intercepted_binops = frozenset(("*", "**", "%"))
 
     def __init__(self) -> None:
-        self._files = _Files()
+        self._files = _CheckedLoader()
         super().__init__(
             loader=self._files,
             undefined=jinja2.StrictUndefined,
@@ -86,35 +89,37 @@ class Environment(ImmutableSandboxedEnvironment):
             auto_reload=False,
         )
         self.globals.clear()
-        own = {"date": show_date, "link": _check_link, "number": show_number}
-        self.filters = {name: self.filters[name] for name in _FILTERS.split()} | own
+        custom = {"date": _format_date, "link": _check_link, "number": _format_number}
+        self.filters = {name: self.filters[name] for name in _FILTERS.split()} | custom
 
-    def add(self, name: str, text: str) -> Parsed:
-        """Reads a file, which others can include by its name, and which can then be rendered."""
+    def add(self, name: str, text: str) -> ParsedFile:
+        """Check and compile a file, so that it can be rendered or included by its name."""
         problems: list[tuple[int, str]] = []
         try:
             tree = self.parse(text, name, name)
-            problems.extend(_check(tree, name, self))
+            problems.extend(_check_file(tree, name, self))
             variables = meta.find_undeclared_variables(tree)
             self._files.code[name] = self.compile(tree, name, name)
         except jinja2.TemplateSyntaxError as error:
-            return Parsed(problems=problems or [(error.lineno, error.message or "is no template")])
-        except (*_FAILURES, MemoryError, SyntaxError):
-            return Parsed(problems=[(1, "cannot be read")])
+            return ParsedFile(
+                problems=problems or [(error.lineno, error.message or "is no template")]
+            )
+        except (*_VALUE_ERRORS, MemoryError, SyntaxError):
+            return ParsedFile(problems=[(1, "cannot be read")])
         lines = {node.name: node.lineno for node in reversed([*tree.find_all(nodes.Name)])}
-        others = tree.find_all((nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport))
-        return Parsed(
+        includes = tree.find_all((nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport))
+        return ParsedFile(
             problems=problems,
             variables={variable: lines[variable] for variable in variables},
-            # What is no constant names no file.
+            # A computed file name is reported as "", which the caller rejects.
             included={
                 str(getattr(getattr(node, "template", None), "value", "")): node.lineno
-                for node in others
+                for node in includes
             },
         )
 
     def render(self, name: str, values: Mapping[str, Any]) -> str:
-        """Raises ``ValueError``, saying where and why, and never with which value."""
+        """Render a file. Raises ``ValueError`` with line and reason, but never with a value."""
         parts, size = [], 0
         try:
             for part in self.get_template(name).generate(values):
@@ -122,7 +127,7 @@ class Environment(ImmutableSandboxedEnvironment):
                 size += len(part)
                 if size > _MAX_CHARACTERS:
                     raise jinja2.TemplateRuntimeError(f"more than {_MAX_CHARACTERS} characters")
-        except (jinja2.TemplateError, *_FAILURES) as error:
+        except (jinja2.TemplateError, *_VALUE_ERRORS) as error:
             frames = traceback.extract_tb(error.__traceback__)
             lines = [f"{at.filename}:{at.lineno}" for at in frames if at.filename in self._files]
             message = error.message if isinstance(error, jinja2.TemplateError) else None
@@ -141,8 +146,8 @@ class Environment(ImmutableSandboxedEnvironment):
         return left * right
 
 
-class _Files(jinja2.BaseLoader):
-    """What was read and checked, and nothing else."""
+class _CheckedLoader(jinja2.BaseLoader):
+    """A loader that serves only the files that were checked and compiled."""
 
     def __init__(self) -> None:
         self.code: dict[str, CodeType] = {}
@@ -163,9 +168,9 @@ class _Files(jinja2.BaseLoader):
 
 @pass_context
 def _finalize(context: Context, value: Any) -> Any:
-    """What ``{{ }}`` shows."""
+    """Convert the result of a ``{{ }}`` expression for output."""
     if (context.name or "").endswith(".json"):
-        # The blanks keep it from growing together with its neighbours.
+        # The spaces keep the value from merging with its neighbours.
         return f" {json.dumps(value, default=_to_json, ensure_ascii=False)} "
     shown = isinstance(value, str | int | Decimal | date | jinja2.Undefined)
     if not shown or isinstance(value, bool):
@@ -181,8 +186,8 @@ def _to_json(value: Any) -> Any:
     return value.isoformat() if isinstance(value, date) else vars(value)
 
 
-def show_date(value: Any, format: str = "%Y-%m-%d", place: str = "UTC") -> str:
-    """A date, or an instant in a time zone: ``{{ at|date("%H:%M", "Asia/Tokyo") }}``."""
+def _format_date(value: Any, format: str = "%Y-%m-%d", place: str = "UTC") -> str:
+    """Format a date, or a time in a zone: ``{{ at|date("%H:%M", "Asia/Tokyo") }}``."""
     if not isinstance(value, date):
         raise jinja2.TemplateRuntimeError("date: is for dates and times")
     if isinstance(value, datetime):
@@ -193,8 +198,8 @@ def show_date(value: Any, format: str = "%Y-%m-%d", place: str = "UTC") -> str:
     return str(value.strftime(format))
 
 
-def show_number(value: Any, decimals: int = 0, point: str = ".", thousands: str = "") -> str:
-    """Rounded half up: ``{{ total|number(2, ",", ".") }}`` is 1.234,50."""
+def _format_number(value: Any, decimals: int = 0, point: str = ".", thousands: str = "") -> str:
+    """Format a number, rounded half up: ``{{ total|number(2, ",", ".") }}`` is 1.234,50."""
     if isinstance(value, bool) or not isinstance(value, int | Decimal):
         raise jinja2.TemplateRuntimeError("number: is for numbers")
     rounded = Decimal(value).quantize(Decimal(1).scaleb(-decimals), ROUND_HALF_UP)
@@ -202,24 +207,26 @@ def show_number(value: Any, decimals: int = 0, point: str = ".", thousands: str 
 
 
 def _check_link(value: Any) -> Any:
-    """Every value that is a link as a whole goes through here."""
-    if not isinstance(value, Link):
+    """The filter that ``_guard_html`` puts on each value that is the whole target of a link."""
+    if not isinstance(value, CheckedUrl):
         raise jinja2.TemplateRuntimeError("a link takes a variable of type url")
     return value
 
 
-def _check(tree: nodes.Template, name: str, environment: Environment) -> Iterator[tuple[int, str]]:
-    """Lines and problems of a file; values in HTML are guarded from here on."""
+def _check_file(
+    tree: nodes.Template, name: str, environment: TemplateEnvironment
+) -> Iterator[tuple[int, str]]:
+    """Yield the problems of a file with their lines. In HTML, also add guards to the tree."""
     for node in tree.find_all((nodes.Filter, nodes.Test)):
         known = environment.filters if isinstance(node, nodes.Filter) else environment.tests
         if node.name not in known:
             yield node.lineno, f"there is no {node.name!r}; there are {', '.join(sorted(known))}"
     for refused in tree.find_all((nodes.ScopedEvalContextModifier, nodes.Getitem)):
-        # Without escaping a value is markup; and an error would quote the value in [ ].
+        # Turning autoescape off would make a value markup, and an error in [ ] would quote a value.
         yield refused.lineno, "autoescape and [ ] are not part of the language here"
     if not name.endswith((".html", ".json")):
         return
-    # The text with marks where values, blocks and included files stand.
+    # Rebuild the file's text with a marker for each value, block and included file.
     text = ""
     marked: list[nodes.Node] = []
     for shown in tree.find_all((nodes.Output, nodes.Block, nodes.Include)):
@@ -235,15 +242,22 @@ def _check(tree: nodes.Template, name: str, environment: Environment) -> Iterato
                 problem = "a value stands in quotes, or is the name of a field: write it alone"
                 yield marked[int(number)].lineno, f'{problem}, or {{{{ "text " ~ value }}}}'
         return
-    guards = _Guards(marked)
-    guards.feed(text)
-    guards.close()
+    yield from _guard_html(tree, text, marked)
+
+
+def _guard_html(
+    tree: nodes.Template, text: str, marked: list[nodes.Node]
+) -> Iterator[tuple[int, str]]:
+    """Report the values in unsafe positions, and wrap those in attributes in a guarding filter."""
+    positions = _HtmlPositions(marked)
+    positions.feed(text)
+    positions.close()
     # "<" before a value would make a tag of it.
-    for number in {int(found) for found in _IN_TAGS.findall(text)} | (
-        set(range(len(marked))) - guards.found.keys()
-    ):
+    in_tags = {int(number) for number in _IN_TAGS.findall(text)}
+    unguarded = set(range(len(marked))) - positions.guards.keys()
+    for number in in_tags | unguarded:
         yield marked[number].lineno, _MISPLACED
-    by_node = {id(marked[number]): guard for number, guard in guards.found.items() if guard}
+    by_node = {id(marked[number]): guard for number, guard in positions.guards.items() if guard}
     for output in tree.find_all(nodes.Output):
         for index, part in enumerate(output.nodes):
             if guard := by_node.get(id(part)):
@@ -251,39 +265,37 @@ def _check(tree: nodes.Template, name: str, environment: Environment) -> Iterato
                 output.nodes[index] = nodes.Filter(part, guard, [], [], None, None, **at)
 
 
-class _Guards(HTMLParser):
-    """Finds the values that stand in a good place, each with the filter that keeps it there."""
+class _HtmlPositions(HTMLParser):
+    """Finds the markers in safe positions of the HTML, each with the filter that it needs."""
 
     def __init__(self, marked: list[nodes.Node]) -> None:
         super().__init__()
         self.marked = marked
-        self.found: dict[int, str] = {}
+        self.guards: dict[int, str] = {}
         self.raw = False
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
         self.raw = tag in ("script", "style")
         for name, value in attrs:
             inside = {int(mark): self.marked[int(mark)] for mark in _MARKS.findall(value or "")}
+            encoded = all(
+                isinstance(node, nodes.Filter) and node.name == "urlencode"
+                for node in inside.values()
+            )
             if (tag, name) in _LINKS and _MARKS.fullmatch(value or ""):
                 guard = "link"
             elif name in _ATTRIBUTES.split(", ") or (
-                (tag, name) in _LINKS
-                and _QUERY.match(value or "")
-                and all(_is_encoded(node) for node in inside.values())
+                (tag, name) in _LINKS and _QUERY.match(value or "") and encoded
             ):
-                # Markup of a macro would end the quotes.
+                # A macro's output is not escaped otherwise, and could close the quotes.
                 guard = "forceescape"
             else:
                 continue
-            self.found |= {n: guard for n, node in inside.items() if isinstance(node, nodes.Expr)}
+            self.guards |= {n: guard for n, node in inside.items() if isinstance(node, nodes.Expr)}
 
     def handle_endtag(self, tag: str) -> None:
         self.raw = False
 
     def handle_data(self, data: str) -> None:
         if not self.raw:
-            self.found |= {int(mark): "" for mark in _MARKS.findall(data)}
-
-
-def _is_encoded(node: nodes.Node) -> bool:
-    return isinstance(node, nodes.Filter) and node.name == "urlencode"
+            self.guards |= {int(mark): "" for mark in _MARKS.findall(data)}

@@ -1,4 +1,4 @@
-"""The folders of templates: read and checked as a whole, then rendered as often as you like."""
+"""Reads and checks the folders of templates, and renders notifications from them."""
 
 import hashlib
 import json
@@ -17,7 +17,7 @@ from notify.config.types import Strict
 from notify.core.nesting import read_json
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidNotification
-from notify.templates.environment import Environment
+from notify.templates.environment import TemplateEnvironment
 from notify.templates.variables import Variable, check_names, values_type
 
 _DECLARATION: Final = "template.toml"
@@ -30,7 +30,7 @@ _FILES: Final[Mapping[str, Mapping[str, str]]] = {
 _CONTENT: Final = sorted({file for files in _FILES.values() for file in files.values()})
 _SHARED: Final = "_shared"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
-# Nobody is behind these: with them a sample is tried as a notification.
+# Dummy recipients, with which rendered samples are validated as notifications.
 _RECIPIENTS: Final = {
     "sms": "+491701234567",
     "email": "ada@example.com",
@@ -38,8 +38,8 @@ _RECIPIENTS: Final = {
 }
 
 
-class Declaration(Strict):
-    """``template.toml``."""
+class TemplateDeclaration(Strict):
+    """The content of ``template.toml``."""
 
     description: str = Field(min_length=1)
     variables: Mapping[str, Variable] = Field(default_factory=dict)
@@ -52,7 +52,7 @@ class Declaration(Strict):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Rendered:
+class RenderedContent:
     """The content of a notification, and the template that it is from."""
 
     name: str
@@ -64,12 +64,12 @@ class Rendered:
 
 
 class Template:
-    """What is in one folder, and what that uses of ``_shared`` beside it. Safe in threads."""
+    """One template: the files of its folder, and those it uses from ``_shared``. Thread-safe."""
 
     def __init__(self, folder: Path) -> None:
         """Raises ``ConfigError`` with all problems, each with its file, and line or key."""
         self.name = folder.name
-        self._environment = Environment()
+        self._environment = TemplateEnvironment()
         self._texts = _read_folder(folder)
         path = folder / _DECLARATION
         declaration = _read_declaration(path, self._texts[_DECLARATION])
@@ -87,7 +87,7 @@ class Template:
         problems.extend(self._check_files(folder))
         if problems:
             raise ConfigError(problems)
-        # Of all that decides what is rendered, whatever the order and the system.
+        # The version covers every file that affects the result, and is the same on all systems.
         self.version = hashlib.sha256(repr(sorted(self._texts.items())).encode()).hexdigest()[:12]
 
     @property
@@ -95,7 +95,7 @@ class Template:
         return _channels(self._texts.keys())
 
     def read(self, texts: Mapping[str, str]) -> dict[str, Any]:
-        """Values that come as text, from an option or a file; what cannot be read stays text."""
+        """Parse values that come as text, from an option or a file. Unparsable ones stay text."""
         values: dict[str, Any] = dict(texts)
         for name, text in texts.items():
             variable = self.variables.get(name)
@@ -106,19 +106,22 @@ class Template:
                     continue
         return values
 
-    def render(self, channel: str, variables: Mapping[str, Any]) -> Rendered:
-        """Raises ``InvalidNotification``, naming the variable, never its value."""
+    def render(self, channel: str, variables: Mapping[str, Any]) -> RenderedContent:
+        """Render one channel's content.
+
+        Raises ``InvalidNotification``, which names the variable but never its value.
+        """
         if channel not in self.channels:
-            has = ", ".join(self.channels)
-            problem = f"{self.name} has nothing for channel {channel}; it has {has}"
+            channels = ", ".join(self.channels)
+            problem = f"{self.name} has nothing for channel {channel}; it has {channels}"
             raise InvalidNotification("template", problem)
         try:
             values = vars(self._values.validate_python(variables))
         except ValidationError as error:
             item = causes(error.errors())[0]
-            # A number in the place of a name may be somebody's.
-            place = item["loc"][:-1] if item["type"] == "invalid_key" else item["loc"]
-            raise InvalidNotification(_key(("variables", *place)), message(item)) from None
+            # A numeric key may be somebody's phone number, so the error leaves it out.
+            location = item["loc"][:-1] if item["type"] == "invalid_key" else item["loc"]
+            raise InvalidNotification(_key(("variables", *location)), message(item)) from None
         files = {field: file for field, file in _FILES[channel].items() if file in self._texts}
         if "data" in files:
             files = {"data": files["data"]}
@@ -130,21 +133,22 @@ class Template:
                 content["data"] = _read_data(files["data"], content["data"])
         except ValueError as error:
             raise InvalidNotification("template", f"{self.name}: {error}") from None
-        return Rendered(name=self.name, version=self.version, **content)
+        return RenderedContent(name=self.name, version=self.version, **content)
 
     def _check_files(self, folder: Path) -> Iterator[str]:
-        """Each file, then each shared one that it names; then what no file uses."""
+        """Compile each file and the shared ones it includes; yield problems and unused
+        variables."""
         used: set[str] = set()
-        sound = True
-        waiting = [name for name in _CONTENT if name in self._texts]
-        for name in waiting:
+        valid = True
+        pending = [name for name in _CONTENT if name in self._texts]
+        for name in pending:
             shared = name.startswith(f"{_SHARED}/")
             path = folder.parent / name if shared else folder / name
             if shared:
                 try:
                     self._texts[name] = _read_text(path)
                 except ValueError as error:
-                    sound = False
+                    valid = False
                     yield f"{path}: {error}"
                     continue
             parsed = self._environment.add(name, self._texts[name])
@@ -154,35 +158,35 @@ class Template:
                     problems.append((line, f"variable {variable!r} is not declared"))
                 elif name == "subject.txt" and self.variables[variable].type == "text":
                     problems.append((line, f"{variable!r} may have line breaks: make it a line"))
-            for other, line in parsed.included.items():
-                if not re.fullmatch(rf"{_SHARED}/\w[\w.-]*\{path.suffix}", other):
+            for included, line in parsed.included.items():
+                if not re.fullmatch(rf"{_SHARED}/\w[\w.-]*\{path.suffix}", included):
                     problem = f'only files named "{_SHARED}/NAME{path.suffix}" can be used here'
                     problems.append((line, problem))
-                elif other not in waiting:
-                    waiting.append(other)
+                elif included not in pending:
+                    pending.append(included)
             yield from (f"{path}:{line}: {problem}" for line, problem in sorted(problems))
             used |= parsed.variables.keys()
-            sound = sound and not problems
-        for name in sorted(self.variables.keys() - used if sound else ()):
+            valid = valid and not problems
+        for name in sorted(self.variables.keys() - used if valid else ()):
             yield f"{folder / _DECLARATION}: variables.{name}: is not used by any file"
 
 
 class Templates:
-    """The templates below a directory, each read when it is first asked for, and once."""
+    """The templates below a directory. Each is read once, on first use."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._loaded: dict[str, Template] = {}
 
     def names(self) -> list[str]:
-        """What is there, whether or not it is valid."""
+        """List the names of all templates, valid or not."""
         entries = _entries(self._directory)
         return [path.name for path in entries if path.is_dir() and _NAME.fullmatch(path.name)]
 
     def get(self, name: str) -> Template:
-        """Raises ``InvalidNotification`` for one that is not there, ``ConfigError`` for a bad one.
+        """Return a template. It is never read again, so that one run uses one version.
 
-        A change on disk is seen by new objects only: all of one run has one version.
+        Raises ``InvalidNotification`` if it does not exist, and ``ConfigError`` if it is invalid.
         """
         if name not in self._loaded:
             if name not in self.names():
@@ -193,7 +197,7 @@ class Templates:
 
 
 def check_templates(directory: Path) -> list[str]:
-    """Every problem of every template, with its file; each is rendered with its samples."""
+    """Load every template, render it with its samples, and return all problems."""
     problems = []
     for path in _entries(directory):
         if path.name == _SHARED:
@@ -211,10 +215,13 @@ def check_templates(directory: Path) -> list[str]:
 
 
 def _try_samples(template: Template) -> Iterator[str]:
-    """With all samples, then with none for what may be left out."""
-    fewest = {n: value for n, value in template.samples.items() if template.variables[n].required}
+    """Render each channel with all samples, then with the required ones only; yield problems."""
+    required = {n: value for n, value in template.samples.items() if template.variables[n].required}
     for channel in template.channels:
-        for values, which in ((template.samples, "its samples"), (fewest, "the required samples")):
+        for values, description in (
+            (template.samples, "its samples"),
+            (required, "the required samples"),
+        ):
             try:
                 rendered = template.render(channel, values)
                 Notification(
@@ -226,7 +233,7 @@ def _try_samples(template: Template) -> Iterator[str]:
                     data=rendered.data,
                 )
             except InvalidNotification as error:
-                yield f"{channel} with {which}: {error}"
+                yield f"{channel} with {description}: {error}"
                 break
 
 
@@ -260,7 +267,7 @@ def _read_folder(folder: Path) -> dict[str, str]:
 
 
 def _read_text(path: Path) -> str:
-    """As an editor shows it: the same lines on every system. Raises ``ValueError``."""
+    """Read a file without its byte order mark, with uniform newlines. Raises ``ValueError``."""
     try:
         return path.read_text(encoding="utf-8-sig")
     except OSError as error:
@@ -270,19 +277,19 @@ def _read_text(path: Path) -> str:
 
 
 def _channels(files: Collection[str]) -> tuple[str, ...]:
-    written = "text.txt" in files or "html.html" in files
-    there = {
+    has_body = "text.txt" in files or "html.html" in files
+    supported = {
         "sms": "sms.txt" in files,
-        "email": "subject.txt" in files and written,
+        "email": "subject.txt" in files and has_body,
         "webhook": "json.json" in files or "text.txt" in files,
     }
-    return tuple(channel for channel, is_there in there.items() if is_there)
+    return tuple(channel for channel, is_supported in supported.items() if is_supported)
 
 
-def _read_declaration(path: Path, text: str) -> Declaration:
-    """Raises ``ConfigError``."""
+def _read_declaration(path: Path, text: str) -> TemplateDeclaration:
+    """Parse and validate ``template.toml``. Raises ``ConfigError``."""
     try:
-        return Declaration.model_validate(tomllib.loads(text, parse_float=Decimal))
+        return TemplateDeclaration.model_validate(tomllib.loads(text, parse_float=Decimal))
     except (tomllib.TOMLDecodeError, RecursionError, ArithmeticError) as error:
         raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
     except ValidationError as error:
@@ -290,11 +297,12 @@ def _read_declaration(path: Path, text: str) -> Declaration:
         raise ConfigError(problems) from None
 
 
-def _key(place: tuple[int | str, ...]) -> str:
-    """Items count from 1. What can be no name may be somebody's, given as one by mistake."""
+def _key(location: tuple[int | str, ...]) -> str:
+    """Format an error's location, counting items from 1. A part that is no valid name is left out,
+    because it may be personal data that was passed as a key by mistake."""
     return ".".join(
         str(part + 1) if isinstance(part, int) else part
-        for part in place
+        for part in location
         if isinstance(part, int) or re.fullmatch(r"[A-Za-z_]\w{0,39}", part, re.ASCII)
     )
 

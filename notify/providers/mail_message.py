@@ -257,10 +257,11 @@ def _read_files(
 
 def _file_part(attachment: Attachment, content: bytes) -> MIMEPart:
     part = MIMEPart(policy=_POLICY)
+    disposition = "inline" if attachment.inline else "attachment"
     part.set_content(
         content,
         *attachment.type.split("/"),
-        disposition=f"{'inline' if attachment.inline else 'attachment'};\r\n {_filename(attachment.name)}",
+        disposition=f"{disposition};\r\n {_filename(attachment.name)}",
         cid=f"<{attachment.file}>" if attachment.inline else None,
     )
     return part

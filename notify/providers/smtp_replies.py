@@ -473,8 +473,8 @@ def connection_failure(
 ) -> DeliveryFailure:
     """Return the failure that a broken connection means.
 
-    ``timed_out`` says that our deadline ended it. ``tls`` is the reason to use if it broke during the
-    handshake.
+    ``timed_out`` says that our deadline ended it. ``tls`` is the reason to use if it broke during
+    the handshake.
     """
     if stage is SmtpStage.DOT:
         reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST

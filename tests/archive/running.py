@@ -48,7 +48,7 @@ class Running:
 
     def until(self, status: str, times: int = 1) -> None:
         def seen() -> bool:
-            return sum(status in said for said in self.statuses) >= times
+            return sum(status in line for line in self.statuses) >= times
 
         eventually(seen, f"status {status!r} x{times}, got {self.statuses}")
 
@@ -62,12 +62,12 @@ def archiving(*urls: str, store: Any, heartbeat: int = 10, **options: Any) -> It
         running.finish()
 
 
-class Troubled:
-    """A store that does what ``trouble`` does before each addition."""
+class FaultyStore:
+    """A store that calls ``before_add`` before each addition, which may raise or block."""
 
-    def __init__(self, store: Store, trouble: Callable[[], object]) -> None:
+    def __init__(self, store: Store, before_add: Callable[[], object]) -> None:
         self._store = store
-        self._trouble = trouble
+        self._before_add = before_add
         self.additions = 0
 
     def create(self) -> None:
@@ -76,12 +76,12 @@ class Troubled:
     def add(self, letters: Sequence[DeadLetter]) -> int:
         if letters:
             self.additions += 1
-            self._trouble()
+            self._before_add()
         return self._store.add(letters)
 
 
 class Outage:
-    """Trouble that can be ended."""
+    """Makes a ``FaultyStore`` unavailable until ``over`` is set."""
 
     def __init__(self) -> None:
         self.over = threading.Event()

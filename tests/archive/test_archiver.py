@@ -17,7 +17,7 @@ from notify.core.deadletter import encode
 from notify.core.message import Message
 from tests.archive.letters import NOW, dead, sms, work_message
 from tests.archive.rabbit import Rabbit
-from tests.archive.running import Troubled, archiving
+from tests.archive.running import FaultyStore, archiving
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.broker
@@ -211,7 +211,7 @@ def test_a_stop_finishes_the_batch_in_hand(rabbit: Rabbit, store: Store) -> None
         threading.Event().wait(0.7)
 
     rabbit.kill(letters(10))
-    with archiving(rabbit.url, store=Troubled(store, slowly)) as running:
+    with archiving(rabbit.url, store=FaultyStore(store, slowly)) as running:
         assert started.wait(10)
         before = time.monotonic()
         running.finish()
@@ -228,7 +228,7 @@ def test_a_store_that_hangs_cannot_hold_the_stop(rabbit: Rabbit, store: Store) -
         released.wait(30)
 
     rabbit.kill(letters(10))
-    with archiving(rabbit.url, store=Troubled(store, hang)) as running:
+    with archiving(rabbit.url, store=FaultyStore(store, hang)) as running:
         assert started.wait(10)
         before = time.monotonic()
         running.finish()
@@ -243,7 +243,10 @@ def test_an_unexpected_error_is_not_swallowed(rabbit: Rabbit, store: Store) -> N
         raise ZeroDivisionError
 
     rabbit.kill(letters(1))
-    with pytest.raises(ZeroDivisionError), archiving(rabbit.url, store=Troubled(store, bug)) as run:
+    with (
+        pytest.raises(ZeroDivisionError),
+        archiving(rabbit.url, store=FaultyStore(store, bug)) as run,
+    ):
         run.thread.join(10)
     eventually(lambda: rabbit.ready() == 1, "the letter is back in the queue")
 
@@ -268,7 +271,7 @@ def test_large_letters_wait_in_rabbitmq_and_not_in_memory(rabbit: Rabbit, store:
         body = f"{n}".encode().ljust(size, b"x")
         rabbit.kill([replace(work_message(f"large-{n}"), body=body)])
     slow = threading.Event()
-    archive = Troubled(store, lambda: slow.wait(60))
+    archive = FaultyStore(store, lambda: slow.wait(60))
     tracemalloc.start()
     try:
         with archiving(rabbit.url, store=archive):

@@ -23,7 +23,7 @@ from tests.postgres import PostgresServer
 ALL = Filter(limit=None)
 
 
-def say_nothing(_: str, __: int) -> None:
+def ignore_progress(_: str, __: int) -> None:
     """Tell nobody."""
 
 
@@ -68,14 +68,14 @@ def rows(store: Store) -> dict[str, list[Any]]:
 
 
 def test_all_that_is_there_arrives(filled: Store, target: Store) -> None:
-    told: dict[str, int] = {}
+    progress: dict[str, int] = {}
 
-    def tell(table: str, more: int) -> None:
-        told[table] = told.get(table, 0) + more
+    def on_progress(table: str, more: int) -> None:
+        progress[table] = progress.get(table, 0) + more
 
-    copied = copy_archive(filled, target, tell)
+    copied = copy_archive(filled, target, on_progress)
     assert copied == count_rows(filled) == count_rows(target)
-    assert told == {name: number for name, number in copied.items() if number}
+    assert progress == {name: number for name, number in copied.items() if number}
     assert (copied["dead_letters"], copied["batch_rows"]) == (1205, 1)
     assert rows(target) == rows(filled)
     assert target.find(ALL) == filled.find(ALL)
@@ -83,7 +83,7 @@ def test_all_that_is_there_arrives(filled: Store, target: Store) -> None:
 
 
 def test_numbers_of_what_was_deleted_are_not_given_again(filled: Store, target: Store) -> None:
-    copy_archive(filled, target, say_nothing)
+    copy_archive(filled, target, ignore_progress)
     for each in (filled, target):
         each.add([dead("next")])
     assert target.get("next")[0].seq == filled.get("next")[0].seq == 1207
@@ -92,9 +92,9 @@ def test_numbers_of_what_was_deleted_are_not_given_again(filled: Store, target: 
 
 
 def test_a_copy_of_a_copy(filled: Store, target: Store, tmp_path: Path) -> None:
-    copy_archive(filled, target, say_nothing)
+    copy_archive(filled, target, ignore_progress)
     with closing(Store(f"sqlite:///{tmp_path}/third.sqlite3")) as third:
-        copy_archive(target, third, say_nothing)
+        copy_archive(target, third, ignore_progress)
         assert rows(third) == rows(filled)
 
 
@@ -107,7 +107,7 @@ def test_a_copy_that_is_interrupted_has_left_nothing(filled: Store, target: Stor
         copy_archive(filled, target, stop)
     assert target.count(ALL) == 0
     check_target(target)
-    copy_archive(filled, target, say_nothing)
+    copy_archive(filled, target, ignore_progress)
     assert target.count(ALL) == 1205
 
 
@@ -128,7 +128,10 @@ def test_a_target_that_is_not_empty(filled: Store, target: Store) -> None:
     target.create()
     check_target(target)
     target.add([dead("there")])
-    for use in (lambda: check_target(target), lambda: copy_archive(filled, target, say_nothing)):
+    for use in (
+        lambda: check_target(target),
+        lambda: copy_archive(filled, target, ignore_progress),
+    ):
         with pytest.raises(InvalidInput, match=r"not empty.*: 1 in dead_letters, 1 in dead"):
             use()
     assert target.count(ALL) == 1
@@ -136,7 +139,7 @@ def test_a_target_that_is_not_empty(filled: Store, target: Store) -> None:
 
 def test_onto_itself(filled: Store) -> None:
     with pytest.raises(InvalidInput, match="not empty"):
-        copy_archive(filled, filled, say_nothing)
+        copy_archive(filled, filled, ignore_progress)
 
 
 def test_a_target_of_a_newer_schema(filled: Store, target: Store) -> None:
@@ -144,7 +147,7 @@ def test_a_target_of_a_newer_schema(filled: Store, target: Store) -> None:
     with target.writing() as connection:
         connection.exec_driver_sql("UPDATE alembic_version SET version_num = '99'")
     with pytest.raises(StoreUnavailable, match="schema 99"):
-        copy_archive(filled, target, say_nothing)
+        copy_archive(filled, target, ignore_progress)
 
 
 @on_sqlite
@@ -153,7 +156,7 @@ def test_a_row_that_does_not_fit(filled: Store, target: Store) -> None:
     with filled.writing() as connection:
         connection.exec_driver_sql(f"UPDATE dead_letters SET id = '{'x' * 200}' WHERE seq = 700")
     with pytest.raises(StoreUnavailable, match=r"dead_letters, rows 501 to 1000: .*nothing") as e:
-        copy_archive(filled, target, say_nothing)
+        copy_archive(filled, target, ignore_progress)
     assert "xxx" not in str(e.value)
     assert target.count(ALL) == 0
 
@@ -162,7 +165,7 @@ def test_a_row_that_does_not_fit(filled: Store, target: Store) -> None:
 def test_texts_that_only_sqlite_takes(filled: Store, target: Store) -> None:
     with filled.writing() as connection:
         connection.exec_driver_sql("UPDATE reveals SET what = 'a' || char(0) || 'b'")
-    copy_archive(filled, target, say_nothing)
+    copy_archive(filled, target, ignore_progress)
     assert target.reveals(1)[0].what == "a\N{REPLACEMENT CHARACTER}b"
 
 

@@ -11,7 +11,7 @@ import pytest
 from notify.archive import Filter, Store
 from notify.testing.local import PrivateServers
 from tests.archive.rabbit import Rabbit
-from tests.archive.running import Outage, Troubled, archiving
+from tests.archive.running import FaultyStore, Outage, archiving
 from tests.archive.test_archiver import ALL, letters, until_archived, until_empty
 from tests.waiting import eventually
 
@@ -36,7 +36,7 @@ def test_killed_between_commit_and_acknowledgement(
 
 
 def test_a_store_slower_than_the_heartbeat(rabbit: Rabbit, store: Store) -> None:
-    slow = Troubled(store, lambda: threading.Event().wait(4.5))
+    slow = FaultyStore(store, lambda: threading.Event().wait(4.5))
     rabbit.kill(letters(10))
     with archiving(rabbit.url, store=slow, heartbeat=2) as running:
         until_archived(store, 10)
@@ -49,12 +49,12 @@ def test_a_store_that_goes_away_and_comes_back(
     rabbit: Rabbit, store: Store, caplog: pytest.LogCaptureFixture
 ) -> None:
     outage = Outage()
-    troubled = Troubled(store, outage)
+    faulty = FaultyStore(store, outage)
     rabbit.kill(letters(100))
-    with archiving(rabbit.url, store=troubled, batch_size=20) as running:
+    with archiving(rabbit.url, store=faulty, batch_size=20) as running:
         running.until("waiting for the archive")
         eventually(lambda: rabbit.ready() == 100, "all letters are back in RabbitMQ")
-        eventually(lambda: troubled.additions >= 3, "the store is tried again")
+        eventually(lambda: faulty.additions >= 3, "the store is tried again")
         assert rabbit.ready() == 100
         assert rabbit.consumers() == 0
         outage.over.set()

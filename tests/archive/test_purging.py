@@ -51,8 +51,8 @@ def purge(**changes: object) -> Purge:
     ],
 )
 def test_what_is_left(filled: Store, plan: Purge, left: list[int]) -> None:
-    doomed = filled.count_purgeable(plan)
-    assert sum(doomed.values()) == 6 - len(left)
+    purgeable = filled.count_purgeable(plan)
+    assert sum(purgeable.values()) == 6 - len(left)
     assert filled.count(Filter()) == 6
     assert filled.purge(plan) == 6 - len(left)
     assert [row.letter.id for row in filled.find(Filter(oldest=True))] == [f"n-{n}" for n in left]

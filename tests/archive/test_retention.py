@@ -39,8 +39,8 @@ def never() -> bool:
 def test_what_is_left(filled: Store, values: dict[str, Any], left: Any) -> None:
     settings = ArchiveSettings.model_validate(values)
     plans = retention.plans(settings, NOW)
-    doomed = sum(filled.count_purgeable(*plans).values()) if plans else 0
-    assert retention.purge(filled, settings, NOW, never) == doomed == 12 - len(left)
+    purgeable = sum(filled.count_purgeable(*plans).values()) if plans else 0
+    assert retention.purge(filled, settings, NOW, never) == purgeable == 12 - len(left)
     found = filled.find(Filter())
     assert [row.letter.id for row in found] == [f"n-{n}" for n in left]
 

@@ -230,8 +230,8 @@ def test_a_newer_schema_is_not_touched(store: Store) -> None:
 
 
 def test_without_tables(empty_url: str) -> None:
-    said = 'no such table|relation "dead_letters" does not exist'
-    with closing(Store(empty_url)) as store, pytest.raises(StoreUnavailable, match=said):
+    message = 'no such table|relation "dead_letters" does not exist'
+    with closing(Store(empty_url)) as store, pytest.raises(StoreUnavailable, match=message):
         store.find(ALL)
 
 

@@ -24,7 +24,7 @@ def offering(*capabilities: str) -> dict[str, Any]:
     return {"EHLO": text.encode()}
 
 
-def said(heard: list[bytes], word: bytes) -> bytes:
+def command_line(heard: list[bytes], word: bytes) -> bytes:
     (line,) = [line for line in heard if line.startswith(word)]
     return line
 
@@ -36,7 +36,7 @@ def test_eight_bits_go_to_servers_that_take_them(text: str, offered: bool) -> No
     capabilities = ("8BITMIME",) if offered else ("SIZE",)
     with Peer(mail_server(offering(*capabilities), heard=heard)) as peer:
         build_provider(mail_settings(peer.port)).send(mail(body=text, subject=text), deadline=2)
-    assert (b" BODY=8BITMIME" in said(heard, b"MAIL")) is offered
+    assert (b" BODY=8BITMIME" in command_line(heard, b"MAIL")) is offered
     assert (f"{text}\r\n".encode() in heard) is offered
     head, _, _ = b"".join(heard).partition(b"\r\n\r\n")
     assert head.isascii()
@@ -48,7 +48,7 @@ def test_plain_mails_ask_for_nothing(capabilities: tuple[str, ...]) -> None:
     heard: list[bytes] = []
     with Peer(mail_server(offering(*capabilities), heard=heard)) as peer:
         build_provider(mail_settings(peer.port)).send(mail(), deadline=2)
-    line = said(heard, b"MAIL")
+    line = command_line(heard, b"MAIL")
     assert (b"SMTPUTF8" in line, b"BODY" in line) == (False, False)
     assert (b" SIZE=" in line) is ("SIZE" in capabilities)
 
@@ -90,8 +90,8 @@ def test_addresses_outside_ascii_are_announced() -> None:
     with Peer(mail_server(offering("8BITMIME", "SMTPUTF8"), heard=heard)) as peer:
         provider = build_provider(mail_settings(peer.port))
         provider.send(mail(recipient="jlópez@bücher.example"), deadline=2)
-    assert said(heard, b"MAIL").endswith(b" BODY=8BITMIME SMTPUTF8\r\n")
-    assert said(heard, b"RCPT").endswith("<jlópez@xn--bcher-kva.example>\r\n".encode())
+    assert command_line(heard, b"MAIL").endswith(b" BODY=8BITMIME SMTPUTF8\r\n")
+    assert command_line(heard, b"RCPT").endswith("<jlópez@xn--bcher-kva.example>\r\n".encode())
 
 
 @pytest.mark.parametrize(
@@ -105,7 +105,7 @@ def test_what_is_larger_than_the_server_takes_is_not_offered(limit: str, taken: 
         if taken:
             provider.send(mail(id="a"), deadline=2)
             size = len(written(mail(id="a")))
-            assert f" SIZE={size}\r\n".encode() in said(heard, b"MAIL")
+            assert f" SIZE={size}\r\n".encode() in command_line(heard, b"MAIL")
             return
         error = failure(provider, mail(id="a"))
     assert kind(error) == (PermanentFailure, Reason.REFUSED)
@@ -126,7 +126,7 @@ def test_capabilities_are_read_again_over_tls(
     with Peer(serve) as peer:
         trusting = mail_settings(peer.port, security="starttls", ca_file=str(certificate[0]))
         build_provider(trusting).send(mail(body="文"), deadline=2)
-    assert b"BODY" not in said(heard, b"MAIL")
+    assert b"BODY" not in command_line(heard, b"MAIL")
 
 
 def test_nobody_logs_in_before_tls() -> None:

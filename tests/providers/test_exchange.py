@@ -1,3 +1,5 @@
+"""What a provider over HTTP sends, and how it reads what comes back."""
+
 import gzip
 import socket
 from collections.abc import Callable

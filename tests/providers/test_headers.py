@@ -29,7 +29,7 @@ HOSTILE = st.lists(
     max_size=10,
 ).map("".join)
 # Where somebody's text comes into a header.
-PLACES = ["subject", "recipient", "sender_name", "file", "unsubscribe"]
+FIELDS = ["subject", "recipient", "sender_name", "file", "unsubscribe"]
 REFUSED = (InvalidNotification, ConfigError, PermanentFailure)
 
 
@@ -38,9 +38,9 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> AttachmentSettings:
     return AttachmentSettings(folders={"files": tmp_path_factory.mktemp("files")})
 
 
-def _with(place: str, text: str, files: AttachmentSettings) -> bytes:
+def _with(field: str, text: str, files: AttachmentSettings) -> bytes:
     """A mail with this text in one of its headers. Raises one of ``REFUSED``."""
-    name = file_name(text) if place == "file" else "a.pdf"
+    name = file_name(text) if field == "file" else "a.pdf"
     digest = hashlib.sha256(b"").hexdigest()
     about: dict[str, Any] = {"sha256": digest, "size": 0, "type": "application/pdf"}
     attachment = Attachment(folder="files", file=name, **about)
@@ -51,22 +51,22 @@ def _with(place: str, text: str, files: AttachmentSettings) -> bytes:
         "unsubscribe": "https://example.com/u",
         "attachments": (attachment,),
     }
-    if place == "recipient":
-        values[place] = f"{text}@example.com"
-    elif place == "unsubscribe":
-        values[place] = f"https://example.com/{text}"
-    elif place == "subject":
-        values[place] = text
-    sender = mail_settings(25, sender_name=text if place == "sender_name" else "Notify")
+    if field == "recipient":
+        values[field] = f"{text}@example.com"
+    elif field == "unsubscribe":
+        values[field] = f"https://example.com/{text}"
+    elif field == "subject":
+        values[field] = text
+    sender = mail_settings(25, sender_name=text if field == "sender_name" else "Notify")
     return written(mail(body="content", **values), sender, files)
 
 
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("field", FIELDS)
 @settings(deadline=None)
 @given(text=HOSTILE)
-def test_no_text_becomes_another_header(files: AttachmentSettings, place: str, text: str) -> None:
+def test_no_text_becomes_another_header(files: AttachmentSettings, field: str, text: str) -> None:
     try:
-        content = _with(place, text, files)
+        content = _with(field, text, files)
     except REFUSED as refused:
         if isinstance(refused, PermanentFailure):
             assert refused.reason is Reason.REFUSED
@@ -84,13 +84,13 @@ def test_no_text_becomes_another_header(files: AttachmentSettings, place: str, t
 
 
 @pytest.mark.parametrize("control", CONTROLS, ids=ascii)
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("field", FIELDS)
 def test_control_characters_are_refused(
-    files: AttachmentSettings, place: str, control: str
+    files: AttachmentSettings, field: str, control: str
 ) -> None:
     for text in (f"a{control}b", f"a{control}Bcc: x@example.com", f"a\r\n {control}b"):
         with pytest.raises(REFUSED):
-            _with(place, text, files)
+            _with(field, text, files)
 
 
 @settings(deadline=None)

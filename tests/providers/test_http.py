@@ -387,8 +387,8 @@ HttpClient().send(Request(url={peer.url!r}), 60)
         process = subprocess.Popen([sys.executable, "-c", code], cwd=ROOT, stderr=subprocess.PIPE)
         assert asked.wait(60)
         process.send_signal(signal.SIGINT)
-        _, said = process.communicate(timeout=30)
-    assert b"KeyboardInterrupt" in said
+        _, stderr = process.communicate(timeout=30)
+    assert b"KeyboardInterrupt" in stderr
 
 
 # Processes.

@@ -1,3 +1,5 @@
+"""HTTP connections are reused, expire when idle, and are never leaked."""
+
 import os
 import socket
 import ssl

@@ -128,8 +128,8 @@ def test_each_attempt_is_signed_anew_with_both_secrets_under_the_same_id() -> No
 
 
 def test_no_secret_is_kept_of_an_answer(sandbox: Sandbox) -> None:
-    told = f"expected {KEY} or {NEW.removeprefix('whsec_')}"
-    sandbox.script("/hook/1", Answer(status=500, body=told))
+    quoting = f"expected {KEY} or {NEW.removeprefix('whsec_')}"
+    sandbox.script("/hook/1", Answer(status=500, body=quoting))
     settings = signing()
     error = failure(build_provider(settings), hook(f"{sandbox.http_url}/hook/1"))
     assert error.answer == "expected *** or ***"
@@ -210,8 +210,8 @@ def test_only_the_status_says_that_a_recipient_wants_nothing_more(
 def test_an_unlisted_code_that_is_somebodys_is_not_kept(sandbox: Sandbox) -> None:
     local = localised("wecom", sandbox.http_url)
     notification = hook(f"{sandbox.http_url}/hook/1", data=None, body=SECRET_TEXT)
-    for said, code in (("40078", "40078"), ("314159", "200"), ('"x y"', "x y"), ("[1]", "200")):
-        sandbox.script("/hook/1", Answer(body=f'{{"errcode": {said}, "errmsg": "no"}}'))
+    for errcode, code in (("40078", "40078"), ("314159", "200"), ('"x y"', "x y"), ("[1]", "200")):
+        sandbox.script("/hook/1", Answer(body=f'{{"errcode": {errcode}, "errmsg": "no"}}'))
         error = failure(local.provider, notification)
         assert kind(error) == (PermanentFailure, Reason.REFUSED)
         assert error.code == code

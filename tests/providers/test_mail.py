@@ -1,3 +1,5 @@
+"""The mail provider against scripted mail servers."""
+
 import base64
 from email import message_from_bytes
 from time import monotonic
@@ -77,12 +79,12 @@ def test_the_code_counts_whatever_the_charset_of_a_reply() -> None:
     """Encoded words (RFC 2047) name theirs; where nothing does, nobody can know it."""
     text = "用户名或密码错误"
     word = base64.b64encode(text.encode("gb18030"))
-    for said, shown in (
+    for reply, shown in (
         (b"5.1.1 =?gb18030?B?" + word + b"?= 1234", f"5.1.1 {text} 1234"),
         (b"5.1.1 " + text.encode(), f"5.1.1 {text}"),
         (b"5.1.1 no \xc3\xdc\xc2\xeb", "5.1.1 no "),
     ):
-        with Peer(mail_server({"RCPT": b"550 " + said + b"\r\n"})) as peer:
+        with Peer(mail_server({"RCPT": b"550 " + reply + b"\r\n"})) as peer:
             error = failure(build_provider(mail_settings(peer.port)), mail())
         assert kind(error) == (PermanentFailure, Reason.RECIPIENT_REFUSED)
         assert error.suppress

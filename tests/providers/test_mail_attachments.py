@@ -37,9 +37,9 @@ def provider(sandbox: Sandbox, folder: Path) -> Provider:
 
 
 def put(folder: Path, file: str, content: bytes, kind: str = "application/pdf") -> Attachment:
-    place = folder / file
-    place.parent.mkdir(parents=True, exist_ok=True)
-    place.write_bytes(content)
+    path = folder / file
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content)
     return Attachment(
         folder="files",
         file=file,
@@ -187,22 +187,22 @@ def test_a_text_cannot_end_its_part(provider: Provider, sandbox: Sandbox) -> Non
     assert marked.get_payload(decode=True) == b"<p>\r\n"
 
 
-def _change(place: Path) -> None:
-    place.write_bytes(b"Content")
+def _change(path: Path) -> None:
+    path.write_bytes(b"Content")
 
 
-def _append(place: Path) -> None:
-    place.write_bytes(b"content\n")
+def _append(path: Path) -> None:
+    path.write_bytes(b"content\n")
 
 
-def _to_link(place: Path) -> None:
-    place.rename(place.with_name("other"))
-    place.symlink_to("other")
+def _to_link(path: Path) -> None:
+    path.rename(path.with_name("other"))
+    path.symlink_to("other")
 
 
-def _to_folder(place: Path) -> None:
-    place.unlink()
-    place.mkdir()
+def _to_folder(path: Path) -> None:
+    path.unlink()
+    path.mkdir()
 
 
 @pytest.mark.parametrize(

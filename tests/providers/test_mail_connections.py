@@ -1,3 +1,5 @@
+"""Connections to a mail server: TLS, login, reuse and failures."""
+
 import base64
 import hmac
 import os

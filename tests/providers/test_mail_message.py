@@ -1,3 +1,5 @@
+"""The mail that a notification becomes."""
+
 from datetime import timedelta
 from email import message_from_bytes
 from email.message import EmailMessage

@@ -164,10 +164,10 @@ def test_replies_that_do_not_match_the_commands(word: str, replies: int) -> None
             stream.readline()
             connection.sendall(OK)
             for line in stream:
-                told = MORE if line.upper() == b"DATA\r\n" else OK
+                response = MORE if line.upper() == b"DATA\r\n" else OK
                 odd = line.upper().startswith(word.encode())
-                connection.sendall(told * (replies if odd else 1))
-                if told == MORE:
+                connection.sendall(response * (replies if odd else 1))
+                if response == MORE:
                     while stream.readline() not in (b".\r\n", b""):
                         pass
                     connection.sendall(OK)

@@ -51,9 +51,9 @@ def attachments(places: list[str]) -> tuple[Attachment, ...]:
             sha256=hashlib.sha256(CONTENTS[number]).hexdigest(),
             size=len(CONTENTS[number]),
             type="image/png",
-            inline=place == "image",
+            inline=role == "image",
         )
-        for number, place in enumerate(places)
+        for number, role in enumerate(places)
     )
 
 
@@ -67,9 +67,9 @@ def composed(notification: Notification) -> EmailMessage:
     if notification.html:
         add = made.add_alternative if notification.body else made.set_content
         add(notification.html, subtype="html", cte="base64")
-    place: Any = made.get_body(("html",)) if images else None
+    html_part: Any = made.get_body(("html",)) if images else None
     for about, content in images:
-        place.add_related(content, "image", "png", filename=about.name, disposition="inline")
+        html_part.add_related(content, "image", "png", filename=about.name, disposition="inline")
     for about, content in contents:
         if not about.inline:
             made.add_attachment(content, "image", "png", filename=about.name)

@@ -56,8 +56,8 @@ def test_the_request_goes_out_like_that(name: str) -> None:
         local = localised(name, peer.url)
         assert type(failure(local.provider, local.notification)) is TemporaryFailure
     head, _, body = seen[0].partition(b"\r\n\r\n")
-    place = re.sub(r"^https://[^/]+", "", expected["url"])
-    assert head.startswith(f"{expected['method']} {place} HTTP/1.1\r\n".encode())
+    target = re.sub(r"^https://[^/]+", "", expected["url"])
+    assert head.startswith(f"{expected['method']} {target} HTTP/1.1\r\n".encode())
     # Clouds have the host in what they sign.
     signs_host = shipped(name).request.signer in ("aliyun", "tencent")
     for header, value in expected["headers"].items():
@@ -153,5 +153,5 @@ def test_a_wrong_clock_is_told_from_a_wrong_secret(
     notification = local.notification.evolve(recipient=f"{sandbox.http_url}{path}")
     error = failure(local.provider, notification)
     assert f"{error.kind} {error.reason}" == "temporary provider_denied"
-    said = re.sub(r"\d+", lambda found: str(round(int(found[0]), -1)), error.detail)
-    assert said == detail
+    rounded = re.sub(r"\d+", lambda found: str(round(int(found[0]), -1)), error.detail)
+    assert rounded == detail

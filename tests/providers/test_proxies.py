@@ -26,7 +26,7 @@ def _url(peer: Peer) -> str:
 
 
 @pytest.mark.parametrize(
-    ("proxy", "place"),
+    ("proxy", "target"),
     [
         ("http://127.0.0.1", ("127.0.0.1", 80)),
         ("http://user:word@127.0.0.1:3128", ("127.0.0.1", 3128)),
@@ -34,12 +34,12 @@ def _url(peer: Peer) -> str:
     ],
 )
 def test_where_a_proxy_is(
-    monkeypatch: pytest.MonkeyPatch, proxy: str, place: tuple[str, int]
+    monkeypatch: pytest.MonkeyPatch, proxy: str, target: tuple[str, int]
 ) -> None:
     opened = Opened(monkeypatch)
     error = failure(build_provider(sms_settings("http://gateway.test/", proxy=proxy)), sms())
     assert kind(error) == (TemporaryFailure, Reason.CONNECTION_FAILED)
-    assert opened.places == [place]
+    assert opened.places == [target]
 
 
 def test_a_gateway_over_plain_http() -> None:
@@ -77,8 +77,8 @@ def test_a_webhook_goes_to_the_address_that_was_checked(
         provider = build_provider(hook_settings(proxy=_url(peer), ca_file=ca_file))
         provider.send(hook("https://hooks.test/x"), deadline=5)
         (heard,) = peer._serve.heard  # type: ignore[attr-defined]
-    place = f"[{address}]:443" if ":" in address else f"{address}:443"
-    assert heard.startswith(f"CONNECT {place} HTTP/1.1\r\nHost: {place}\r\n".encode())
+    target = f"[{address}]:443" if ":" in address else f"{address}:443"
+    assert heard.startswith(f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n".encode())
 
 
 def test_the_certificate_is_checked_against_the_host(

@@ -148,17 +148,17 @@ def test_a_text_is_not_looked_through_for_each_character_of_an_answer() -> None:
 
 @pytest.mark.parametrize("name", ["service", "info", "Mail", "max"])
 def test_ordinary_words_stay_though_an_address_begins_with_one(name: str) -> None:
-    said = f"5.7.1 {name} unavailable for {{}}, see {name} page"
+    response = f"5.7.1 {name} unavailable for {{}}, see {name} page"
     address = f"{name}@example.com"
-    kept = excerpt(said.format(address).encode(), private_to(mail(recipient=address)))
-    assert kept == said.format("***")
+    kept = excerpt(response.format(address).encode(), private_to(mail(recipient=address)))
+    assert kept == response.format("***")
 
 
 @pytest.mark.parametrize("name", ["jane", "jane.doe", "J.D", "jane1987", "4711", "李明", "o'neill"])
 def test_a_name_goes_where_the_address_goes(name: str) -> None:
     address = f"{name}@example.com"
-    said = f"no {name.upper()} here: <{address}>, {quote(address)}; janet and 4712 remain"
-    kept = excerpt(said.encode(), private_to(mail(recipient=address)))
+    response = f"no {name.upper()} here: <{address}>, {quote(address)}; janet and 4712 remain"
+    kept = excerpt(response.encode(), private_to(mail(recipient=address)))
     assert kept == "no *** here: <***>, ***; janet and 4712 remain"
 
 

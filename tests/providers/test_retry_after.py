@@ -1,3 +1,5 @@
+"""Every form in which a server asks us to wait."""
+
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 

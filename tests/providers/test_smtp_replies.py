@@ -1,3 +1,5 @@
+"""What each reply code and each broken connection means at each stage of SMTP."""
+
 from typing import Any
 
 import pytest

@@ -77,7 +77,7 @@ def test_the_library_believes_what_we_sign_and_we_what_it_signs(
 
 
 @pytest.mark.parametrize(
-    ("changes", "says"),
+    ("changes", "reason"),
     [
         ({"secret": OTHER}, "wrong secret, or another id, timestamp or body"),
         ({"id": "other"}, "wrong secret, or another id, timestamp or body"),
@@ -106,16 +106,16 @@ def test_the_library_believes_what_we_sign_and_we_what_it_signs(
         ({"signature": SIGNATURE[:-5] + "="}, "malformed: the signature"),
     ],
 )
-def test_what_is_not_believed_and_why(changes: dict[str, Any], says: str) -> None:
-    assert check(**changes).startswith(says)
+def test_what_is_not_believed_and_why(changes: dict[str, Any], reason: str) -> None:
+    assert check(**changes).startswith(reason)
 
 
 def test_a_body_that_was_parsed_and_written_again_is_recognised() -> None:
     sent = '{"a":1,"b":"é"}'.encode()
     signed = _given(headers(ID, AT, sent, [SECRET]))
     for received in (b'{"a": 1, "b": "\\u00e9"}', b'{\n "a": 1,\n "b": "\xc3\xa9"\n}'):
-        says = rejection_reason(SECRET, **signed, body=received, now=AT)
-        assert says.startswith("changed body: it was read as JSON and written again")
+        reason = rejection_reason(SECRET, **signed, body=received, now=AT)
+        assert reason.startswith("changed body: it was read as JSON and written again")
 
 
 @pytest.mark.parametrize("age", [0, 300, -300])

@@ -45,7 +45,7 @@ class Gateway:
     """Gives out tokens with numbers, and takes messages; what it says can be replaced."""
 
     issued: Callable[[int], str] = issue
-    said: Callable[[bytes], str] = lambda request: '{"errcode": 0}'
+    respond: Callable[[bytes], str] = lambda request: '{"errcode": 0}'
     fetches: int = 0
     sends: list[bytes] = field(default_factory=list)
     lock: Lock = field(default_factory=Lock)
@@ -62,7 +62,7 @@ class Gateway:
                 number = self.fetches
             else:
                 self.sends.append(request)
-                return self.said(request)
+                return self.respond(request)
         return self.issued(number)
 
 
@@ -158,9 +158,9 @@ def test_a_token_is_renewed_before_its_end() -> None:
     assert b"t0ken%2F2" in gateway.sends[-1]
 
 
-@pytest.mark.parametrize("said", ["7200", None, True, "soon", [], -5, 1e300])
-def test_strange_lifetimes_do_no_harm(said: Any) -> None:
-    gateway = Gateway(issued=lambda number: issue(number, expires_in=said))
+@pytest.mark.parametrize("lifetime", ["7200", None, True, "soon", [], -5, 1e300])
+def test_strange_lifetimes_do_no_harm(lifetime: Any) -> None:
+    gateway = Gateway(issued=lambda number: issue(number, expires_in=lifetime))
     with served(gateway) as ours:
         ours.send(sms(), deadline=2)
         ours.send(sms(), deadline=2)
@@ -174,7 +174,7 @@ def takes(number: int) -> Callable[[bytes], str]:
 
 
 def test_a_refused_token_is_replaced_within_the_attempt() -> None:
-    gateway = Gateway(said=takes(2))
+    gateway = Gateway(respond=takes(2))
     with served(gateway) as ours:
         assert ours.send(sms(), deadline=2).code == "200"
         ours.send(sms(), deadline=2)
@@ -182,7 +182,7 @@ def test_a_refused_token_is_replaced_within_the_attempt() -> None:
 
 
 def test_but_only_once() -> None:
-    gateway = Gateway(said=lambda request: EXPIRED)
+    gateway = Gateway(respond=lambda request: EXPIRED)
     with served(gateway) as ours:
         error = failure(ours, sms())
     assert isinstance(error, TemporaryFailure)
@@ -191,7 +191,7 @@ def test_but_only_once() -> None:
 
 
 def test_an_unknown_outcome_is_not_sent_again() -> None:
-    gateway = Gateway(said=lambda request: "<html>")
+    gateway = Gateway(respond=lambda request: "<html>")
     with served(gateway) as ours:
         assert failure(ours, sms()).kind == "unknown"
     assert (gateway.fetches, len(gateway.sends)) == (1, 1)
@@ -201,7 +201,7 @@ def test_a_token_that_all_threads_lose_is_fetched_once() -> None:
     gateway = Gateway(issued=slow_issue)
     with served(gateway) as ours:
         ours.send(sms(), deadline=2)
-        gateway.said = takes(2)
+        gateway.respond = takes(2)
         assert outcomes(ours, 20) == [None] * 20
     assert gateway.fetches == 2
 
@@ -350,7 +350,7 @@ def test_no_time_is_left_to_send() -> None:
     assert gateway.sends == []
 
 
-PLACES: list[dict[str, Any]] = [
+POSITIONS: list[dict[str, Any]] = [
     {},
     {"query": {}, "bearer": "{token}"},
     {"query": {}, "basic": ["app", "{token}"]},
@@ -360,40 +360,40 @@ PLACES: list[dict[str, Any]] = [
 ]
 
 
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("position", POSITIONS)
 def test_nobody_sees_token_or_secret(
-    place: dict[str, Any], caplog: pytest.LogCaptureFixture
+    position: dict[str, Any], caplog: pytest.LogCaptureFixture
 ) -> None:
     """Not from an answer that quotes the whole request, nor one that quotes the token before."""
 
-    def said(request: bytes) -> str:
+    def respond(request: bytes) -> str:
         number = len(gateway.sends)
         before = token_number(1) if number < 3 else ""
         quoted = f"{before} {SECRET} {request.decode()}"
         return json.dumps({"errmsg": quoted, "errcode": 42001 if number == 1 else 7})
 
-    gateway = Gateway(said=said)
+    gateway = Gateway(respond=respond)
     caplog.set_level(logging.DEBUG, logger="notify")
-    with served(gateway, **place) as ours:
+    with served(gateway, **position) as ours:
         error = failure(ours, sms())
         again = ours.attempt(sms(), deadline=2.0)
         shown = ours.preview(sms())
     assert (error.code, gateway.fetches, len(gateway.sends)) == ("7", 2, 3)
     assert "***" in error.answer
     assert "***" in shown
-    told = f"{error!r} {error.code} {error.answer} {again} {again.excerpt} {shown} {caplog.text}"
-    told += str(vars(ours))
+    output = f"{error!r} {error.code} {error.answer} {again} {again.excerpt} {shown} {caplog.text}"
+    output += str(vars(ours))
     for number in (1, 2):
         for form in (f"t0ken/{number}", f"t0ken%2F{number}", f"t0ken\\/{number}"):
-            assert form not in told
-    assert "YXBwOnQwa2Vu" not in told
+            assert form not in output
+    assert "YXBwOnQwa2Vu" not in output
     assert SECRET not in error.answer + again.excerpt + shown + caplog.text
 
 
-@pytest.mark.parametrize("place", PLACES)
-def test_a_dry_run_gets_no_token(place: dict[str, Any]) -> None:
+@pytest.mark.parametrize("position", POSITIONS)
+def test_a_dry_run_gets_no_token(position: dict[str, Any]) -> None:
     gateway = Gateway()
-    with served(gateway, **place) as ours:
+    with served(gateway, **position) as ours:
         assert "***" in ours.preview(sms())
     assert (gateway.fetches, gateway.sends) == (0, [])
 

@@ -93,8 +93,8 @@ def test_what_does_not_fit_is_refused_by_name(
 ) -> None:
     with pytest.raises(InvalidNotification) as refused:
         template.render("webhook", {**template.samples, name: value})
-    place, _, problem = expected.rpartition(": ")
-    assert refused.value.field == ".".join(filter(None, ("variables", name, place)))
+    location, _, problem = expected.rpartition(": ")
+    assert refused.value.field == ".".join(filter(None, ("variables", name, location)))
     assert refused.value.problem.startswith(problem)
 
 

@@ -19,7 +19,7 @@ from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
 
-_FIRST_DELAY: Final = 30.0
+FIRST_DELAY: Final = 30.0
 _INTERVAL: Final = 3600.0
 # The pause between two transactions of a purge.
 _PAUSE: Final = 0.25
@@ -63,7 +63,7 @@ def purging(
     """
 
     def run() -> None:
-        pause = _FIRST_DELAY
+        pause = FIRST_DELAY
         while not stop.wait(pause):
             pause = _INTERVAL
             try:

@@ -116,6 +116,7 @@ def _nested(levels: int) -> dict[str, Any]:
     return table
 
 
+@pytest.mark.promise
 def test_garbage_is_archived_as_it_is(
     rabbit: Rabbit, store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -178,6 +179,7 @@ def test_a_missing_queue_is_said_and_waited_for(
 
 
 @pytest.mark.parametrize("at_once", [True, False])
+@pytest.mark.promise
 def test_a_queue_deleted_and_declared_again_is_consumed_again(
     rabbit: Rabbit, store: Store, at_once: bool
 ) -> None:

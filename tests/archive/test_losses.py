@@ -18,6 +18,7 @@ from tests.waiting import eventually
 pytestmark = pytest.mark.broker
 
 
+@pytest.mark.promise
 def test_killed_between_commit_and_acknowledgement(
     rabbit: Rabbit, store: Store, archive_url: str
 ) -> None:

@@ -1,6 +1,8 @@
 """What the configured retention dooms, and how quietly it goes."""
 
+import threading
 from datetime import UTC, datetime, timedelta
+from queue import SimpleQueue
 from typing import Any
 
 import pytest
@@ -36,6 +38,7 @@ def never() -> bool:
         ({"keep": "10d", "keep_open": "1d"}, range(2)),
     ],
 )
+@pytest.mark.promise
 def test_what_is_left(filled: Store, values: dict[str, Any], left: Any) -> None:
     settings = ArchiveSettings.model_validate(values)
     plans = retention.plans(settings, NOW)
@@ -65,3 +68,14 @@ def test_it_ends_when_it_is_told_to(store: Store) -> None:
     settings = ArchiveSettings.model_validate({"keep": "45d"})
     assert retention.purge(store, settings, NOW, lambda: True) == 500
     assert store.count(Filter()) == 200
+
+
+def test_the_background_thread_purges_and_reports(
+    filled: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(retention, "FIRST_DELAY", 0.0)
+    settings = ArchiveSettings.model_validate({"keep": "55d"})
+    purged: SimpleQueue[int] = SimpleQueue()
+    with retention.purging(filled, settings, threading.Event(), purged.put):
+        assert purged.get(timeout=20) == 6
+    assert filled.count(Filter()) == 6

@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
-from math import isnan
 from pathlib import Path
 from threading import Lock
 from time import monotonic
@@ -171,7 +170,8 @@ def fetch_token(
     lifetime = find(value, settings.expires_field) if settings.expires_field else None
     if isinstance(lifetime, str) and re.fullmatch("[0-9]{1,10}", lifetime):
         lifetime = int(lifetime)
-    if isinstance(lifetime, bool) or not isinstance(lifetime, int | float) or isnan(lifetime):
+    # NaN differs from itself; ``math.isnan`` would overflow on a huge integer.
+    if isinstance(lifetime, bool) or not isinstance(lifetime, int | float) or lifetime != lifetime:
         lifetime = settings.lifetime
     return Token.good_for(text, lifetime, since=started)
 

@@ -158,7 +158,9 @@ def test_a_token_is_renewed_before_its_end() -> None:
     assert b"t0ken%2F2" in gateway.sends[-1]
 
 
-@pytest.mark.parametrize("lifetime", ["7200", None, True, "soon", [], -5, 1e300])
+@pytest.mark.parametrize(
+    "lifetime", ["7200", None, True, "soon", [], -5, 1e300, pytest.param(10**400, id="huge")]
+)
 def test_strange_lifetimes_do_no_harm(lifetime: Any) -> None:
     gateway = Gateway(issued=lambda number: issue(number, expires_in=lifetime))
     with served(gateway) as ours:

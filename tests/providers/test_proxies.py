@@ -77,8 +77,8 @@ def test_a_webhook_goes_to_the_address_that_was_checked(
         provider = build_provider(hook_settings(proxy=_url(peer), ca_file=ca_file))
         provider.send(hook("https://hooks.test/x"), deadline=5)
         (heard,) = peer._serve.heard  # type: ignore[attr-defined]
-    target = f"[{address}]:443" if ":" in address else f"{address}:443"
-    assert heard.startswith(f"CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n".encode())
+    netloc = f"[{address}]:443" if ":" in address else f"{address}:443"
+    assert heard.startswith(f"CONNECT {netloc} HTTP/1.1\r\nHost: {netloc}\r\n".encode())
 
 
 def test_the_certificate_is_checked_against_the_host(

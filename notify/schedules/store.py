@@ -501,28 +501,23 @@ def _definition(schedule: Schedule) -> str:
 
 
 def _read(name: str, row: Any, score: float | None) -> Entry:
-    definition, meta = row if isinstance(row, list) else (None, None)
+    """Parses Redis's answer for one entry. A broken entry keeps its raw texts, so that they can
+    be searched when a person is erased."""
+    definition, meta = (text or "" for text in row) if isinstance(row, list) else ("", "")
+    entry = partial(Entry, name=name, score=score, definition=definition, meta=meta)
     try:
-        position = Position.decode(meta or "")
-        schedule = Schedule.model_validate_json(json.loads(definition or "")["kwargs"]["schedule"])
+        position = Position.decode(meta)
+        schedule = Schedule.model_validate_json(json.loads(definition)["kwargs"]["schedule"])
         if schedule.name != name:
             raise ValueError("has another name than the one it is stored under")
-        return Entry(
-            name=name,
-            schedule=schedule,
-            position=position,
-            score=score,
-            definition=definition or "",
-            meta=meta or "",
-        )
+        return entry(schedule=schedule, position=position)
     except ValidationError as error:
         problem = next(describe(error))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        # What a decoder says quotes what it read.
+        # A decoder's message quotes its input, which may be personal data.
         own = type(error) is ValueError and definition and meta
         problem = str(error) if own else "is no schedule that could be read"
-    never = Position(watermark=datetime.fromtimestamp(0, UTC))
-    return Entry(name=name, position=never, score=score, problem=problem, meta=meta or "")
+    return entry(position=Position(watermark=datetime.fromtimestamp(0, UTC)), problem=problem)
 
 
 def _unknown(name: str) -> NotFound:

@@ -4,6 +4,7 @@ import json
 import threading
 from collections.abc import Callable
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -19,7 +20,7 @@ from notify.core.outcomes import Reason
 from notify.ledger import Ledger
 from notify.operations.privacy import Erased, PersonalData, person
 from notify.schedules.schedule import read_schedule
-from notify.schedules.store import Schedules
+from notify.schedules.store import QUARANTINED, Schedules
 from tests.archive.conftest import on_postgresql
 from tests.archive.letters import ATTEMPT, NOW, dead, raw, sms
 from tests.postgres import PostgresServer
@@ -343,6 +344,26 @@ def test_schedules(settings: Settings, data: PersonalData, run: Erase) -> None:
         "schedule other names them: notify schedule edit other, or remove it",
     ]
     assert run().counts["schedules"] == 0
+
+
+def test_schedules_that_cannot_be_read_are_searched_or_named(
+    settings: Settings, run: Erase
+) -> None:
+    with Schedules(settings) as schedules:
+        for name, values in SCHEDULES.items():
+            schedules.add(name, {"channel": "sms", **values})
+            damaged = schedules.get(name).definition.encode()[:-5] + b"\xff"
+            schedules.redis.hset(schedules.prefix + name, "definition", damaged)
+        schedules.redis.set(schedules.prefix + "other", f"no hash, {NUMBER}")
+        assert all(schedules.write(replace(e, score=QUARANTINED) for e in schedules.entries()))
+        assert sorted(run().left) == [
+            "schedule other cannot be read, and was not searched: notify schedule remove other"
+            " --yes",
+            "schedule theirs cannot be read, and names them: notify schedule remove theirs --yes",
+        ]
+        schedules.remove("other")
+        schedules.remove("theirs")
+        assert run().left == []
 
 
 def test_what_strangers_put_into_names_goes_too(store: Store, run: Erase) -> None:

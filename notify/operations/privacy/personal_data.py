@@ -129,7 +129,7 @@ class PersonalData:
             letters=letters,
             mentions=mentions,
             texts=self.archive.texts(person.is_in),
-            schedules=[each for each in schedules if person.is_in(each.definition)],
+            schedules=[each for each in schedules if _may_name(person, each)],
             records=[
                 record
                 for id in ids
@@ -199,7 +199,7 @@ class PersonalData:
         left = [
             f"schedule {each.name} {schedule_remark(person, each)}"
             for each in self._schedules.entries()
-            if person.is_in(each.definition)
+            if _may_name(person, each)
         ]
         if others and not mentions:
             numbers = ", ".join(map(str, others[:10])) + (" and more" if len(others) > 10 else "")
@@ -236,9 +236,17 @@ def schedule_remark(person: Person, entry: Entry) -> str:
     """What becomes of a schedule that names them."""
     if _is_only_to(person, entry):
         return "is to nobody else: erasing removes it"
-    if entry.schedule is not None and entry.schedule.origin == "file":
+    if entry.schedule is None:
+        finding = "names them" if entry.definition else "was not searched"
+        return f"cannot be read, and {finding}: notify schedule remove {entry.name} --yes"
+    if entry.schedule.origin == "file":
         return "names them in config/schedules: edit it there, then notify schedule apply --yes"
     return f"names them: notify schedule edit {entry.name}, or remove it"
+
+
+def _may_name(person: Person, entry: Entry) -> bool:
+    """Whether a stored schedule names the person, or has no text that could be searched."""
+    return not entry.definition or person.is_in(entry.definition)
 
 
 def _is_only_to(person: Person, entry: Entry) -> bool:

@@ -346,6 +346,15 @@ def test_schedules(settings: Settings, data: PersonalData, run: Erase) -> None:
     assert run().counts["schedules"] == 0
 
 
+def test_a_schedule_names_them_at_the_start_of_a_line(
+    settings: Settings, data: PersonalData
+) -> None:
+    recipient, body = "ada@example.com", "Write to\nada@example.com"
+    with Schedules(settings) as schedules:
+        schedules.add("other", {"channel": "sms", **SCHEDULES["other"], "body": body})
+    assert data.find(person(recipient)).facts["schedules"] == ["other"]
+
+
 def test_schedules_that_cannot_be_read_are_searched_or_named(
     settings: Settings, run: Erase
 ) -> None:

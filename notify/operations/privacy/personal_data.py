@@ -1,5 +1,6 @@
 """One person in everything that Notify keeps: found, handed out, and erased for good."""
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
@@ -26,6 +27,7 @@ UNREACHABLE: Final[Mapping[str, str]] = {
 }
 # Letters that come while the others are erased; whoever gets more is being sent to right now.
 _ROUNDS: Final = 20
+_JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -246,7 +248,11 @@ def schedule_remark(person: Person, entry: Entry) -> str:
 
 def _may_name(person: Person, entry: Entry) -> bool:
     """Whether a stored schedule names the person, or has no text that could be searched."""
-    return not entry.definition or person.is_in(entry.definition)
+    # The text is JSON within JSON, and may be too damaged to parse. Its escapes are undone, or
+    # the "n" of a line break would pass for the first letter of an address that follows it.
+    text = entry.definition
+    unescaped = _JSON_ESCAPE.sub(lambda match: chr(int(match[1], 16)) if match[1] else "\n", text)
+    return not text or person.is_in(text) or person.is_in(unescaped)
 
 
 def _is_only_to(person: Person, entry: Entry) -> bool:

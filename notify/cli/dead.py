@@ -7,7 +7,6 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from pathlib import Path
 from typing import Any, Final, TextIO
 from urllib.parse import urlsplit
@@ -17,7 +16,6 @@ import click
 from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Purge, Store
 from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive.retention import plans
-from notify.batches.history import history
 from notify.batches.replay import open_replays
 from notify.cli.context import (
     Context,
@@ -38,15 +36,14 @@ from notify.cli.replay import replay, replays
 from notify.cli.tables import csv_cell, print_table, show_rows
 from notify.config import archive_url
 from notify.errors import ConfigError, InvalidInput, UsageError
-from notify.operations.deadstory import (
-    EXPORTED,
+from notify.operations.dead_letters import (
+    CSV_COLUMNS,
+    csv_row,
     export_facts,
-    export_line,
+    format_history,
+    letter_history,
     list_facts,
-    story_facts,
-    tell,
 )
-from notify.providers.explanations import meaning
 
 # More are not counted for a list: people do not need to know, and a million takes a while.
 _COUNTED: Final = 10_000
@@ -156,16 +153,12 @@ def count(context: Context, /, field: str, as_json: bool, **wanted: Any) -> None
 @pass_context
 def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
     """Tells the story of a dead letter, by notification id or number."""
-    explain = partial(meaning, context.settings)
     with open_replays(context.settings) as opened:
         rows = letters_of(opened.archive, key)
         if reveal:
             _note_reveal(opened.archive, "dead show", rows)
-        facts = []
-        for row in rows:
-            later = history(row, opened)
-            facts.append(later | story_facts(row, later["replays"], explain, reveal))
-    show(facts, "\n\n".join(map(tell, facts)), as_json=as_json)
+        facts = [letter_history(row, opened, reveal) for row in rows]
+    show(facts, "\n\n".join(map(format_history, facts)), as_json=as_json)
 
 
 @dead.command()
@@ -202,11 +195,11 @@ def export(context: Context, /, style: str, output: Path, reveal: bool, **wanted
         with _complete(output) as file:
             table = csv.writer(file) if style == "csv" else None
             if table:
-                table.writerow(EXPORTED)
+                table.writerow(CSV_COLUMNS)
             for row in store.stream(meant):
                 written += 1
                 if table:
-                    table.writerow(map(csv_cell, export_line(row, reveal)))
+                    table.writerow(map(csv_cell, csv_row(row, reveal)))
                 else:
                     file.write(json.dumps(export_facts(row, reveal), default=str) + "\n")
     say(f"{written} dead letters in {output}")

@@ -1,12 +1,12 @@
 """``notify doctor``."""
 
-from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import click
 
 from notify.cli.context import FAILED, PARTLY, Context, json_option, pass_context, show
-from notify.operations.doctor import Finding, Severity, counted, examine, worst
+from notify.operations.doctor import examine
+from notify.operations.doctor.checks import Severity, worst
 
 _MARKS = {
     Severity.FINE: "fine    ",
@@ -30,26 +30,26 @@ def doctor(
 
     Exit code 0: nothing to do; 5: warnings; 1: something is critical.
     """
-    findings = examine(context.directory, go_live=go_live)
-    severity, counts = worst(findings), counted(findings)
+    findings = list(examine(context.directory, go_live=go_live))
+    severity = worst(findings)
+    severities = [finding.severity for finding in findings]
+    counts = {each.name.lower(): severities.count(each) for each in reversed(Severity)}
     facts = {
         "at": datetime.now(UTC).isoformat(timespec="seconds"),
         "worst": severity.name.lower(),
         "counts": counts,
         "findings": [finding.to_dict() for finding in findings],
     }
-    # The worst first; what is fine only as a number, unless it is asked for.
+    # The worst findings come first. Without --all, the fine ones are only counted.
     ordered = sorted(findings, key=lambda finding: -finding.severity)
     shown = [each for each in ordered if everything or each.severity > Severity.FINE]
-    lines = [line for finding in shown for line in _lines(finding)]
+    lines = []
+    for finding in shown:
+        lines.append(f"{_MARKS[finding.severity]}  {finding.check.name}: {finding.message}")
+        if finding.severity >= Severity.WARNING:
+            lines.append(f"          {finding.check.impact}")
+            lines.append(f"          see ops/runbooks/{finding.check.runbook}.md")
     lines.append("" if shown else "nothing to do")
     lines.append(", ".join(f"{number} {name}" for name, number in counts.items() if number))
     show(facts, "\n".join(lines), as_json=as_json)
     command.exit(_CODES.get(severity, 0))
-
-
-def _lines(finding: Finding) -> Iterator[str]:
-    yield f"{_MARKS[finding.severity]}  {finding.check.name}: {finding.what}"
-    if finding.severity >= Severity.WARNING:
-        yield f"          {finding.check.why}"
-        yield f"          see ops/runbooks/{finding.check.runbook}.md"

@@ -22,13 +22,12 @@ from notify.cli.context import (
 )
 from notify.cli.tables import print_table
 from notify.core.notification import CHANNELS
+from notify.operations.person import Person, parse_person
 from notify.operations.privacy import (
     UNREACHABLE,
-    Erased,
-    Found,
-    Person,
+    ErasureResult,
     PersonalData,
-    person,
+    PersonReport,
     schedule_remark,
 )
 from notify.telemetry.logs import mask
@@ -48,7 +47,7 @@ _person_arguments = options(
 
 
 def _person(context: Context, recipient: str, channel: str | None) -> Person:
-    return person(recipient, context.settings.texts.default_region, channel)
+    return parse_person(recipient, context.settings.texts.default_region, channel)
 
 
 @click.group()
@@ -112,7 +111,7 @@ def erase(
     command.exit(PARTLY if done and done.left else 0)
 
 
-def _found_lines(found: Found) -> Iterator[str]:
+def _found_lines(found: PersonReport) -> Iterator[str]:
     facts = found.facts
     yield f"{found.person.channel} {mask(found.person.recipient)}"
     for name, words in _COUNTED.items():
@@ -140,7 +139,7 @@ def _found_lines(found: Found) -> Iterator[str]:
         yield f"  {place}: {why}"
 
 
-def _erased_lines(done: Erased | None) -> Iterator[str]:
+def _erased_lines(done: ErasureResult | None) -> Iterator[str]:
     if done is None:
         yield "nothing was erased; repeat with --yes"
         return

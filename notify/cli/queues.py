@@ -1,13 +1,13 @@
 """``notify queues``: what waits where, and the topology in RabbitMQ."""
 
-from typing import Any
+from dataclasses import asdict
 
 import click
 
 from notify.cli.context import FAILED, Context, json_option, pass_context, print_json, say, show
 from notify.cli.tables import print_table
 from notify.delivery import provision
-from notify.operations.queuestate import ledger_alarms, queue_states
+from notify.operations.queues import ledger_alarms, queue_reports
 
 
 @click.group(invoke_without_command=True)
@@ -20,27 +20,25 @@ def queues(command: click.Context, context: Context, as_json: bool) -> None:
         return
     api = provision.management(context.settings)
     with context.ledger() as ledger:
-        states = queue_states(context.settings, api, ledger)
+        reports = queue_reports(context.settings, api, ledger)
         alarms = [*api.alarms(), *ledger_alarms(ledger.health())]
     if as_json:
-        print_json({"queues": states, "alarms": alarms})
+        print_json({"queues": [asdict(each) for each in reports], "alarms": alarms})
         return
-    print_table(["queue", "ready", "unacked", "consumers", "oldest", ""], [_row(s) for s in states])
+    rows = [
+        (
+            queue.name,
+            queue.ready,
+            queue.unacknowledged,
+            queue.consumers,
+            "" if queue.oldest_at_most is None else f"at most {queue.oldest_at_most:.0f} s",
+            f"{queue.held_back} cannot leave this queue" if queue.held_back else "",
+        )
+        for queue in reports
+    ]
+    print_table(["queue", "ready", "unacked", "consumers", "oldest", ""], rows)
     for alarm in alarms:
         say(f"alarm: {alarm}")
-
-
-def _row(state: dict[str, Any]) -> tuple[object, ...]:
-    age = state["oldest_at_most"]
-    notes = f"{state['held_back']} cannot leave this queue" if state["held_back"] else ""
-    return (
-        state["name"],
-        state["ready"],
-        state["unacknowledged"],
-        state["consumers"],
-        "" if age is None else f"at most {age:.0f} s",
-        notes,
-    )
 
 
 @queues.command()

@@ -3,7 +3,7 @@
 import click
 
 from notify.cli.context import FAILED, Context, json_option, pass_context, show
-from notify.operations.story import story, tell
+from notify.operations.status import format_status, read_status
 from notify.schedules.store import Schedules
 
 
@@ -22,6 +22,6 @@ def status(command: click.Context, context: Context, id: str, as_json: bool) -> 
         context.store() as store,
         Schedules(context.settings) as schedules,
     ):
-        facts = story(id, ledger, store, schedules.scheduled(id))
-    show(facts, tell(facts), as_json=as_json)
+        facts = read_status(id, ledger, store, schedules.scheduled(id))
+    show(facts, format_status(facts), as_json=as_json)
     command.exit(FAILED if facts["state"] == "not found" else 0)

@@ -13,7 +13,7 @@ from notify.broker import Depth, Publisher, consumers, declare, reach
 from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, BrokerUntrusted
-from notify.operations.doctor import asking
+from notify.operations.doctor.rabbitmq import certificate_errors
 from tests.broker.fronts import Fronts
 from tests.broker.rabbit import QUEUE, Rabbit, message
 from tests.waiting import eventually
@@ -194,7 +194,7 @@ def test_the_doctor_looks_at_every_one(rabbit: Rabbit, front: Fronts) -> None:
     urls = (right.url("127.0.0.1"), wrong.url("127.0.0.1"), rabbit.url)
     broker = BrokerSettings(urls=urls)
     broker = broker.model_copy(update={"ca_file": front.trusted})
-    assert list(asking._untrusted(broker)) == [
+    assert list(certificate_errors(broker)) == [
         f"RabbitMQ: cannot connect: the certificate of 127.0.0.1:{wrong.port} is for another name"
     ]
 

@@ -11,7 +11,7 @@ import requests
 
 from notify.config import WORKERS
 from notify.ledger.connection import open_redis
-from notify.operations.doctor import ALL_CHECKS
+from notify.operations.doctor.checks import ALL_CHECKS
 from tests.cli.conftest import Ran, offline, shell, shell_of
 from tests.deployment import Deployment
 from tests.waiting import eventually

@@ -13,7 +13,7 @@ from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger, SharedRedis
 from notify.ledger.suppressions import Suppressions
 from notify.limits import Limits
-from notify.operations.doctor import asking
+from notify.operations.doctor import redis_server
 from notify.schedules.store import Schedules
 from tests.deployment import sms
 from tests.ledger.books import RETENTION, Books
@@ -49,7 +49,7 @@ def test_everything_may_be_encrypted(tmp_path: Path) -> None:
 
 def test_whatever_opens_redis_asks_the_sentinels(watched: Watched) -> None:
     settings = Settings(redis=RedisSettings(url=watched.url))
-    facts = asking.redis_server(settings)
+    facts = redis_server.gather(settings)
     assert (facts.info["role"], facts.sentinels) == ("master", True)
     assert not (facts.unlocked or facts.exposed)
     with Schedules(settings) as schedules:

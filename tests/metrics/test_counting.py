@@ -35,7 +35,7 @@ from notify.errors import (
     Unroutable,
 )
 from notify.ledger import Health
-from notify.operations.exporter.sampling import Sampler
+from notify.operations.exporter import Sampler
 from notify.schedules.beat import CountedClient
 from notify.telemetry.metrics import (
     ArchiverMetrics,
@@ -318,7 +318,7 @@ def sampled() -> tuple[Look, Redis, Broker]:
     sampler = Sampler(settings, cast("Any", broker), cast("Any", redis), metrics)
 
     def look() -> dict[Sample, float]:
-        sampler.look()
+        sampler.sample()
         return shown(metrics)
 
     return look, redis, broker

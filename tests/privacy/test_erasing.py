@@ -18,7 +18,8 @@ from notify.config import Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.ledger import Ledger
-from notify.operations.privacy import Erased, PersonalData, person
+from notify.operations.person import parse_person
+from notify.operations.privacy import ErasureResult, PersonalData
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import QUARANTINED, Schedules
 from tests.archive.conftest import on_postgresql
@@ -32,7 +33,7 @@ pytestmark = pytest.mark.redis
 OTHER = "+4917099999999"
 PATHS = ("hook/2", "hook?x=1", "Hook", "hook.json", "hooks")
 SAID = ATTEMPT | {"answer": "no such user +49 151 12345678", "detail": "550 no such user"}
-Erase = Callable[..., Erased]
+Erase = Callable[..., ErasureResult]
 
 
 def theirs(id: str = "a", **changes: Any) -> DeadLetter:
@@ -46,8 +47,8 @@ def other(id: str = "b", body: str = "Hello", **changes: Any) -> DeadLetter:
 
 @pytest.fixture
 def run(data: PersonalData) -> Erase:
-    def act(mentions: bool = False) -> Erased:
-        return data.erase(data.find(person(NUMBER)), actor="ann", mentions=mentions)
+    def act(mentions: bool = False) -> ErasureResult:
+        return data.erase(data.find(parse_person(NUMBER)), actor="ann", mentions=mentions)
 
     return act
 
@@ -104,7 +105,7 @@ def test_once_more_changes_nothing(store: Store, run: Erase, data: PersonalData)
     before = everything_in(store)
     assert run().counts["letters"] == 0
     assert everything_in(store) == before
-    assert len(data.archive.erasures(person=person(NUMBER).key)) == 1
+    assert len(data.archive.erasures(person=parse_person(NUMBER).key)) == 1
 
 
 def test_a_copy_of_an_erased_letter_does_not_bring_it_back(store: Store, run: Erase) -> None:
@@ -120,7 +121,7 @@ def test_letters_that_come_meanwhile_go_as_well(
     store: Store, data: PersonalData, ledger: Ledger
 ) -> None:
     store.add([theirs()])
-    found = data.find(person(NUMBER))
+    found = data.find(parse_person(NUMBER))
     claim(ledger, "later")
     store.add([theirs("later")])
     done = data.erase(found, actor="ann")
@@ -152,7 +153,7 @@ def test_a_replay_that_is_noted_meanwhile(
     store.add([theirs()])
     with closing(BatchStore(archive_url)) as batches:
         batches.begin(Batch(name="r"), [1])
-    erased: list[Erased] = []
+    erased: list[ErasureResult] = []
     thread = threading.Thread(target=lambda: erased.append(run()))
     name = archive_url.rpartition("/")[2]
     waits = f"SELECT 1 FROM pg_stat_activity WHERE datname = '{name}' AND wait_event_type = 'Lock'"
@@ -175,7 +176,7 @@ def test_messages_that_nobody_could_read(store: Store, run: Erase, data: Persona
             dead("odd", channel="sms", recipient="0151-12345678", notification={"x": NUMBER}),
         ]
     )
-    assert len(data.find(person(NUMBER)).facts["unreadable_messages"]) == 4
+    assert len(data.find(parse_person(NUMBER)).facts["unreadable_messages"]) == 4
     assert run().counts["messages"] == 4
     assert store.count(Filter(state="erased")) == 4
 
@@ -212,7 +213,7 @@ def test_whoever_has_a_part_of_their_name_is_somebody_else(
             if each == recipient or channel == "email" or n > 1
         ]
     )
-    data.erase(data.find(person(recipient, "US")), actor="ann")
+    data.erase(data.find(parse_person(recipient, "US")), actor="ann")
     left = [row.letter.recipient for row in store.find(Filter(state="open", oldest=True))]
     assert left == others
 
@@ -237,7 +238,7 @@ def test_texts_beside_the_letters(
     source = {"replay": {"wanted": {"text": "é 0151 12345678"}}}
     with closing(BatchStore(archive_url)) as batches:
         batches.add(Batch(name="r", source=source, corrections={"recipient": NUMBER}))
-    assert data.find(person(NUMBER)).facts["texts"] == {"reveals": 1, "batches": 1}
+    assert data.find(parse_person(NUMBER)).facts["texts"] == {"reveals": 1, "batches": 1}
     done = run()
     assert (done.counts["texts: reveals"], done.counts["texts: batches"]) == (1, 1)
     (reveal,) = store.reveals(9)
@@ -256,13 +257,13 @@ def test_the_ledger_forgets_with_the_archive(store: Store, run: Erase, ledger: L
 
 
 def test_whether_somebody_was_erased(store: Store, run: Erase, data: PersonalData) -> None:
-    who = person(NUMBER)
+    who = parse_person(NUMBER)
     assert data.archive.erasures(person=who.key) == []
     store.add([theirs()])
     run()
     (erasure,) = data.archive.erasures(person=who.key)
     assert (erasure.actor, erasure.letters) == ("ann", 1)
-    assert data.archive.erasures(person=person(OTHER).key) == []
+    assert data.archive.erasures(person=parse_person(OTHER).key) == []
     assert data.archive.erasures(9) == [erasure]
     assert who.key not in everything_in(store)
 
@@ -270,7 +271,7 @@ def test_whether_somebody_was_erased(store: Store, run: Erase, data: PersonalDat
 def test_nothing_of_them_is_left_in_the_files(
     tmp_path: Path, settings_for: Callable[[str], Settings]
 ) -> None:
-    url, who = f"sqlite:///{tmp_path}/files.sqlite3", person(NUMBER)
+    url, who = f"sqlite:///{tmp_path}/files.sqlite3", parse_person(NUMBER)
     with closing(Store(url)) as store, PersonalData(settings_for(url)) as data:
         store.create()
         for start in range(0, 1000, 100):
@@ -304,7 +305,7 @@ def test_what_is_known_is_shown_and_exported(
 ) -> None:
     store.add([theirs(), other("b", f"ask {NUMBER}")])
     claim(ledger, "a")
-    found = data.find(person(NUMBER))
+    found = data.find(parse_person(NUMBER))
     shown = found.facts
     assert (shown["letters"], shown["mentions"], shown["ledger"]) == (1, [2], 1)
     assert shown["letters_by_reason"] == {"recipient_refused": 1}
@@ -332,7 +333,7 @@ def test_schedules(settings: Settings, data: PersonalData, run: Erase) -> None:
         filed = {"channel": "sms", **SCHEDULES["theirs"]}
         schedules.put([read_schedule(settings, schedules.templates, "filed", filed, origin="file")])
         schedules.pause("theirs")
-        assert sorted(data.find(person(NUMBER)).facts["schedules"]) == [
+        assert sorted(data.find(parse_person(NUMBER)).facts["schedules"]) == [
             *("filed", "once", "other", "theirs"),
         ]
         done = run()
@@ -352,7 +353,7 @@ def test_a_schedule_names_them_at_the_start_of_a_line(
     recipient, body = "ada@example.com", "Write to\nada@example.com"
     with Schedules(settings) as schedules:
         schedules.add("other", {"channel": "sms", **SCHEDULES["other"], "body": body})
-    assert data.find(person(recipient)).facts["schedules"] == ["other"]
+    assert data.find(parse_person(recipient)).facts["schedules"] == ["other"]
 
 
 def test_schedules_that_cannot_be_read_are_searched_or_named(

@@ -3,7 +3,7 @@
 import pytest
 
 from notify.errors import InvalidInput
-from notify.operations.privacy import person
+from notify.operations.person import parse_person
 from notify.recipients.spelling import digest
 
 NUMBER = "+4915112345678"
@@ -22,7 +22,7 @@ HOOK = "https://example.com/hooks/7"
     ],
 )
 def test_who_is_meant(written: str, channel: str, recipient: str) -> None:
-    found = person(written, "DE")
+    found = parse_person(written, "DE")
     assert (found.channel, found.recipient) == (channel, recipient)
     assert found.key == digest(channel, recipient)
 
@@ -30,7 +30,7 @@ def test_who_is_meant(written: str, channel: str, recipient: str) -> None:
 @pytest.mark.parametrize("written", ["", "ada", "12", "ada@", "https://", "0151 1234567"])
 def test_who_is_nobody(written: str) -> None:
     with pytest.raises(InvalidInput, match="recipient: "):
-        person(written)
+        parse_person(written)
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_who_is_nobody(written: str) -> None:
     ],
 )
 def test_which_texts_name_them(who: str, text: str, named: bool) -> None:
-    found = person(who)
+    found = parse_person(who)
     assert found.is_in(text) is named
     taken = found.without(text)
     assert (taken != text) is named
@@ -72,4 +72,4 @@ def test_which_texts_name_them(who: str, text: str, named: bool) -> None:
 def test_a_long_text_is_searched_in_a_moment() -> None:
     text = "+49 151 " * 20_000 + "a.@" * 20_000
     for who in (NUMBER, ADDRESS, HOOK):
-        assert not person(who).is_in(text)
+        assert not parse_person(who).is_in(text)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.core.outcomes import Reason
-from notify.operations.doctor import ALL_CHECKS, Check
+from notify.operations.doctor.checks import ALL_CHECKS, Check
 from notify.providers.explanations import EXPLANATIONS, explain
 from notify.telemetry.metrics import ArchiverMetrics, BeatMetrics, ExporterMetrics, Metrics
 from tests.alerts.promtool import RULES, alerts_of

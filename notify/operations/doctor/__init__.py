@@ -1,6 +1,102 @@
-"""``notify doctor``: looks at everything that Notify depends on, and says what is wrong."""
+"""``notify doctor``: checks everything that Notify depends on, and changes nothing.
 
-from notify.operations.doctor.checks import ALL_CHECKS, Check, Finding, Severity, worst
-from notify.operations.doctor.examine import counted, examine
+``checks`` lists the checks. Those of the configuration are here; each server, and this machine, has
+a module of its own.
+"""
 
-__all__ = ["ALL_CHECKS", "Check", "Finding", "Severity", "counted", "examine", "worst"]
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import TypeVar
+from urllib.parse import urlsplit
+
+from notify.config import Settings, load_settings, settings_directory
+from notify.config.secretfiles import secret_files
+from notify.config.types import is_loopback
+from notify.errors import ConfigError, NotifyError, Unavailable
+from notify.operations.doctor import archive, host, rabbitmq, redis_server
+from notify.operations.doctor.checks import Finding, critical, fine, note, unless_fine, warning
+from notify.templates import check_templates
+
+_Facts = TypeVar("_Facts")
+_Checks = Callable[[_Facts], Iterator[Finding]]
+
+
+def examine(directory: Path | None, *, go_live: bool) -> Iterator[Finding]:
+    """Yields every finding, the fine ones too. A server that is down is a finding, not an error.
+
+    ``go_live`` adds the checks that must pass before real recipients are written to.
+    """
+    root = settings_directory(directory)
+    try:
+        settings = load_settings(directory)
+    except ConfigError as error:
+        yield from (critical("config-valid", problem) for problem in error.problems)
+        yield from host.check_secrets(secret_files(root))
+        yield from _check_templates(root / "templates")
+        return
+    problems = (critical("config-valid", problem) for problem in settings.problems)
+    yield from unless_fine("config-valid", problems, f"channels: {', '.join(settings.channels)}")
+    yield from host.check_secrets(secret_files(root))
+    yield from _check_templates(settings.templates)
+    if go_live:
+        yield from _check_settings_for_go_live(settings)
+
+    def server(
+        name: str,
+        gather: Callable[[Settings], _Facts],
+        check: _Checks[_Facts],
+        check_go_live: _Checks[_Facts],
+    ) -> Iterator[Finding]:
+        try:
+            facts = gather(settings)
+        except NotifyError as error:
+            yield critical(f"{name}-answers", str(error))
+            return
+        yield fine(f"{name}-answers", "it answers")
+        yield from check(facts)
+        if go_live:
+            yield from check_go_live(facts)
+
+    yield from server("rabbitmq", rabbitmq.gather, rabbitmq.check, rabbitmq.check_go_live)
+    yield from server("redis", redis_server.gather, redis_server.check, redis_server.check_go_live)
+    yield from server("archive", archive.gather, archive.check, archive.check_go_live)
+    try:
+        yield from redis_server.check_schedules(redis_server.gather_schedules(settings))
+    except Unavailable as error:
+        # redis-answers has reported that.
+        yield note("beat-leads", f"not looked at: {error}")
+    except NotifyError as error:
+        yield critical("beat-leads", str(error))
+    yield from host.check(settings)
+
+
+def _check_templates(directory: Path) -> list[Finding]:
+    problems = check_templates(directory) if directory.is_dir() else []
+    findings = (critical("config-templates", problem) for problem in problems)
+    return unless_fine("config-templates", findings, "every template can be rendered")
+
+
+def _check_settings_for_go_live(settings: Settings) -> Iterator[Finding]:
+    problems = []
+    for channel, configured in settings.channels.items():
+        for provider in configured.providers:
+            name = f"channels/{channel}.toml: {provider.name}"
+            values = map(str, getattr(provider, "values", {}).values())
+            hostnames = (urlsplit(value).hostname for value in values if "://" in value)
+            hostname = next(filter(None, hostnames), "")
+            # A mail server on this machine may be a relay to real recipients.
+            if hostname and is_loopback(hostname) and provider.type != "smtp":
+                problems.append(f"{name} leads to this machine, as a sandbox does")
+            elif any(network.is_loopback for network in getattr(provider, "allow", ())):
+                problems.append(f"{name} may send to this machine itself")
+    findings = (critical("providers-real", problem) for problem in problems)
+    yield from unless_fine("providers-real", findings, "no provider leads to this machine")
+
+    if settings.metrics.first_port:
+        yield fine("metrics-shown", f"from port {settings.metrics.first_port} on")
+    else:
+        yield warning("metrics-shown", "metrics.first_port is 0: nothing is shown")
+    if settings.log.level == "DEBUG":
+        yield warning("logs-level", "log.level is DEBUG")
+    else:
+        yield fine("logs-level", f"log.level is {settings.log.level}")

@@ -1,20 +1,25 @@
-"""The archive's database and the schedules, judged. Pure: ``asking`` gets the facts."""
+"""Checks of the archive. ``gather`` asks the database; the checks are pure."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
+from notify.archive import SCHEMA, Store
+from notify.broker.topology import DEAD
+from notify.config import Settings
+from notify.delivery import provision
+from notify.errors import Unavailable
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 
-_WAITING: Final = 10_000
-# Seconds within which another beat has taken over.
-BEHIND: Final = 60.0
+_MAX_BACKLOG: Final = 10_000
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchiveFacts:
-    """``version`` is None where no table was made yet; ``waiting`` are dead letters not yet
-    archived, None where RabbitMQ does not say."""
+    """``version`` is None if there are no tables yet. ``waiting`` counts the dead letters that are
+    not yet archived; it is None if RabbitMQ does not answer."""
 
     version: int | None
     newest: int
@@ -23,38 +28,55 @@ class ArchiveFacts:
     waiting: int | None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ScheduleFacts:
-    """``behind``: what was due ``BEHIND`` seconds ago has not been looked at since. ``lost`` is how
-    many there are in this host's last copy and not in Redis."""
+def gather(settings: Settings) -> ArchiveFacts:
+    """Raises ``StoreUnavailable``. Makes neither tables nor a file."""
+    url = settings.archive.url
+    path = sqlite_path(settings)
+    if path is not None and not path.exists():
+        version = None
+    else:
+        with closing(Store(url)) as store:
+            version = store.version()
+    try:
+        with closing(provision.management(settings)) as api:
+            dead = api.queues().get(DEAD)
+    except Unavailable:
+        dead = None
+    return ArchiveFacts(
+        version=version,
+        newest=SCHEMA,
+        embedded=path is not None,
+        retention=settings.archive.keep is not None or settings.archive.keep_most is not None,
+        waiting=None if dead is None else dead.ready + dead.unacknowledged,
+    )
 
-    schedules: int
-    quarantined: int
-    leader: str
-    behind: bool = False
-    lost: int = 0
+
+def sqlite_path(settings: Settings) -> Path | None:
+    """The archive's file; None for PostgreSQL."""
+    scheme, _, path = settings.archive.url.partition(":///")
+    return Path(path) if scheme == "sqlite" else None
 
 
-def judge(facts: ArchiveFacts) -> Iterator[Finding]:
+def check(facts: ArchiveFacts) -> Iterator[Finding]:
     if facts.version is None:
         yield note(
             "archive-schema",
             "the archive is empty: the archiver makes its tables at its first start",
         )
     elif facts.version != facts.newest:
-        words = f"the archive has schema {facts.version}, this program makes {facts.newest}"
-        yield critical("archive-schema", words)
+        message = f"the archive has schema {facts.version}, this program makes {facts.newest}"
+        yield critical("archive-schema", message)
     else:
         yield fine("archive-schema", f"schema {facts.version}")
     if facts.waiting is None:
         yield note("archive-backlog", "not looked at: RabbitMQ does not answer")
-    elif facts.waiting > _WAITING:
+    elif facts.waiting > _MAX_BACKLOG:
         yield warning("archive-backlog", f"{facts.waiting} dead letters wait for the archiver")
     else:
         yield fine("archive-backlog", f"{facts.waiting} dead letters wait for the archiver")
 
 
-def judge_go_live(facts: ArchiveFacts) -> Iterator[Finding]:
+def check_go_live(facts: ArchiveFacts) -> Iterator[Finding]:
     if facts.embedded:
         yield note("archive-shared", "SQLite: right for one host; for several take PostgreSQL")
     else:
@@ -63,27 +85,3 @@ def judge_go_live(facts: ArchiveFacts) -> Iterator[Finding]:
         yield fine("archive-retention", "letters are kept for a time that is configured")
     else:
         yield warning("archive-retention", "neither archive.keep nor archive.keep_most is set")
-
-
-def judge_schedules(facts: ScheduleFacts) -> Iterator[Finding]:
-    if facts.leader and facts.behind:
-        words = f"{facts.leader} leads, and has not fired what was due {BEHIND:g} s ago"
-        yield critical("beat-leads", words)
-    elif facts.leader:
-        yield fine("beat-leads", f"{facts.leader} leads; {facts.schedules} schedules")
-    elif facts.schedules:
-        yield critical("beat-leads", f"no beat leads, and there are {facts.schedules} schedules")
-    else:
-        yield note("beat-leads", "no beat leads; there is no schedule either")
-    if facts.lost:
-        command = "notify schedule apply --copy --yes"
-        yield critical(
-            "schedules-lost",
-            f"Redis has lost {facts.lost} schedules; to bring them back: {command}",
-        )
-    else:
-        yield fine("schedules-lost", "none")
-    if facts.quarantined:
-        yield critical("schedules-quarantined", f"{facts.quarantined} schedules are in quarantine")
-    else:
-        yield fine("schedules-quarantined", "none")

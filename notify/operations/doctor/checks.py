@@ -1,22 +1,94 @@
-"""What the doctor looks at, a row for each check, and what it says of it."""
+"""The table of the doctor's checks, and the findings that they produce."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import datetime
 from enum import IntEnum
 from typing import Final
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """``name`` stands for it in JSON, in monitoring and in the runbooks, and stays.
-
-    ``runbook`` is a file of ops/runbooks without its ending; ``why`` says what happens where
-    nothing is done.
-    """
+    """``name`` identifies the check in JSON, monitoring and runbooks, and never changes.
+    ``runbook`` is a file in ops/runbooks, without its suffix. ``impact`` says what happens if
+    nobody acts."""
 
     name: str
     runbook: str
-    why: str
+    impact: str
+
+
+class Severity(IntEnum):
+    """A ``NOTE`` needs no action: something could not be checked, or is good to know."""
+
+    FINE = 0
+    NOTE = 1
+    WARNING = 2
+    CRITICAL = 3
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Finding:
+    """The result of a check. ``message`` is one line without secrets and personal data."""
+
+    check: Check
+    severity: Severity
+    message: str
+
+    def to_dict(self) -> dict[str, str]:
+        severe = self.severity >= Severity.WARNING
+        return {
+            "check": self.check.name,
+            "severity": self.severity.name.lower(),
+            "what": self.message,
+            "why": self.check.impact if severe else "",
+            "runbook": f"ops/runbooks/{self.check.runbook}.md" if severe else "",
+        }
+
+
+def fine(check: str, message: str) -> Finding:
+    return Finding(check=_BY_NAME[check], severity=Severity.FINE, message=message)
+
+
+def note(check: str, message: str) -> Finding:
+    return Finding(check=_BY_NAME[check], severity=Severity.NOTE, message=message)
+
+
+def warning(check: str, message: str) -> Finding:
+    return Finding(check=_BY_NAME[check], severity=Severity.WARNING, message=message)
+
+
+def critical(check: str, message: str) -> Finding:
+    return Finding(check=_BY_NAME[check], severity=Severity.CRITICAL, message=message)
+
+
+def unless_fine(check: str, findings: Iterable[Finding], message: str) -> list[Finding]:
+    """Returns the findings or, if there are none, a fine one with this message."""
+    return [*findings] or [fine(check, message)]
+
+
+def clock_skew(asked: datetime, server_time: datetime, answered: datetime) -> float:
+    """Seconds by which a server's clock is at least ahead of ours; negative if it is behind.
+
+    The server read its clock at some moment between ``asked`` and ``answered``.
+    """
+    if server_time > answered:
+        return (server_time - answered).total_seconds()
+    return min(0.0, (server_time - asked).total_seconds())
+
+
+def check_clock(check: str, server: str, skew: float | None, tolerance: float) -> Finding:
+    if skew is None:
+        return note(check, f"{server} does not say what time it is")
+    if abs(skew) > tolerance:
+        direction = "ahead of" if skew > 0 else "behind"
+        return warning(check, f"{server}'s clock is {abs(skew):.1f} s {direction} this machine's")
+    return fine(check, f"{server}'s clock agrees with this machine's within {tolerance:g} s")
+
+
+def worst(findings: list[Finding]) -> Severity:
+    """The highest severity among the findings."""
+    return max((finding.severity for finding in findings), default=Severity.FINE)
 
 
 ALL_CHECKS: Final = (
@@ -200,68 +272,3 @@ ALL_CHECKS: Final = (
     Check("schedules-quarantined", "schedule-quarantined", "what is in quarantine is not fired"),
 )
 _BY_NAME: Final = {check.name: check for check in ALL_CHECKS}
-
-
-class Severity(IntEnum):
-    """``NOTE``: could not be looked at, or is good to know; nobody must act."""
-
-    FINE = 0
-    NOTE = 1
-    WARNING = 2
-    CRITICAL = 3
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Finding:
-    """``what`` was found, in one line without secrets and personal data."""
-
-    check: Check
-    severity: Severity
-    what: str
-
-    def to_dict(self) -> dict[str, str]:
-        severe = self.severity >= Severity.WARNING
-        return {
-            "check": self.check.name,
-            "severity": self.severity.name.lower(),
-            "what": self.what,
-            "why": self.check.why if severe else "",
-            "runbook": f"ops/runbooks/{self.check.runbook}.md" if severe else "",
-        }
-
-
-def fine(check: str, what: str) -> Finding:
-    return Finding(check=_BY_NAME[check], severity=Severity.FINE, what=what)
-
-
-def note(check: str, what: str) -> Finding:
-    return Finding(check=_BY_NAME[check], severity=Severity.NOTE, what=what)
-
-
-def warning(check: str, what: str) -> Finding:
-    return Finding(check=_BY_NAME[check], severity=Severity.WARNING, what=what)
-
-
-def critical(check: str, what: str) -> Finding:
-    return Finding(check=_BY_NAME[check], severity=Severity.CRITICAL, what=what)
-
-
-def unless_fine(check: str, findings: Iterable[Finding], what: str) -> list[Finding]:
-    """What was found, or that there is nothing."""
-    return [*findings] or [fine(check, what)]
-
-
-def clock(check: str, what: str, skew: float | None, most: float) -> Iterator[Finding]:
-    """Whether another machine's clock agrees with this one's; ``most`` seconds apart is fine."""
-    if skew is None:
-        yield note(check, f"{what} does not say what time it is")
-    elif abs(skew) > most:
-        way = "ahead of" if skew > 0 else "behind"
-        yield warning(check, f"{what}'s clock is {abs(skew):.1f} s {way} this machine's")
-    else:
-        yield fine(check, f"{what}'s clock agrees with this machine's within {most:g} s")
-
-
-def worst(findings: list[Finding]) -> Severity:
-    """Of nothing: fine."""
-    return max((finding.severity for finding in findings), default=Severity.FINE)

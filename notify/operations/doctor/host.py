@@ -1,13 +1,17 @@
-"""This machine: files that hold secrets, limits, units, disks, judged."""
+"""Checks of this machine: files with secrets, the limit on open files, disk, systemd units."""
 
 import os
 import resource
 import stat
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+import subprocess
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
+from notify.config import WORKERS, Settings
+from notify.operations.doctor.archive import sqlite_path
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 
 _OTHERS: Final = stat.S_IRWXO
@@ -15,9 +19,13 @@ _WRITERS: Final = stat.S_IWGRP | stat.S_IWOTH
 _MIB: Final = 1024**2
 _SMALL_DISK: Final = 1024 * _MIB
 _TINY_DISK: Final = 200 * _MIB
-# Connections and files beside those of the sends that are under way.
-_BESIDE: Final = 128
-_RESTARTS: Final = 5
+# Files that a worker has open apart from those of its sends.
+_BASE_FILES: Final = 128
+_MAX_RESTARTS: Final = 5
+_UNIT_KEYS: Final = "Id,LoadState,ActiveState,UnitFileState,NRestarts,NeedDaemonReload"
+_ENABLED: Final = ("enabled", "enabled-runtime", "static", "indirect")
+_SYSTEMD: Final = Path("/run/systemd/system")
+_SYSTEMCTL_SECONDS: Final = 10
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -32,107 +40,152 @@ class UnitState:
     needs_reload: bool = False
 
 
-def secrets(paths: Iterable[Path]) -> Iterator[Finding]:
-    """``paths`` are the configuration's files, the secrets among them by their folder or key."""
-    found, looked = False, 0
+def check(settings: Settings) -> Iterator[Finding]:
+    queues = [channel.queues for channel in settings.channels.values()]
+    largest = max(
+        sum(getattr(each, priority).concurrency for each in queues for priority in own)
+        for own in WORKERS.values()
+    )
+    yield from check_open_files(largest)
+    path = sqlite_path(settings)
+    if path is not None and path.parent.is_dir():
+        yield from check_disk(path.parent)
+    others = ("archiver", "beat", "exporter")
+    names = ["notify.target", *(f"notify-{name}.service" for name in others)]
+    names += _worker_units(settings)
+    yield from check_units(_unit_states(names), names)
+
+
+def check_secrets(paths: Iterable[Path]) -> Iterator[Finding]:
+    """Checks that other accounts can neither read nor change these files."""
+    exposed, checked = False, 0
     for path in paths:
         try:
             mode = path.stat().st_mode
         except OSError:
             continue
-        looked += 1
+        checked += 1
         if mode & _OTHERS:
-            found = True
+            exposed = True
             yield critical(
                 "secrets-modes", f"{path}: mode {stat.S_IMODE(mode):04o}, others may use it"
             )
         elif mode & _WRITERS:
-            found = True
+            exposed = True
             yield warning(
                 "secrets-modes", f"{path}: mode {stat.S_IMODE(mode):04o}, a group may change it"
             )
-    if not looked:
+    if not checked:
         yield note("secrets-modes", "no secret stands in a file")
-    elif not found:
-        yield fine("secrets-modes", f"{looked} secrets are closed to others")
+    elif not exposed:
+        yield fine("secrets-modes", f"{checked} secrets are closed to others")
 
 
-def open_files(concurrency: int) -> Iterator[Finding]:
-    """For the largest worker: for each send that is under way a connection and a file or two, and
-    at most three connections to Redis."""
+def check_open_files(concurrency: int) -> Iterator[Finding]:
+    """Each concurrent send needs a connection, a file or two, and at most three connections to
+    Redis."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = _BESIDE + 6 * concurrency
-    words = f"{soft} files may be open, a worker of {concurrency} sends needs {needed}"
+    needed = _BASE_FILES + 6 * concurrency
+    message = f"{soft} files may be open, a worker of {concurrency} sends needs {needed}"
     enough = soft == resource.RLIM_INFINITY or soft >= needed
-    yield fine("open-files", words) if enough else critical("open-files", words)
+    yield fine("open-files", message) if enough else critical("open-files", message)
 
 
-def disk(directory: Path) -> Iterator[Finding]:
-    """That of an archive in SQLite."""
+def check_disk(directory: Path) -> Iterator[Finding]:
+    """Checks the free space for an archive in SQLite."""
     try:
         free = os.statvfs(directory)
     except OSError as error:
         yield critical("disk", f"{directory}: {error.strerror}")
         return
     octets = free.f_bavail * free.f_frsize
-    words = f"{directory}: {octets / _MIB:.0f} MiB are free"
+    message = f"{directory}: {octets / _MIB:.0f} MiB are free"
     if octets < _TINY_DISK:
-        yield critical("disk", words)
+        yield critical("disk", message)
     elif octets < _SMALL_DISK:
-        yield warning("disk", words)
+        yield warning("disk", message)
     else:
-        yield fine("disk", words)
+        yield fine("disk", message)
 
 
-def units(states: Sequence[UnitState] | None, wanted: Sequence[str]) -> Iterator[Finding]:
-    """``wanted`` are those that run everything of this configuration on one host."""
+def check_units(states: Sequence[UnitState] | None, wanted: Sequence[str]) -> Iterator[Finding]:
+    """``wanted`` names the units that together run the whole configuration on one host."""
     if states is None:
         yield note("units", "not looked at: this machine is not run by systemd")
         return
-    found = [finding for state in states for finding in _unit(state)]
+    found = []
+    for unit in states:
+        if not unit.loaded:
+            continue
+        name = unit.name
+        if unit.active == "failed":
+            found.append(critical("units", f"{name} has failed: systemctl status {name}"))
+        elif unit.active not in ("active", "reloading", "activating"):
+            found.append(warning("units", f"{name} is {unit.active}"))
+        elif unit.restarts > _MAX_RESTARTS:
+            found.append(warning("units", f"{name} was restarted {unit.restarts} times"))
+        if not unit.enabled:
+            message = f"{name} does not start with the machine: it is not enabled"
+            found.append(warning("units", message))
+        if unit.needs_reload:
+            found.append(warning("units", f"{name}: its file has changed: systemctl daemon-reload"))
     missing = set(wanted) - {state.name for state in states if state.loaded}
     if missing:
-        words = ", ".join(sorted(missing))
-        found.append(note("units", f"not installed on this host: {words}"))
-    yield from found
-    if not any(finding.severity for finding in found):
-        yield fine("units", f"{len(states)} units run, and are enabled")
+        found.append(note("units", f"not installed on this host: {', '.join(sorted(missing))}"))
+    yield from found or [fine("units", f"{len(states)} units run, and are enabled")]
 
 
-def _unit(state: UnitState) -> Iterator[Finding]:
-    if not state.loaded:
-        return
-    if state.active == "failed":
-        yield critical("units", f"{state.name} has failed: systemctl status {state.name}")
-    elif state.active not in ("active", "reloading", "activating"):
-        yield warning("units", f"{state.name} is {state.active}")
-    elif state.restarts > _RESTARTS:
-        yield warning("units", f"{state.name} was restarted {state.restarts} times")
-    if not state.enabled:
-        yield warning("units", f"{state.name} does not start with the machine: it is not enabled")
-    if state.needs_reload:
-        yield warning("units", f"{state.name}: its file has changed: systemctl daemon-reload")
+def _worker_units(settings: Settings) -> list[str]:
+    """The worker units to expect: the two shared by all channels. If one of them does not run while
+    some per-channel unit does, one unit for each channel is expected in its place."""
+    units = {
+        f"notify-worker@{worker}.service": [
+            f"notify-worker@{channel}-{worker}.service" for channel in settings.channels
+        ]
+        for worker in WORKERS
+    }
+    states = _unit_states([*units, *chain(*units.values())]) or []
+    running = {unit.name for unit in states if unit.active in ("active", "activating")}
+    return [
+        name
+        for shared, single in units.items()
+        for name in (single if shared not in running and running & {*single} else [shared])
+    ]
+
+
+def _unit_states(names: list[str]) -> list[UnitState] | None:
+    """Asks systemctl; returns None if there is no systemd, or it does not answer."""
+    if not _SYSTEMD.is_dir():
+        return None
+    command = ["systemctl", "show", "--property", _UNIT_KEYS, "--", *names]
+    try:
+        done = subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            timeout=_SYSTEMCTL_SECONDS,
+            check=True,
+            env={**os.environ, "LC_ALL": "C"},
+        )
+    except (OSError, subprocess.SubprocessError):
+        return None
+    return read_units(done.stdout)
 
 
 def read_units(text: str) -> list[UnitState]:
-    """The answer of ``systemctl show`` for several units: blocks of KEY=VALUE."""
-    blocks = [dict(_pairs(block)) for block in text.strip().split("\n\n") if block.strip()]
-    return [_state(block) for block in blocks]
-
-
-def _pairs(block: str) -> Iterator[tuple[str, str]]:
-    for line in block.splitlines():
-        key, _, value = line.partition("=")
-        yield key, value
-
-
-def _state(block: Mapping[str, Any]) -> UnitState:
-    restarts = str(block.get("NRestarts", ""))
-    return UnitState(
-        name=block.get("Id", ""),
-        loaded=block.get("LoadState") == "loaded",
-        active=block.get("ActiveState", ""),
-        enabled=block.get("UnitFileState") in ("enabled", "enabled-runtime", "static", "indirect"),
-        restarts=int(restarts) if restarts.isdecimal() else 0,
-        needs_reload=block.get("NeedDaemonReload") == "yes",
-    )
+    """Parses the output of ``systemctl show``: a block of KEY=VALUE lines for each unit."""
+    units = []
+    for block in filter(str.strip, text.split("\n\n")):
+        values = dict(line.split("=", 1) for line in block.splitlines() if "=" in line)
+        restarts = values.get("NRestarts", "")
+        units.append(
+            UnitState(
+                name=values.get("Id", ""),
+                loaded=values.get("LoadState") == "loaded",
+                active=values.get("ActiveState", ""),
+                enabled=values.get("UnitFileState") in _ENABLED,
+                restarts=int(restarts) if restarts.isdecimal() else 0,
+                needs_reload=values.get("NeedDaemonReload") == "yes",
+            )
+        )
+    return units

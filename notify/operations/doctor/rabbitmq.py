@@ -1,14 +1,24 @@
-"""What RabbitMQ says of itself, judged. Pure: ``asking`` gets the facts."""
+"""Checks of RabbitMQ. ``gather`` asks the server; the checks are pure functions of its answers."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Any, Final
+from urllib.parse import quote, unquote, urlsplit
 
-from notify.broker.topology import DEAD, Topology
+from notify.broker import reach
+from notify.broker.topology import DEAD, Topology, work_queue
+from notify.config import BrokerSettings, Settings
+from notify.config.types import is_loopback
+from notify.delivery import provision
+from notify.delivery.sending import GRACE
+from notify.errors import BrokerUnavailable, BrokerUntrusted
 from notify.operations.doctor.checks import (
     Finding,
-    clock,
+    check_clock,
+    clock_skew,
     critical,
     fine,
     note,
@@ -19,16 +29,24 @@ from notify.operations.doctor.checks import (
 _OLDEST: Final = (3, 10)
 _NEWEST: Final = (4, 3)
 _GIB: Final = 1024**3
-_NEARLY: Final = 0.8
-# What no policy may do to our queues: each of these loses messages, or keeps them from coming.
-_LOSING: Final = ("expires", "message-ttl", "max-length", "max-length-bytes", "max-age")
+_WARN_USAGE: Final = 0.8
+# No policy may set these on our queues: each drops messages or refuses them.
+_HARMFUL_POLICY_KEYS: Final = (
+    "expires",
+    "message-ttl",
+    "max-length",
+    "max-length-bytes",
+    "max-age",
+)
 _DEFAULT_CONSUMER_TIMEOUT: Final = 1800.0
-_CLOCK_SECONDS: Final = 5.0
+_CLOCK_TOLERANCE: Final = 5.0
+# A worker holds a message for at most this long while it waits for a provider.
+_RESERVATION_SECONDS: Final = 5.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RabbitFacts:
-    """As the management API has them; None for what its user may not see."""
+    """The answers of the management API; None where our user may not see something."""
 
     version: tuple[int, ...]
     differences: Sequence[str]
@@ -40,49 +58,102 @@ class RabbitFacts:
     permissions: Mapping[str, str] | None
     user: str
     hosts: Sequence[str]
-    """Those of the AMQP URLs without TLS that are not this machine."""
+    """Remote hosts that are reached without TLS."""
     longest_hold: float
     """Seconds for which a worker may keep a message unacknowledged."""
     skew: float | None
     """Seconds by which its clock is ahead of this one."""
     needs_consumer: frozenset[str] = field(default_factory=frozenset)
     untrusted: Sequence[str] = ()
-    """Why AMQP URLs with TLS are of no use: others have a certificate, or none of ours."""
+    """An error for each AMQP URL whose certificate is not accepted."""
 
 
-def judge(facts: RabbitFacts) -> Iterator[Finding]:
-    yield from _version(facts)
+def gather(settings: Settings) -> RabbitFacts:
+    """Raises ``BrokerUnavailable`` and ``ManagementUnavailable``."""
+    broker = settings.broker
+    reach(broker.urls, timeout=broker.connect_timeout, trusted=broker.ca_file)
+    plan = provision.wanted(settings)
+    urls = [urlsplit(url) for url in broker.urls]
+    user = unquote(urls[0].username or "guest")
+    plaintext_hosts = {url.hostname or "" for url in urls if url.scheme != "amqps"}
+    sends = [channel.send for channel in settings.channels.values()]
+    longest_send = max((max(send.deadline + GRACE, send.lease) for send in sends), default=0.0)
+    with closing(provision.management(settings)) as api:
+        # The clock comes first, because the other requests are slow.
+        asked, server_time, answered = datetime.now(UTC), api.clock(), datetime.now(UTC)
+        return RabbitFacts(
+            version=api.version(),
+            differences=api.differences(plan),
+            alarms=api.alarms(),
+            nodes=api.ask("/nodes") or [],
+            queues=api.ask("/queues/{vhost}") or [],
+            topology=plan,
+            flags=api.ask("/feature-flags"),
+            permissions=api.ask(f"/permissions/{{vhost}}/{quote(user, safe='')}"),
+            user=user,
+            hosts=sorted(host for host in plaintext_hosts if not is_loopback(host)),
+            untrusted=list(certificate_errors(broker)),
+            longest_hold=_RESERVATION_SECONDS + longest_send + 2 * broker.confirm_timeout,
+            skew=None if server_time is None else clock_skew(asked, server_time, answered),
+            needs_consumer=frozenset(
+                {DEAD, *(work_queue(channel, each) for channel, each in settings.queues())}
+            ),
+        )
+
+
+def certificate_errors(broker: BrokerSettings) -> Iterator[str]:
+    """Tries every TLS URL. Clients skip a bad one unnoticed, until the others are down."""
+    for url in broker.urls:
+        if urlsplit(url).scheme == "amqps":
+            try:
+                reach([url], timeout=broker.connect_timeout, trusted=broker.ca_file)
+            except BrokerUntrusted as error:
+                yield str(error)
+            except BrokerUnavailable:
+                continue
+
+
+def check(facts: RabbitFacts) -> Iterator[Finding]:
+    version = f"RabbitMQ {'.'.join(map(str, facts.version))}"
+    if facts.version[:2] < _OLDEST:
+        yield critical("rabbitmq-version", f"{version} is older than 3.10")
+    elif facts.version[:2] > _NEWEST:
+        yield warning("rabbitmq-version", f"{version} is newer than what Notify was tested with")
+    else:
+        yield fine("rabbitmq-version", version)
     different = (critical("rabbitmq-topology", line) for line in facts.differences)
     as_wanted = f"{len(facts.topology.queues)} queues are as they must be"
     yield from unless_fine("rabbitmq-topology", different, as_wanted)
     harmless = "no policy drops or refuses messages"
-    yield from unless_fine("rabbitmq-policies", _policies(facts), harmless)
+    yield from unless_fine("rabbitmq-policies", _check_policies(facts), harmless)
     alarms = (critical("rabbitmq-alarms", alarm) for alarm in facts.alarms)
     yield from unless_fine("rabbitmq-alarms", alarms, "no alarm is in force")
     running = [node for node in facts.nodes if node.get("running")]
-    tight = (warning("rabbitmq-room", line) for node in running for line in _tight(node))
-    yield from unless_fine("rabbitmq-room", tight, "memory, disk and files have room")
-    yield from _flags(facts)
-    yield from _permissions(facts)
+    shortages = (
+        warning("rabbitmq-room", line) for node in running for line in _resource_shortages(node)
+    )
+    yield from unless_fine("rabbitmq-room", shortages, "memory, disk and files have room")
+    yield from _check_feature_flags(facts)
+    yield from _check_permissions(facts)
     short = f"no message is held for longer than {facts.longest_hold:g} s"
-    yield from unless_fine("rabbitmq-consumer-timeout", _timeout(facts), short)
+    yield from unless_fine("rabbitmq-consumer-timeout", _check_consumer_timeout(facts), short)
     complete = "every queue has all its members"
-    yield from unless_fine("rabbitmq-members", _members(facts), complete)
+    yield from unless_fine("rabbitmq-members", _check_members(facts), complete)
     consumed = "every queue has its worker, and the archiver runs"
-    yield from unless_fine("rabbitmq-consumers", _consumers(facts), consumed)
-    yield from clock("clock-rabbitmq", "RabbitMQ", facts.skew, _CLOCK_SECONDS)
+    yield from unless_fine("rabbitmq-consumers", _check_consumers(facts), consumed)
+    yield check_clock("clock-rabbitmq", "RabbitMQ", facts.skew, _CLOCK_TOLERANCE)
     for line in facts.untrusted:
         yield critical("rabbitmq-tls", line)
 
 
-def judge_go_live(facts: RabbitFacts) -> Iterator[Finding]:
+def check_go_live(facts: RabbitFacts) -> Iterator[Finding]:
     running = [node for node in facts.nodes if node.get("running")]
-    words = f"{len(running)} of {len(facts.nodes)} nodes run"
+    message = f"{len(running)} of {len(facts.nodes)} nodes run"
     enough = len(running) >= 3 and len(facts.nodes) % 2 == 1
     yield (
-        fine("rabbitmq-cluster", words)
+        fine("rabbitmq-cluster", message)
         if enough
-        else warning("rabbitmq-cluster", f"{words}; have 3 or 5")
+        else warning("rabbitmq-cluster", f"{message}; have 3 or 5")
     )
     yield (
         critical("rabbitmq-login", "Notify logs in as guest")
@@ -96,48 +167,31 @@ def judge_go_live(facts: RabbitFacts) -> Iterator[Finding]:
     )
 
 
-def _version(facts: RabbitFacts) -> Iterator[Finding]:
-    text = ".".join(map(str, facts.version))
-    if facts.version[:2] < _OLDEST:
-        yield critical("rabbitmq-version", f"RabbitMQ {text} is older than 3.10")
-    elif facts.version[:2] > _NEWEST:
-        yield warning(
-            "rabbitmq-version", f"RabbitMQ {text} is newer than what Notify was tested with"
-        )
-    else:
-        yield fine("rabbitmq-version", f"RabbitMQ {text}")
-
-
-def _policies(facts: RabbitFacts) -> Iterator[Finding]:
-    """Delay queues have a time to live by their arguments, and never by a policy."""
+def _check_policies(facts: RabbitFacts) -> Iterator[Finding]:
+    """Delay queues are no exception: their time to live is an argument, not a policy."""
     for queue in facts.queues:
         policy = queue.get("effective_policy_definition") or {}
-        for key in sorted(policy.keys() & set(_LOSING)):
-            words = f"queue {queue['name']}: a policy sets {key}={policy[key]}"
-            yield critical("rabbitmq-policies", words)
+        for key in sorted(policy.keys() & set(_HARMFUL_POLICY_KEYS)):
+            message = f"queue {queue['name']}: a policy sets {key}={policy[key]}"
+            yield critical("rabbitmq-policies", message)
 
 
-def _tight(node: Mapping[str, Any]) -> Iterator[str]:
+def _resource_shortages(node: Mapping[str, Any]) -> Iterator[str]:
     name = node["name"]
     free, limit = node.get("disk_free"), node.get("disk_free_limit", 0)
     if isinstance(free, int) and free < max(2 * limit, 2 * _GIB):
         yield f"{name}: {free / _GIB:.1f} GiB of its disk are free, stops at {limit / _GIB:.2f}"
-    for used, total, words in (
+    for used_key, total_key, resource in (
         ("mem_used", "mem_limit", "memory limit"),
         ("fd_used", "fd_total", "open files"),
         ("sockets_used", "sockets_total", "sockets"),
     ):
-        share = _share(node.get(used), node.get(total))
-        if share > _NEARLY:
-            yield f"{name}: {share:.0%} of its {words} in use"
+        used, total = node.get(used_key), node.get(total_key)
+        if isinstance(used, int) and isinstance(total, int) and 0 < total * _WARN_USAGE < used:
+            yield f"{name}: {used / total:.0%} of its {resource} in use"
 
 
-def _share(used: Any, total: Any) -> float:
-    known = isinstance(used, int) and isinstance(total, int) and total > 0
-    return used / total if known else 0.0
-
-
-def _flags(facts: RabbitFacts) -> Iterator[Finding]:
+def _check_feature_flags(facts: RabbitFacts) -> Iterator[Finding]:
     if facts.flags is None:
         yield note("rabbitmq-feature-flags", "not looked at: that takes the tag administrator")
         return
@@ -152,7 +206,7 @@ def _flags(facts: RabbitFacts) -> Iterator[Finding]:
         yield fine("rabbitmq-feature-flags", "all stable feature flags are enabled")
 
 
-def _permissions(facts: RabbitFacts) -> Iterator[Finding]:
+def _check_permissions(facts: RabbitFacts) -> Iterator[Finding]:
     if facts.permissions is None:
         yield note("rabbitmq-permissions", "not looked at: that takes the tag administrator")
         return
@@ -179,29 +233,31 @@ def _allows(pattern: str, name: str) -> bool:
         return True
 
 
-def _timeout(facts: RabbitFacts) -> Iterator[Finding]:
-    """Of the server's own setting nobody outside is told; a policy's can be read."""
+def _check_consumer_timeout(facts: RabbitFacts) -> Iterator[Finding]:
+    """Only a policy's timeout can be read; for the server's own, the default is assumed."""
     for queue in facts.queues:
         policy = queue.get("effective_policy_definition") or {}
         seconds = float(policy.get("consumer-timeout", _DEFAULT_CONSUMER_TIMEOUT * 1000)) / 1000
         if seconds <= facts.longest_hold:
-            words = f"{seconds:g} s, and a message may be held for {facts.longest_hold:g} s"
-            words = f"queue {queue['name']}: consumer timeout {words}"
-            yield critical("rabbitmq-consumer-timeout", words)
+            message = f"{seconds:g} s, and a message may be held for {facts.longest_hold:g} s"
+            message = f"queue {queue['name']}: consumer timeout {message}"
+            yield critical("rabbitmq-consumer-timeout", message)
 
 
-def _members(facts: RabbitFacts) -> Iterator[Finding]:
+def _check_members(facts: RabbitFacts) -> Iterator[Finding]:
     for queue in facts.queues:
         members, online = queue.get("members") or [], queue.get("online") or []
         if set(members) - set(online):
-            words = f"queue {queue['name']}: {len(online)} of its {len(members)} members are online"
-            say = warning if len(online) > len(members) / 2 else critical
-            yield say("rabbitmq-members", words)
+            message = (
+                f"queue {queue['name']}: {len(online)} of its {len(members)} members are online"
+            )
+            finding = warning if len(online) > len(members) / 2 else critical
+            yield finding("rabbitmq-members", message)
 
 
-def _consumers(facts: RabbitFacts) -> Iterator[Finding]:
+def _check_consumers(facts: RabbitFacts) -> Iterator[Finding]:
     for queue in facts.queues:
         name = queue["name"]
         if name in facts.needs_consumer and not queue.get("consumers"):
-            words = "the archiver does not run" if name == DEAD else "no worker consumes it"
-            yield critical("rabbitmq-consumers", f"queue {name}: {words}")
+            message = "the archiver does not run" if name == DEAD else "no worker consumes it"
+            yield critical("rabbitmq-consumers", f"queue {name}: {message}")

@@ -1,24 +1,40 @@
-"""What Redis says of itself, judged. Pure: ``asking`` gets the facts."""
+"""Checks of Redis and of the schedules in it. ``gather`` and ``gather_schedules`` ask the server;
+the checks are pure functions of its answers."""
 
+import re
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
+from urllib.parse import urlsplit
 
+from notify.config import Settings
+from notify.config.redisurl import read_sentinel_url, redis_hosts
+from notify.config.types import is_loopback
+from notify.delivery import provision
+from notify.errors import LedgerUnavailable
+from notify.ledger.connection import open_redis, translated
 from notify.operations.doctor.checks import (
     Finding,
-    clock,
+    check_clock,
+    clock_skew,
     critical,
     fine,
     note,
     unless_fine,
     warning,
 )
+from notify.schedules.files import lost
+from notify.schedules.store import Schedules
 
 _OLDEST: Final = (6, 2)
 _WARN_FILL: Final = 0.7
-_FULL: Final = 0.9
-_CLOCK_SECONDS: Final = 1.0
+_CRITICAL_FILL: Final = 0.9
+_CLOCK_TOLERANCE: Final = 1.0
 _LAG_BYTES: Final = 16 * 1024 * 1024
+# Seconds within which another beat has taken over.
+_TAKEOVER_SECONDS: Final = 60.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -32,14 +48,57 @@ class RedisFacts:
     at_risk: int
     skew: float
     unlocked: bool
-    """It takes orders from whoever connects, without a password."""
+    """Redis accepts commands without a password."""
     exposed: bool
     """Reached over a network without a password or without TLS."""
     sentinels: bool = False
-    """They say who the master is."""
+    """The master is found through Sentinel."""
 
 
-def judge(facts: RedisFacts) -> Iterator[Finding]:
+def gather(settings: Settings) -> RedisFacts:
+    """Raises ``LedgerUnavailable``."""
+    with closing(open_redis(settings.redis.url, settings.redis.timeout)) as client:
+        with translated(client):
+            asked = datetime.now(UTC)
+            seconds, micros = client.time()
+            answered = datetime.now(UTC)
+            info: Mapping[str, Any] = client.info()
+        try:
+            with translated(client):
+                config: Mapping[str, str] | None = client.config_get("appendfsync")
+        except LedgerUnavailable:
+            config = None  # Many hosted servers refuse CONFIG.
+    with closing(provision.ledger(settings)) as ledger:
+        at_risk = ledger.health().at_risk
+    url = urlsplit(settings.redis.url)
+    is_local = all(map(is_loopback, redis_hosts(settings.redis.url)))
+    return RedisFacts(
+        version=tuple(map(int, re.findall(r"\d+", str(info.get("redis_version", "0"))))),
+        info=info,
+        config=config,
+        wanted_replicas=settings.redis.replicas,
+        at_risk=at_risk,
+        skew=clock_skew(asked, datetime.fromtimestamp(seconds + micros / 1e6, UTC), answered),
+        unlocked=_allows_anonymous(settings.redis.url, settings.redis.timeout),
+        exposed=not is_local and not (url.password and url.scheme.startswith("rediss")),
+        sentinels=read_sentinel_url(settings.redis.url) is not None,
+    )
+
+
+def _allows_anonymous(url: str, timeout: float) -> bool:
+    """Pings Redis without the URL's credentials."""
+    parts = urlsplit(url)
+    plain = parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()
+    with closing(open_redis(plain, timeout)) as client:
+        try:
+            with translated(client):
+                client.ping()
+        except LedgerUnavailable:
+            return False
+    return True
+
+
+def check(facts: RedisFacts) -> Iterator[Finding]:
     text = ".".join(map(str, facts.version))
     old = facts.version[:2] < _OLDEST
     yield (
@@ -47,18 +106,18 @@ def judge(facts: RedisFacts) -> Iterator[Finding]:
         if old
         else fine("redis-version", f"Redis {text}")
     )
-    yield from _eviction(facts)
+    yield from _check_eviction(facts)
     kept = "the append-only file is on, and written"
-    yield from unless_fine("redis-persistence", _persistence(facts), kept)
-    yield from _memory(facts)
-    yield from _replicas(facts)
+    yield from unless_fine("redis-persistence", _check_persistence(facts), kept)
+    yield from _check_memory(facts)
+    yield from _check_replicas(facts)
     if facts.at_risk:
         yield warning(
             "redis-keys-lost", f"keys were lost; at most {facts.at_risk} later sends were repeats"
         )
     else:
         yield fine("redis-keys-lost", "no key was lost")
-    yield from clock("clock-redis", "Redis", facts.skew, _CLOCK_SECONDS)
+    yield check_clock("clock-redis", "Redis", facts.skew, _CLOCK_TOLERANCE)
     if facts.unlocked:
         yield warning(
             "redis-login", "asks for no password, not even from other accounts of its machine"
@@ -67,12 +126,12 @@ def judge(facts: RedisFacts) -> Iterator[Finding]:
         yield fine("redis-login", "asks for a password")
 
 
-def judge_go_live(facts: RedisFacts) -> Iterator[Finding]:
+def check_go_live(facts: RedisFacts) -> Iterator[Finding]:
     if facts.exposed:
         yield warning("redis-login", "reached over the network without a password or without TLS")
 
 
-def _eviction(facts: RedisFacts) -> Iterator[Finding]:
+def _check_eviction(facts: RedisFacts) -> Iterator[Finding]:
     policy = str(facts.info.get("maxmemory_policy", ""))
     evicted = int(facts.info.get("evicted_keys", 0))
     if policy != "noeviction":
@@ -85,7 +144,7 @@ def _eviction(facts: RedisFacts) -> Iterator[Finding]:
         yield fine("redis-eviction", "maxmemory-policy is noeviction")
 
 
-def _persistence(facts: RedisFacts) -> Iterator[Finding]:
+def _check_persistence(facts: RedisFacts) -> Iterator[Finding]:
     info = facts.info
     if not int(info.get("aof_enabled", 0)):
         yield critical("redis-persistence", "appendonly is off, must be yes")
@@ -102,34 +161,37 @@ def _persistence(facts: RedisFacts) -> Iterator[Finding]:
     if facts.config is None:
         yield note("redis-persistence", "appendfsync not looked at: CONFIG is not allowed")
     elif facts.config.get("appendfsync") == "no":
-        words = "appendfsync is no: a power cut forgets up to 30 s; everysec or always is better"
-        yield warning("redis-persistence", words)
+        message = "appendfsync is no: a power cut forgets up to 30 s; everysec or always is better"
+        yield warning("redis-persistence", message)
 
 
-def _memory(facts: RedisFacts) -> Iterator[Finding]:
+def _check_memory(facts: RedisFacts) -> Iterator[Finding]:
     used, limit = int(facts.info.get("used_memory", 0)), int(facts.info.get("maxmemory", 0))
     megabytes = f"{used / 1024**2:.0f} MB in use"
     if not limit:
-        words = f"{megabytes}; maxmemory is not set: the kernel ends Redis where memory does"
-        yield warning("redis-memory", words)
+        message = f"{megabytes}; maxmemory is not set: the kernel ends Redis where memory does"
+        yield warning("redis-memory", message)
         return
     fill = used / limit
-    words = f"{megabytes}, {fill:.0%} of maxmemory"
-    if fill > _FULL:
-        yield critical("redis-memory", words)
+    message = f"{megabytes}, {fill:.0%} of maxmemory"
+    if fill > _CRITICAL_FILL:
+        yield critical("redis-memory", message)
     elif fill > _WARN_FILL:
-        yield warning("redis-memory", words)
+        yield warning("redis-memory", message)
     else:
-        yield fine("redis-memory", words)
+        yield fine("redis-memory", message)
 
 
-def _replicas(facts: RedisFacts) -> Iterator[Finding]:
+def _check_replicas(facts: RedisFacts) -> Iterator[Finding]:
     info = facts.info
     if info.get("role") not in (None, "master"):
         yield critical("redis-replicas", "redis.url leads to a replica, which takes no writes")
         return
-    found = [value for key, value in info.items() if key.startswith("slave") and _is_replica(value)]
-    online = [replica for replica in found if replica.get("state") == "online"]
+    online = [
+        value
+        for key, value in info.items()
+        if key.startswith("slave") and isinstance(value, Mapping) and value.get("state") == "online"
+    ]
     wanted = facts.wanted_replicas
     if wanted is not None and len(online) < wanted:
         yield critical(
@@ -137,15 +199,65 @@ def _replicas(facts: RedisFacts) -> Iterator[Finding]:
         )
         return
     end = int(info.get("master_repl_offset", 0))
-    late = [end - int(replica.get("offset", end)) for replica in online]
-    if late and max(late) > _LAG_BYTES:
-        yield warning("redis-replicas", f"a replica is {max(late) / 1024**2:.0f} MB behind")
+    lags = [end - int(replica.get("offset", end)) for replica in online]
+    if lags and max(lags) > _LAG_BYTES:
+        yield warning("redis-replicas", f"a replica is {max(lags) / 1024**2:.0f} MB behind")
     elif facts.sentinels and len(online) > 1 and "min_slaves_good_slaves" not in info:
-        words = "min-replicas-to-write is 0: a master that is cut off goes on taking claims"
-        yield note("redis-replicas", words)
+        message = "min-replicas-to-write is 0: a master that is cut off goes on taking claims"
+        yield note("redis-replicas", message)
     else:
         yield fine("redis-replicas", f"{len(online)} replicas online")
 
 
-def _is_replica(value: Any) -> bool:
-    return isinstance(value, Mapping) and "state" in value
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduleFacts:
+    """``behind`` is true if a schedule has been due for longer than a takeover takes. ``lost``
+    counts the schedules that are in this host's last export and not in Redis."""
+
+    schedules: int
+    quarantined: int
+    leader: str
+    behind: bool = False
+    lost: int = 0
+
+
+def gather_schedules(settings: Settings) -> ScheduleFacts:
+    """Raises ``LedgerUnavailable``."""
+    with Schedules(settings) as schedules:
+        counts = schedules.counts()
+        with translated(schedules.redis):
+            holder = schedules.redis.get(f"{schedules.prefix}:lock") or ""
+        behind = schedules.due(datetime.now(UTC) - timedelta(seconds=_TAKEOVER_SECONDS), 1).names
+        return ScheduleFacts(
+            schedules=counts["stored"],
+            quarantined=counts["quarantined"],
+            leader=str(holder).partition(":")[0],
+            behind=bool(behind),
+            lost=lost(schedules),
+        )
+
+
+def check_schedules(facts: ScheduleFacts) -> Iterator[Finding]:
+    if facts.leader and facts.behind:
+        message = (
+            f"{facts.leader} leads, and has not fired what was due {_TAKEOVER_SECONDS:g} s ago"
+        )
+        yield critical("beat-leads", message)
+    elif facts.leader:
+        yield fine("beat-leads", f"{facts.leader} leads; {facts.schedules} schedules")
+    elif facts.schedules:
+        yield critical("beat-leads", f"no beat leads, and there are {facts.schedules} schedules")
+    else:
+        yield note("beat-leads", "no beat leads; there is no schedule either")
+    if facts.lost:
+        command = "notify schedule apply --copy --yes"
+        yield critical(
+            "schedules-lost",
+            f"Redis has lost {facts.lost} schedules; to bring them back: {command}",
+        )
+    else:
+        yield fine("schedules-lost", "none")
+    if facts.quarantined:
+        yield critical("schedules-quarantined", f"{facts.quarantined} schedules are in quarantine")
+    else:
+        yield fine("schedules-quarantined", "none")

@@ -10,16 +10,8 @@ import pytest
 
 from notify.broker import topology
 from notify.config.secretfiles import secret_files
-from notify.operations.doctor import (
-    ALL_CHECKS,
-    Finding,
-    Severity,
-    archive,
-    host,
-    rabbitmq,
-    redis_server,
-    worst,
-)
+from notify.operations.doctor import archive, host, rabbitmq, redis_server
+from notify.operations.doctor.checks import ALL_CHECKS, Finding, Severity, worst
 
 NODE = {
     "name": "rabbit@one",
@@ -81,10 +73,10 @@ def severe(findings: Iterator[Finding]) -> dict[str, str]:
 
 def test_healthy_servers_are_fine_and_every_check_says_so() -> None:
     everything = [
-        *rabbitmq.judge(RABBIT),
-        *rabbitmq.judge_go_live(RABBIT),
-        *redis_server.judge(REDIS),
-        *redis_server.judge_go_live(REDIS),
+        *rabbitmq.check(RABBIT),
+        *rabbitmq.check_go_live(RABBIT),
+        *redis_server.check(REDIS),
+        *redis_server.check_go_live(REDIS),
     ]
     assert {each.severity for each in everything} == {Severity.FINE}
     named = {each.check.name for each in everything}
@@ -134,7 +126,7 @@ def test_healthy_servers_are_fine_and_every_check_says_so() -> None:
     ],
 )
 def test_rabbitmq(changes: dict[str, Any], expected: dict[str, str]) -> None:
-    assert severe(rabbitmq.judge(replace(RABBIT, **changes))) == expected
+    assert severe(rabbitmq.check(replace(RABBIT, **changes))) == expected
 
 
 @pytest.mark.parametrize(
@@ -147,11 +139,11 @@ def test_rabbitmq(changes: dict[str, Any], expected: dict[str, str]) -> None:
     ],
 )
 def test_rabbitmq_before_going_live(changes: dict[str, Any], expected: dict[str, str]) -> None:
-    assert severe(rabbitmq.judge_go_live(replace(RABBIT, **changes))) == expected
+    assert severe(rabbitmq.check_go_live(replace(RABBIT, **changes))) == expected
 
 
 def test_what_the_user_may_not_see_is_said_and_nothing_is_guessed() -> None:
-    found = list(rabbitmq.judge(replace(RABBIT, flags=None, permissions=None, skew=None)))
+    found = list(rabbitmq.check(replace(RABBIT, flags=None, permissions=None, skew=None)))
     noted = {each.check.name for each in found if each.severity is Severity.NOTE}
     assert noted == {"rabbitmq-feature-flags", "rabbitmq-permissions", "clock-rabbitmq"}
     assert severe(iter(found)) == {}
@@ -179,7 +171,7 @@ def test_what_the_user_may_not_see_is_said_and_nothing_is_guessed() -> None:
 )
 def test_redis(info: dict[str, Any], expected: dict[str, str]) -> None:
     facts = replace(REDIS, info={**REDIS.info, **info})
-    assert severe(redis_server.judge(facts)) == expected
+    assert severe(redis_server.check(facts)) == expected
 
 
 @pytest.mark.parametrize(
@@ -195,7 +187,7 @@ def test_redis(info: dict[str, Any], expected: dict[str, str]) -> None:
     ],
 )
 def test_redis_as_configured(changes: dict[str, Any], expected: dict[str, str]) -> None:
-    assert severe(redis_server.judge(replace(REDIS, **changes))) == expected
+    assert severe(redis_server.check(replace(REDIS, **changes))) == expected
 
 
 def test_a_master_that_would_go_on_when_its_sentinels_have_chosen_another() -> None:
@@ -203,8 +195,8 @@ def test_a_master_that_would_go_on_when_its_sentinels_have_chosen_another() -> N
     facts = replace(REDIS, info={**REDIS.info, **replicas}, sentinels=True)
 
     def said(facts: redis_server.RedisFacts) -> str:
-        found = redis_server.judge(facts)
-        return next(each.what for each in found if each.check.name == "redis-replicas")
+        found = redis_server.check(facts)
+        return next(each.message for each in found if each.check.name == "redis-replicas")
 
     assert said(facts).startswith("min-replicas-to-write is 0")
     safe = {**facts.info, "min_slaves_good_slaves": 2}
@@ -212,7 +204,7 @@ def test_a_master_that_would_go_on_when_its_sentinels_have_chosen_another() -> N
 
 
 def test_a_redis_that_anybody_can_reach() -> None:
-    assert severe(redis_server.judge_go_live(replace(REDIS, exposed=True))) == {
+    assert severe(redis_server.check_go_live(replace(REDIS, exposed=True))) == {
         "redis-login": "warning"
     }
 
@@ -235,7 +227,7 @@ ARCHIVE = archive.ArchiveFacts(version=6, newest=6, embedded=False, retention=Tr
 )
 def test_the_archive(changes: dict[str, Any], expected: dict[str, str]) -> None:
     facts = replace(ARCHIVE, **changes)
-    assert severe(archive.judge(facts)) | severe(archive.judge_go_live(facts)) == expected
+    assert severe(archive.check(facts)) | severe(archive.check_go_live(facts)) == expected
 
 
 @pytest.mark.parametrize(
@@ -248,19 +240,19 @@ def test_the_archive(changes: dict[str, Any], expected: dict[str, str]) -> None:
     ],
 )
 def test_schedules(schedules: int, quarantined: int, leader: str, expected: dict[str, str]) -> None:
-    facts = archive.ScheduleFacts(schedules=schedules, quarantined=quarantined, leader=leader)
-    assert severe(archive.judge_schedules(facts)) == expected
+    facts = redis_server.ScheduleFacts(schedules=schedules, quarantined=quarantined, leader=leader)
+    assert severe(redis_server.check_schedules(facts)) == expected
 
 
 def test_what_is_due_and_nobody_looks_at() -> None:
-    facts = archive.ScheduleFacts(schedules=3, quarantined=0, leader="host-a", behind=True)
-    assert severe(archive.judge_schedules(facts)) == {"beat-leads": "critical"}
-    assert severe(archive.judge_schedules(replace(facts, behind=False))) == {}
+    facts = redis_server.ScheduleFacts(schedules=3, quarantined=0, leader="host-a", behind=True)
+    assert severe(redis_server.check_schedules(facts)) == {"beat-leads": "critical"}
+    assert severe(redis_server.check_schedules(replace(facts, behind=False))) == {}
 
 
 def test_schedules_that_redis_has_lost() -> None:
-    facts = archive.ScheduleFacts(schedules=3, quarantined=0, leader="host-a", lost=2)
-    assert severe(archive.judge_schedules(facts)) == {"schedules-lost": "critical"}
+    facts = redis_server.ScheduleFacts(schedules=3, quarantined=0, leader="host-a", lost=2)
+    assert severe(redis_server.check_schedules(facts)) == {"schedules-lost": "critical"}
 
 
 SHOWN = """Id=notify-worker@sms-urgent.service
@@ -286,7 +278,7 @@ ActiveState=inactive
 def test_units() -> None:
     states = host.read_units(SHOWN)
     wanted = [state.name for state in states]
-    found = [(each.severity, each.what) for each in host.units(states, wanted)]
+    found = [(each.severity, each.message) for each in host.check_units(states, wanted)]
     assert found == [
         (
             Severity.CRITICAL,
@@ -306,8 +298,8 @@ def test_units() -> None:
 
 def test_units_that_all_run_and_a_machine_without_systemd() -> None:
     states = host.read_units(SHOWN)[:1]
-    assert worst([*host.units(states, [states[0].name])]) is Severity.FINE
-    assert [each.severity for each in host.units(None, ["notify.target"])] == [Severity.NOTE]
+    assert worst([*host.check_units(states, [states[0].name])]) is Severity.FINE
+    assert [each.severity for each in host.check_units(None, ["notify.target"])] == [Severity.NOTE]
 
 
 @pytest.mark.parametrize(
@@ -319,7 +311,7 @@ def test_files_with_secrets(mode: int, expected: dict[str, str], tmp_path: Path)
     path = tmp_path / "redis-password"
     path.write_text("hunter2")
     path.chmod(mode)
-    assert severe(host.secrets([path, tmp_path / "gone"])) == expected
+    assert severe(host.check_secrets([path, tmp_path / "gone"])) == expected
 
 
 def test_which_files_hold_secrets(tmp_path: Path) -> None:
@@ -347,7 +339,7 @@ def test_which_files_hold_secrets(tmp_path: Path) -> None:
 def test_open_files(concurrency: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("resource.getrlimit", lambda _: (256, 4096))
     expected = {} if concurrency == 8 else {"open-files": "critical"}
-    assert severe(host.open_files(concurrency)) == expected
+    assert severe(host.check_open_files(concurrency)) == expected
 
 
 @pytest.mark.parametrize(
@@ -365,17 +357,17 @@ def test_disk(
         f_bavail, f_frsize = free // 4096, 4096
 
     monkeypatch.setattr("os.statvfs", lambda _: Free)
-    assert severe(host.disk(tmp_path)) == expected
+    assert severe(host.check_disk(tmp_path)) == expected
 
 
 def test_a_directory_that_is_not_there(tmp_path: Path) -> None:
-    assert severe(host.disk(tmp_path / "gone")) == {"disk": "critical"}
+    assert severe(host.check_disk(tmp_path / "gone")) == {"disk": "critical"}
 
 
 def test_every_check_has_a_name_of_its_own_and_says_why() -> None:
     names = [check.name for check in ALL_CHECKS]
     assert len(names) == len(set(names)) > 25
-    assert all(check.why and check.runbook for check in ALL_CHECKS)
+    assert all(check.impact and check.runbook for check in ALL_CHECKS)
 
 
 def test_nothing_at_all_is_fine() -> None:

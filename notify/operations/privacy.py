@@ -1,4 +1,4 @@
-"""One person in everything that Notify keeps: found, handed out, and erased for good."""
+"""Finds, exports and erases the data of one person, wherever Notify keeps any."""
 
 import re
 from collections import Counter
@@ -13,8 +13,8 @@ from notify.delivery import provision
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
 from notify.ledger.suppressions import Suppression
-from notify.operations.deadstory import export_facts
-from notify.operations.privacy.person import Person
+from notify.operations.dead_letters import export_facts
+from notify.operations.person import Person
 from notify.recipients.spelling import digest
 from notify.schedules.store import Entry, Schedules
 
@@ -25,36 +25,37 @@ UNREACHABLE: Final[Mapping[str, str]] = {
     "providers": "gateways and mail servers keep records of their own: ask them",
     "attachments": "files in mails to others are not looked into",
 }
-# Letters that come while the others are erased; whoever gets more is being sent to right now.
-_ROUNDS: Final = 20
+# Letters may arrive during an erasure. After this many rounds, somebody is evidently sending to the
+# person right now.
+_MAX_ROUNDS: Final = 20
 _JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Found:
-    """What there is of a person.
-
-    ``letters`` counts those to them by channel, reason and state; ``mentions`` are others that name
-    them, and ``texts`` rows of the archive's other tables that do. ``schedules`` name them, too.
-    ``records`` are of notifications that the archive knows. ``files`` are what recipients are read
-    from. ``queues`` hold messages for anybody, which nobody can look into: None where RabbitMQ does
-    not say.
-    """
+class PersonReport:
+    """What is stored about a person."""
 
     person: Person
     letters: Mapping[str, Counter[str]]
+    """Dead letters to them, counted by channel, by reason and by state."""
     mentions: Sequence[Mention]
+    """Other dead letters that name them."""
     texts: Mapping[str, int]
+    """Rows that name them in the archive's other tables, by table."""
     schedules: Sequence[Entry]
+    """Schedules that name them, or that could not be searched."""
     records: Sequence[Record]
+    """The ledger's records of their archived notifications."""
     suppression: Suppression | None
     files: Sequence[str]
+    """Recipient files of batches and schedules; these are not searched."""
     queues: Mapping[str, int] | None
+    """Waiting messages by queue, which cannot be searched; None if RabbitMQ does not answer."""
     erasures: Sequence[Erasure]
 
     @property
     def facts(self) -> dict[str, Any]:
-        """Counts by place, for programs; nothing of the person."""
+        """The counts as JSON, without personal data."""
         suppressed = self.suppression
         return {
             "channel": self.person.channel,
@@ -79,9 +80,9 @@ class Found:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Erased:
-    """How much was erased, by place. ``left`` is what somebody has yet to do, with commands;
-    ``shredded``: whether the database's own files are known to hold nothing of it."""
+class ErasureResult:
+    """``counts`` says how much was erased where. ``shredded`` is true if the database's files are
+    known to hold no old bytes of it. ``left`` lists what the operator has yet to do."""
 
     counts: Mapping[str, int]
     shredded: bool
@@ -89,9 +90,10 @@ class Erased:
 
 
 class PersonalData:
-    """The archive, and what is in Redis: ledger, suppressions and schedules.
+    """The stores that hold personal data: the archive, and in Redis the ledger, the suppression
+    list and the schedules.
 
-    Methods raise ``StoreUnavailable`` and ``LedgerUnavailable``. ``archive`` knows of erasures.
+    Methods raise ``StoreUnavailable`` and ``LedgerUnavailable``. ``archive`` has the erasure log.
     """
 
     def __init__(self, settings: Settings) -> None:
@@ -111,7 +113,7 @@ class PersonalData:
         self._redis.close()
         self.archive.close()
 
-    def find(self, person: Person) -> Found:
+    def find(self, person: Person) -> PersonReport:
         """Reads the whole archive, and all schedules."""
         ids: dict[str | None, None] = {}
         letters: dict[str, Counter[str]] = {
@@ -126,7 +128,7 @@ class PersonalData:
         ids |= dict.fromkeys(each.id for each in mentions if each.theirs)
         schedules = list(self._schedules.entries())
         files = {each.schedule.file for each in schedules if each.schedule and each.schedule.file}
-        return Found(
+        return PersonReport(
             person=person,
             letters=letters,
             mentions=mentions,
@@ -139,51 +141,52 @@ class PersonalData:
             ],
             suppression=self._suppressions.get(person.channel, person.recipient),
             files=sorted({*self.archive.files(), *files}),
-            queues=self._queues(person.channel),
+            queues=self._waiting_messages(person.channel),
             erasures=self.archive.erasures(person=person.key),
         )
 
-    def _queues(self, channel: str) -> dict[str, int] | None:
-        """Messages that wait and may be for them; delay queues and the dead are everybody's."""
+    def _waiting_messages(self, channel: str) -> dict[str, int] | None:
+        """Counts the messages in the channel's queues, and in the delay and dead-letter queues,
+        which all channels share."""
         try:
             with closing(provision.management(self._settings)) as api:
-                found = api.queues()
+                queues = api.queues()
         except ManagementUnavailable:
             return None
         others = tuple(f"notify.{name}." for name in self._settings.channels if name != channel)
         counts = {
             name: status.ready + status.unacknowledged + status.held_back
-            for name, status in found.items()
+            for name, status in queues.items()
             if not name.startswith(others)
         }
         return {name: number for name, number in sorted(counts.items()) if number}
 
-    def export(self, found: Found) -> dict[str, Any]:
-        """With the content: what a person may ask for."""
-        records = [asdict(record) for record in found.records]
+    def export(self, report: PersonReport) -> dict[str, Any]:
+        """The report with all content: the answer to a person's request for their data."""
+        records = [asdict(record) for record in report.records]
         for record in records:
             del record["digest"]
-        return found.facts | {
-            "recipient": found.person.recipient,
+        return report.facts | {
+            "recipient": report.person.recipient,
             "dead_letters": [
-                export_facts(row, True) for row in self.archive.letters(found.person.keys)
+                export_facts(row, True) for row in self.archive.letters(report.person.keys)
             ],
             "ledger_records": records,
-            "suppression": found.suppression and asdict(found.suppression),
+            "suppression": report.suppression and asdict(report.suppression),
         }
 
-    def erase(self, found: Found, *, actor: str, mentions: bool = False) -> Erased:
-        """Once more changes nothing. With ``mentions``, letters to others that name the person lose
-        their content too, and cannot be sent again.
+    def erase(self, report: PersonReport, *, actor: str, mentions: bool = False) -> ErasureResult:
+        """Erases the person. A second call changes nothing, or completes a call that raised.
 
-        Where it raises, what was not done is done by the next call.
+        With ``mentions``, letters to others that name the person lose their content too, and cannot
+        be replayed.
         """
-        person, suppressed = found.person, found.suppression
-        theirs = {each.seq: each.id for each in found.mentions if each.theirs}
-        others = [each.seq for each in found.mentions if not each.theirs]
+        person, suppressed = report.person, report.suppression
+        theirs = {each.seq: each.id for each in report.mentions if each.theirs}
+        others = [each.seq for each in report.mentions if not each.theirs]
         schedules = self._remove_schedules(person)
         letters, records = self._erase_letters(person)
-        records += self._forget(theirs.values())
+        records += self._erase_records(theirs.values())
         counts = {
             "schedules": schedules,
             "letters": letters,
@@ -196,7 +199,7 @@ class PersonalData:
         counts |= {f"texts: {name}": number for name, number in texts.items()}
         self._suppressions.erase(person.channel, person.recipient)
         shredded = self.archive.vacuum()
-        if any(counts.values()) or not found.erasures:
+        if any(counts.values()) or not report.erasures:
             self.archive.note_erasure(person.key, actor, letters, counts)
         left = [
             f"schedule {each.name} {schedule_remark(person, each)}"
@@ -208,34 +211,35 @@ class PersonalData:
             left.append(
                 f"{len(others)} letters to others name them ({numbers}): --mentions erases them"
             )
-        return Erased(counts=counts, shredded=shredded, left=left)
+        return ErasureResult(counts=counts, shredded=shredded, left=left)
 
     def _remove_schedules(self, person: Person) -> int:
-        """Those that are to nobody else. What is fired or edited meanwhile is looked at again."""
+        """Removes the schedules that send only to the person. A schedule that is fired or edited
+        meanwhile is read again."""
         removed = 0
         while theirs := [each for each in self._schedules.entries() if _is_only_to(person, each)]:
-            # Without a score there is none.
+            # Writing an entry without a score removes it.
             removed += sum(self._schedules.write(replace(each, score=None) for each in theirs))
         return removed
 
     def _erase_letters(self, person: Person) -> tuple[int, int]:
-        """How many, and how many records of the ledger with them."""
+        """Returns how many letters and how many ledger records were erased."""
         letters = records = 0
-        for _ in range(_ROUNDS):
-            found = {row.seq: row.letter.id for row in self.archive.letters(person.keys)}
-            if not found:
+        for _ in range(_MAX_ROUNDS):
+            ids = {row.seq: row.letter.id for row in self.archive.letters(person.keys)}
+            if not ids:
                 return letters, records
-            # The archive forgets the ids, so that the ledger comes first.
-            records += self._forget(found.values())
-            letters += self.archive.erase(list(found))
+            # The ledger comes first: once the archive is erased, the ids are lost.
+            records += self._erase_records(ids.values())
+            letters += self.archive.erase(list(ids))
         raise StoreUnavailable("letters to this recipient keep arriving: stop sending, then go on")
 
-    def _forget(self, ids: Iterable[str | None]) -> int:
+    def _erase_records(self, ids: Iterable[str | None]) -> int:
         return sum(self._ledger.erase(id) for id in set(ids) if id is not None)
 
 
 def schedule_remark(person: Person, entry: Entry) -> str:
-    """What becomes of a schedule that names them."""
+    """Tells the operator what erasing does with a schedule, or what to do about it."""
     if _is_only_to(person, entry):
         return "is to nobody else: erasing removes it"
     if entry.schedule is None:
@@ -256,7 +260,8 @@ def _may_name(person: Person, entry: Entry) -> bool:
 
 
 def _is_only_to(person: Person, entry: Entry) -> bool:
-    """What is in a file belongs to who wrote that, and would come back from there."""
+    """Whether erasing may remove the schedule. One from a configuration file stays: it belongs to
+    the file's author, and the next ``schedule apply`` would bring it back."""
     schedule = entry.schedule
     if schedule is None or schedule.recipient is None or schedule.origin == "file":
         return False

@@ -1,0 +1,175 @@
+"""``notify exporter``: samples RabbitMQ and Redis for Prometheus, and publishes the heartbeats.
+
+The exporter is a process of its own, apart from those it watches: if the archiver reported on its
+own queue, the numbers would vanish just when they matter.
+"""
+
+import logging
+import signal
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import closing
+from datetime import datetime
+from typing import Final
+
+from notify.broker.management import Management
+from notify.broker.publishcount import open_publisher
+from notify.broker.topology import DEAD, delay_queue, work_queue
+from notify.config import Settings
+from notify.core.notification import PRIORITIES
+from notify.delivery import provision
+from notify.errors import LedgerUnavailable, ManagementUnavailable
+from notify.ledger import Ledger
+from notify.operations.heartbeat import HeartbeatMonitor, Queue
+from notify.operations.queues import queue_reports
+from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.metrics import ExporterMetrics
+from notify.telemetry.reloading import Reloader
+from notify.telemetry.systemd import tell_ready, tell_status, tell_stopping
+
+log = logging.getLogger(__name__)
+_STATUS: Final = "looking at RabbitMQ and Redis"
+_SECTIONS: Final = ("broker", "channels", "log", "metrics", "redis")
+
+
+def run_exporter(settings: Settings) -> int:
+    """Samples and publishes heartbeats until SIGTERM or SIGINT; returns the exit code.
+
+    The exporter starts and runs while servers are down: reporting that is its job.
+    """
+    set_up_logging(settings.log.level, settings.log.format)
+    stop = threading.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+    Reloader(settings, sections=_SECTIONS, then=lambda note: tell_ready(note or _STATUS)).watch()
+    metrics = ExporterMetrics()
+    with (
+        closing(provision.management(settings)) as api,
+        closing(provision.ledger(settings)) as ledger,
+        closing(open_publisher(settings, metrics)) as publisher,
+    ):
+        sampler = Sampler(settings, api, ledger, metrics)
+        heartbeats = HeartbeatMonitor(settings, publisher, ledger, metrics)
+        metrics.serve(settings, "exporter")
+        log.info("ready", extra=event(what="exporter"))
+        tell_ready(_STATUS)
+        next_heartbeat = time.monotonic()
+        while not stop.is_set():
+            consumers = sampler.sample()
+            try:
+                heartbeats.collect()
+                if settings.metrics.heartbeats and time.monotonic() >= next_heartbeat:
+                    next_heartbeat = time.monotonic() + settings.metrics.heartbeat_every
+                    heartbeats.publish(consumers)
+            except LedgerUnavailable:
+                pass  # The sampler logs that.
+            tell_status(_STATUS, alive=True)
+            stop.wait(settings.metrics.look_every)
+    tell_stopping("stopping")
+    log.info("stopped", extra=event(what="exporter"))
+    return 0
+
+
+class Sampler:
+    """Sets the metrics from what RabbitMQ and Redis report. For one thread; raises nothing.
+
+    The metrics of a server that does not answer are cleared: an old number would pass for a new
+    one.
+    """
+
+    def __init__(
+        self, settings: Settings, api: Management, ledger: Ledger, metrics: ExporterMetrics
+    ) -> None:
+        self._settings = settings
+        self._api = api
+        self._ledger = ledger
+        self._metrics = metrics
+        work = [(work_queue(c, p), "work", c, p) for c, p in settings.queues()]
+        delays = [
+            (delay_queue(p, seconds), "delay", "", p)
+            for p in PRIORITIES
+            for seconds in settings.broker.retry_delays
+        ]
+        # Name, role, channel and priority of each queue.
+        self._labels = {each[0]: each for each in [(DEAD, "dead", "", ""), *work, *delays]}
+        self._up: dict[str, bool] = {}
+        self._evicted: int | None = None
+        self._intact_since: datetime | None = None
+
+    def sample(self) -> Mapping[Queue, int]:
+        """Returns the number of consumers of each work queue, as far as it is known."""
+        try:
+            redis_up = self._sample_redis()
+            return self._sample_broker(redis_up)
+        finally:
+            self._metrics.looked.set(time.time())
+
+    def _sample_redis(self) -> bool:
+        """Returns whether Redis answered."""
+        try:
+            health = self._ledger.health()
+        except LedgerUnavailable as error:
+            self._redis_down(error)
+            return False
+        self._log_change("redis", None)
+        metrics, since = self._metrics, health.intact_since
+        metrics.redis_up.set(1)
+        metrics.redis_used.set(health.used_bytes)
+        metrics.redis_limit.set(health.limit_bytes)
+        metrics.redis_keys.set(health.keys)
+        metrics.redis_replicas.set(health.replicas)
+        metrics.intact_since.set(since.timestamp() if since else 0)
+        metrics.at_risk.set(health.at_risk)
+        if self._intact_since is not None and since != self._intact_since:
+            metrics.losses.inc()
+        if self._evicted is not None:
+            metrics.redis_evicted.inc(max(0, health.evicted - self._evicted))
+        self._intact_since, self._evicted = since, health.evicted
+        return True
+
+    def _sample_broker(self, redis_up: bool) -> Mapping[Queue, int]:
+        metrics = self._metrics
+        try:
+            queues = queue_reports(self._settings, self._api, self._ledger if redis_up else None)
+            alarms = self._api.node_alarms()
+        except ManagementUnavailable as error:
+            self._log_change("rabbitmq", error)
+            metrics.broker_up.set(0)
+            for gauge in (metrics.messages, metrics.consumers, metrics.missing, metrics.oldest):
+                gauge.clear()
+            metrics.alarms.clear()
+            return {}
+        except LedgerUnavailable as error:
+            self._redis_down(error)
+            return {}
+        self._log_change("rabbitmq", None)
+        metrics.broker_up.set(1)
+        metrics.alarms.clear()
+        for (node, kind), in_force in alarms.items():
+            metrics.alarms.labels(node, kind).set(in_force)
+        for queue in queues:
+            labels = self._labels[queue.name]
+            metrics.messages.labels(*labels, "ready").set(queue.ready)
+            metrics.messages.labels(*labels, "unacknowledged").set(queue.unacknowledged)
+            metrics.messages.labels(*labels, "held_back").set(queue.held_back)
+            metrics.consumers.labels(*labels).set(queue.consumers)
+            metrics.missing.labels(*labels).set(not queue.exists)
+            if redis_up and (queue.oldest_at_most is not None or not queue.ready):
+                metrics.oldest.labels(*labels).set(queue.oldest_at_most or 0.0)
+        work = {work_queue(*pair): pair for pair in self._settings.queues()}
+        return {work[queue.name]: queue.consumers for queue in queues if queue.name in work}
+
+    def _log_change(self, server: str, error: Exception | None) -> None:
+        """Logs once when a server stops answering, and once when it answers again."""
+        if self._up.get(server, True) is not (error is None):
+            if error is None:
+                log.info("answers again", extra=event(server=server))
+            else:
+                log.warning("does not answer", extra=event(server=server, problem=str(error)))
+        self._up[server] = error is None
+
+    def _redis_down(self, error: LedgerUnavailable) -> None:
+        self._log_change("redis", error)
+        self._metrics.redis_up.set(0)
+        self._metrics.oldest.clear()

@@ -1,0 +1,83 @@
+"""Heartbeats: notifications that pass every step except the send, so that silence is a fault.
+
+The exporter publishes one to every queue each minute. The worker reserves a provider, claims the
+heartbeat, releases the reservation and records a result, which the exporter finds in the ledger. A
+heartbeat is never sent or archived, and counts neither as a notification nor against a limit.
+"""
+
+import logging
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import Final
+
+from notify.broker import Publisher
+from notify.broker.publishcount import outcome
+from notify.broker.topology import straight
+from notify.config import Settings
+from notify.core.heartbeat import KEPT, heartbeat
+from notify.core.message import encode
+from notify.errors import NotifyError
+from notify.ledger import Ledger
+from notify.telemetry.logs import event
+from notify.telemetry.metrics import ExporterMetrics
+
+log = logging.getLogger(__name__)
+
+Queue = tuple[str, str]
+"""Channel and priority."""
+# Short, because the same thread has to sample the servers.
+_CONFIRM_TIMEOUT: Final = 3.0
+
+
+class HeartbeatMonitor:
+    """Publishes the heartbeats of all queues and measures how long they take. For one thread."""
+
+    def __init__(
+        self, settings: Settings, publisher: Publisher, ledger: Ledger, metrics: ExporterMetrics
+    ) -> None:
+        self._queues = tuple(settings.queues())
+        self._publisher = publisher
+        self._ledger = ledger
+        self._metrics = metrics
+        self._every = settings.metrics.heartbeat_every
+        self._pending: dict[str, tuple[Queue, datetime]] = {}
+        for queue in self._queues:
+            metrics.heartbeat_success.labels(*queue)
+
+    def publish(self, consumers: Mapping[Queue, int]) -> None:
+        """Publishes a heartbeat to each queue, except those known to have no consumer: there they
+        would pile up and show nothing new.
+
+        Raises ``LedgerUnavailable``: without Redis no worker would take them.
+        """
+        now = self._ledger.now()
+        for queue in self._queues:
+            if not consumers.get(queue, 1):
+                self._metrics.heartbeats_sent.labels(*queue, "no_consumer").inc()
+                continue
+            envelope = heartbeat(*queue, now, self._every)
+            try:
+                self._publisher.publish(
+                    *straight(encode(envelope, now=now)), timeout=_CONFIRM_TIMEOUT
+                )
+            except NotifyError as error:
+                fields = event(queue=".".join(queue), why=str(error))
+                log.warning("heartbeat not published", extra=fields)
+                self._metrics.heartbeats_sent.labels(*queue, outcome(error)).inc()
+            else:
+                self._pending.setdefault(envelope.notification.id, (queue, now))
+                self._metrics.heartbeats_sent.labels(*queue, outcome(None)).inc()
+
+    def collect(self) -> None:
+        """Measures the heartbeats that workers have recorded, and gives up on those that are too
+        old. Raises ``LedgerUnavailable``."""
+        oldest = self._ledger.now() - timedelta(seconds=KEPT)
+        for id, (queue, published) in list(self._pending.items()):
+            record = self._ledger.record(id)
+            if record is not None and record.state == "sent":
+                seconds = max(0.0, (record.changed_at - published).total_seconds())
+                self._metrics.heartbeat_seconds.labels(*queue).observe(seconds)
+                self._metrics.heartbeat_success.labels(*queue).set(record.changed_at.timestamp())
+                del self._pending[id]
+            elif published <= oldest:
+                del self._pending[id]

@@ -1,0 +1,116 @@
+"""Recognises one recipient in any text, however the number, address or URL is spelt. Pure."""
+
+import re
+import unicodedata
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import urlsplit
+
+from notify.core.recipients import RECIPIENT_CHECKS, channel_of, read_recipient
+from notify.errors import InvalidInput, InvalidNotification
+from notify.recipients import phones
+from notify.recipients.spelling import canonical, digest
+
+ERASED: Final = "[erased]"
+# Separators between the digits of a number: too few to join two numbers into one.
+_SEPARATORS: Final = r"[ \u00a0().\-/]{0,3}"
+_DROP_SEPARATORS: Final = dict.fromkeys(map(ord, " \u00a0().-/"))
+# The last digits of a number are the same with any country code or dialling prefix.
+_HINT_DIGITS: Final = 6
+_WORD: Final = r"[\w.+\-]"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Person:
+    """One recipient of one channel.
+
+    ``patterns`` find the recipient in a text. ``hint`` is a cheap test that comes first: a text
+    without it cannot match. For a number, the hint is looked for with the separators removed.
+    """
+
+    channel: str
+    recipient: str
+    patterns: tuple[re.Pattern[str], ...]
+    hint: str
+
+    @property
+    def key(self) -> str:
+        """The digest by which the archive finds their letters."""
+        return digest(self.channel, self.recipient)
+
+    @property
+    def keys(self) -> list[str]:
+        """``key``, and the digest for letters whose channel is not known."""
+        return [self.key, digest("", self.recipient)]
+
+    def is_in(self, text: str) -> bool:
+        """Whether a text names them, in any spelling."""
+        folded = text if text.isascii() else unicodedata.normalize("NFC", text)
+        number = self.channel == "sms"
+        if self.hint not in (folded.translate(_DROP_SEPARATORS) if number else folded.casefold()):
+            return False
+        return any(pattern.search(folded) for pattern in self.patterns)
+
+    def without(self, text: str) -> str:
+        """The text with each mention of them replaced."""
+        folded = unicodedata.normalize("NFC", text)
+        for pattern in self.patterns:
+            folded = pattern.sub(ERASED, folded)
+        return folded
+
+
+def parse_person(recipient: str, region: str | None = None, channel: str | None = None) -> Person:
+    """Reads a recipient as an operator typed it. ``region`` is assumed for a number without a
+    country code. Raises ``InvalidInput``."""
+    channel = channel or channel_of(recipient)
+    if channel == "sms":
+        try:
+            recipient = phones.normalise(recipient, region).number
+        except InvalidNotification as error:
+            raise InvalidInput(f"recipient: {error.problem}") from None
+    else:
+        recipient = canonical(channel, read_recipient(channel, recipient))
+        problem = RECIPIENT_CHECKS[channel](recipient)
+        if problem:
+            raise InvalidInput(f"recipient: {problem}")
+
+    if channel == "sms":
+        patterns, hint = _number_patterns(recipient), recipient[-_HINT_DIGITS:]
+    elif channel == "email":
+        patterns, hint = _address_patterns(recipient), recipient.rpartition("@")[0]
+    else:
+        patterns, hint = _url_patterns(recipient), urlsplit(recipient).netloc
+    compiled = tuple(re.compile(each, re.IGNORECASE) for each in patterns)
+    return Person(channel=channel, recipient=recipient, patterns=compiled, hint=hint.casefold())
+
+
+def _number_patterns(number: str) -> Iterator[str]:
+    """Matches the international form, after +, 00 or nothing, and the national form."""
+    digits = number.removeprefix("+")
+    yield rf"(?<!\d)(?:\+|00)?{_SEPARATORS.join(digits)}(?!\d)"
+    national = phones.national(number)
+    if len(national) >= 7:
+        yield rf"(?<![\d+]){_SEPARATORS.join(national)}(?!\d)"
+
+
+def _address_patterns(address: str) -> Iterator[str]:
+    """Matches the address unless it is part of a longer one: with the domain in ASCII or Unicode,
+    and with the @ also as URLs and HTML escape it."""
+    local, _, domain = address.rpartition("@")
+    forms = {domain}
+    with suppress(UnicodeError):
+        forms.add(domain.encode("ascii").decode("idna"))
+    for form in forms:
+        at = f"(?:@|%40|{re.escape('&#64;')})"
+        yield rf"(?<!{_WORD}){re.escape(local)}{at}{re.escape(form)}(?![\w\-]|\.\w)"
+
+
+def _url_patterns(url: str) -> Iterator[str]:
+    """Matches the URL unless it is the start of a longer one; punctuation that ends a sentence may
+    follow. Only the path is case-sensitive."""
+    parts = urlsplit(url)
+    origin = f"{parts.scheme}://{parts.netloc}"
+    rest = re.escape(url[len(origin) :]) if url != f"{origin}/" else "/?"
+    yield rf"(?-i:(?i:{re.escape(origin)}){rest})(?!\w|[\-/=&%~+]|[.,:;!?@$*]+[\w/])"

@@ -1,8 +1,14 @@
-"""Many at once: files, what a program has, and dead letters that are sent again.
+"""Many notifications at once, as a batch: resumable, paced, with an outcome for each row.
 
-Each is a batch: resumable, paced, with an outcome for each row. ``engine`` runs it, whatever its
-source is: ``recipient_file``, a program (``publishing``), or dead letters (``replay``, by the rules
-in ``letters``).
+``engine`` runs every batch, and ``store`` keeps its progress. The rows come from a
+``recipient_file``, from a program (``publishing``), or from dead letters (``replay``, by the
+``replay_rules``). ``preview`` checks rows before they are published; ``outcomes`` finds out what
+became of them.
+
+Called by programs (``run_batch``), ``schedules``, ``operations``, ``testing`` and ``cli``.
+
+Touches the archive's database (SQLAlchemy), RabbitMQ and Redis through the rooms that own them,
+recipient files, temporary files, and /proc to see whether a batch's process is alive.
 """
 
 from notify.batches.batch import Batch, Row, check_name

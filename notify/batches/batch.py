@@ -8,25 +8,25 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from notify.core.fieldchecks import MAX_LABELS
 from notify.core.notification import Notification
 from notify.core.origin import check_id
-from notify.errors import InvalidInput, NotifyError, UsageError
+from notify.errors import InvalidInput, InvalidNotification, NotifyError, UsageError
 
 RUNNING: Final = "running"
 PAUSED: Final = "paused"
 CANCELLED: Final = "cancelled"
 PUBLISHED: Final = "published"
-"""RabbitMQ has every row that could be published; not all have their end yet."""
+"""RabbitMQ has every row that could be published; some may still await delivery."""
 FINISHED: Final = "finished"
 """Every published row was delivered, or is in the archive."""
 
 PRIORITY: Final = "bulk"
-"""Of what a batch publishes and nobody said to be urgent: nothing single waits behind it."""
+"""The priority of all rows but urgent ones, so that single sends never wait behind a batch."""
 
-# For so long a process on another machine is believed to live after it last said so.
+# An owner on another machine counts as alive for this long after it last saved its progress.
 LEASE_SECONDS: Final = 60.0
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,95}")
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
@@ -34,11 +34,11 @@ _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Row:
-    """One row of a batch by its number, for a file that of its first line.
+    """One row of a batch. In a file, ``number`` is the line on which the row begins.
 
-    It has a notification or a ``problem``; ``column`` is empty where the row as a whole is wrong.
-    ``written`` is the recipient as the file has it, where it was read as another text. No problem
-    quotes the file. A replay's row is a letter in the archive: it has neither.
+    A row has either a notification or a ``problem``, which never quotes the file; ``column`` is
+    empty if the row as a whole is wrong. A replay's row has neither: its letter is in the archive.
+    ``written`` is the recipient as the file spells it, if normalising changed it.
     """
 
     number: int
@@ -47,6 +47,10 @@ class Row:
     problem: str = ""
     written: str = ""
 
+    @classmethod
+    def invalid(cls, number: int, error: InvalidNotification) -> Self:
+        return cls(number=number, column=error.field, problem=error.problem)
+
     def error(self, name: str) -> InvalidInput:
         column = f"column {self.column}: " if self.column else ""
         return InvalidInput(f"{name}:{self.number}: {column}{self.problem}")
@@ -54,7 +58,7 @@ class Row:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RowResult:
-    """What came of a row: RabbitMQ has it, or there is an ``error``, or it was ``left_out``."""
+    """A row was confirmed by RabbitMQ, unless it has an ``error`` or was ``left_out``."""
 
     number: int
     id: str = ""
@@ -65,31 +69,33 @@ class RowResult:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Batch:
-    """A batch as the archive has it.
-
-    ``source`` says where its rows come from: ``path`` and how the file is read, ``schedule`` and
-    which firing, or ``replay``, the letters that were asked for; nothing where a program has them.
-    ``total`` rows are known once the source was read as a whole; all up to ``cursor`` are over.
-    ``published`` is by channel; ``rejected`` rows were wrong, and ``failed`` ones can be published
-    by running it again. ``repeats`` is how many rows at most were published more than once, because
-    a run was killed: their ids give the copies away. ``corrections`` are personal data that a
-    replay needs until it is over. ``owner`` runs it now.
-    """
+    """A batch as it is stored."""
 
     name: str
     state: str = RUNNING
     source: Mapping[str, Any] = field(default_factory=dict)
+    """Where the rows come from: ``path`` and the file's format, ``schedule`` and the firing, or
+    ``replay`` and its request. Empty if a program supplies the rows."""
     corrections: Mapping[str, str] | None = None
+    """Personal data that a replay needs, kept only until it ends."""
     fingerprint: str = ""
     rate: float = 0.0
     total: int | None = None
+    """The number of rows, once the whole source has been read."""
     cursor: int = 0
+    """Every row up to this number has been dealt with."""
     published: Mapping[str, int] = field(default_factory=dict)
+    """Confirmed rows by channel."""
     rejected: int = 0
+    """Rows that were invalid."""
     failed: int = 0
+    """Rows that could not be published; the next run tries them again."""
     repeats: int = 0
+    """At most this many rows were published twice because a run was killed. Workers recognise the
+    copies by their ids."""
     actor: str = ""
     owner: str | None = None
+    """The process that runs the batch, as ``this_process`` describes it."""
     beat_at: datetime | None = None
     created_at: datetime | None = None
     changed_at: datetime | None = None
@@ -101,7 +107,7 @@ class Batch:
 
     @property
     def is_published(self) -> bool:
-        """Whether there is nothing to go on with, but for rows that failed."""
+        """Whether the last row was reached. Some rows may have failed."""
         return self.state in (PUBLISHED, FINISHED)
 
     @property
@@ -110,51 +116,51 @@ class Batch:
 
     @property
     def running(self) -> str:
-        """Where its process runs, in words; empty where none does."""
-        owner = _read_owner(self.owner)
-        if self.owner is None or not self._owner_lives(owner):
+        """Where the owner runs, in words; empty if there is no living owner."""
+        if self.owner is None:
             return ""
-        return f"on {owner.get('host', 'another host')}, process {owner.get('pid', '?')}"
-
-    def _owner_lives(self, owner: Mapping[str, Any]) -> bool:
+        try:
+            owner = dict(json.loads(self.owner))
+        except (ValueError, TypeError):
+            owner = {}
         if owner.get("machine") and owner["machine"] == _machine():
-            started = _started(owner["pid"])
-            return started is not None and bool(started == owner["started"])
-        silent_for = datetime.now(UTC) - self.beat_at if self.beat_at else None
-        return silent_for is not None and silent_for.total_seconds() < LEASE_SECONDS
+            started = _start_time(owner["pid"])
+            alive = started is not None and started == owner["started"]
+        else:
+            silent_for = datetime.now(UTC) - self.beat_at if self.beat_at else None
+            alive = silent_for is not None and silent_for.total_seconds() < LEASE_SECONDS
+        host, pid = owner.get("host", "another host"), owner.get("pid", "?")
+        return f"on {host}, process {pid}" if alive else ""
+
+    @property
+    def status(self) -> str:
+        """The state, or "interrupted" if the batch should be running and has no living owner."""
+        return "interrupted" if self.state == RUNNING and not self.running else self.state
 
 
 def check_name(name: str) -> None:
-    """Raises ``UsageError`` for what cannot be the beginning of an id."""
+    """Raises ``UsageError`` unless the name can be the prefix of its rows' ids."""
     if not _NAME.fullmatch(name):
         raise UsageError("a batch's name must be 1 to 96 letters, digits, '_' or '-'")
     check_id(f"{name}:1")
 
 
 def labelled(notification: Notification, name: str, value: str) -> Notification:
-    """With a label by which it is found: in the archive, and where its batch is cancelled. What has
-    as many as it may have stays as it is."""
+    """Adds a label by which the archive and a cancellation find the notification, unless it already
+    has as many labels as are allowed."""
     labels = {**notification.labels, name: value}
     return notification.evolve(labels=labels) if len(labels) <= MAX_LABELS else notification
 
 
 def this_process(run: str = "") -> str:
-    """This process in a way that no other one has; ``run`` tells its runs from each other."""
+    """Identifies this process uniquely; ``run`` distinguishes its runs."""
     pid = os.getpid()
-    owner = {"host": socket.gethostname(), "pid": pid, "started": _started(pid), "run": run}
+    owner = {"host": socket.gethostname(), "pid": pid, "started": _start_time(pid), "run": run}
     return json.dumps(owner | {"machine": _machine()})
 
 
-def _read_owner(text: str | None) -> Mapping[str, Any]:
-    try:
-        owner = json.loads(text or "{}")
-    except ValueError:
-        return {}
-    return owner if isinstance(owner, dict) else {}
-
-
 def _machine() -> str:
-    """Where process ids mean the same: one boot of one machine, one namespace."""
+    """Identifies the scope of process ids: one namespace in one boot of one machine."""
     try:
         namespace = Path("/proc/self/ns/pid").readlink()
         return f"{_BOOT.read_text(encoding='ascii').strip()} {namespace}"
@@ -162,7 +168,7 @@ def _machine() -> str:
         return ""
 
 
-def _started(pid: int) -> int | None:
+def _start_time(pid: int) -> int | None:
     """When a process was started, in ticks since the boot; None where there is none."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")

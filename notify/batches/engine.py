@@ -1,8 +1,8 @@
-"""Sends the rows of a batch, a few at a time, and notes how far it has come.
+"""Runs a batch: sends its rows one window at a time, and saves the progress after each.
 
-Whatever is killed, no row is left out, and at most so many are published twice as are under way at
-once; their ids give the copies away. All rows under way are over before the next ones go, so that
-one number, the cursor, says where to go on.
+A window is complete before the next begins, so one number, the cursor, says where to resume. A kill
+therefore loses no row, and at most one window is published twice; workers recognise the copies by
+their ids.
 """
 
 import threading
@@ -24,7 +24,7 @@ from notify.batches.batch import (
     RowResult,
     this_process,
 )
-from notify.batches.store import BatchStore, NotedRow
+from notify.batches.store import BatchStore, StoredRow
 from notify.errors import (
     NotifyError,
     QueueFull,
@@ -38,19 +38,19 @@ TEMPORARY: Final = (QueueFull, Unavailable, Unconfirmed)
 """Errors after which a row is sent again."""
 
 Rows = Callable[[int], Iterator[Row]]
-"""The rows with a number above the given one: numbers grow, and each row is the same each time."""
+"""Yields the rows after a given number. Numbers increase, and a row is the same each time."""
 
 Send = Callable[[Sequence[Row]], Iterator[RowResult]]
-"""Sends rows; one result for each, in any order. What has a ``TEMPORARY`` error comes again, and
-when it raises one, all that has no result yet."""
+"""Sends rows and yields a result for each, in any order. The engine retries a row whose result has
+a ``TEMPORARY`` error and, if such an error is raised, every row without a result."""
 
-# With a rate, so many seconds' worth of rows go at once.
+# With a rate, a window holds this many seconds' worth of rows.
 _BURST: Final = 0.2
-# So often it says that it is still there, and looks whether it is to go on.
-_BEAT: Final = 0.5
+# This often the owner renews its lease, and learns whether the batch was paused or cancelled.
+_SAVE_INTERVAL: Final = 0.5
 _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 15.0
-_MOST_FAILURES: Final = 1000
+_MAX_FAILURES: Final = 1000
 _T = TypeVar("_T")
 
 
@@ -64,43 +64,18 @@ class TooManyFailures(NotifyError):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Options:
-    """How a batch is run: ``watch`` is told of its progress, and once ``stop`` is set, by a signal
-    perhaps, it comes to an end soon, to go on another time. At most ``window`` rows are under way.
-    After ``patience`` seconds in which nothing was confirmed it gives up."""
+    """How a batch is run."""
 
     watch: Callable[[Batch], None] = lambda _: None
+    """Called with the progress after each window."""
     stop: threading.Event = field(default_factory=threading.Event)
+    """Once this is set, the run ends soon and can be resumed later."""
     window: int = 500
+    """The most rows in flight at once."""
     patience: float = 300.0
+    """Seconds without any success after which the run gives up."""
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
-
-
-class Patience:
-    """How long to wait between tries while something is away, and when to give up. Pure.
-
-    There is patience once it has worked, and with a queue that is full: a broker that is not there
-    from the beginning is for whoever started this.
-    """
-
-    def __init__(self, seconds: float, *, worked: bool = False) -> None:
-        self._seconds = seconds
-        self._worked = worked
-        self._since: float | None = None
-        self._next = _FIRST_PAUSE
-
-    def over(self) -> None:
-        """It works."""
-        self._worked, self._since, self._next = True, None, _FIRST_PAUSE
-
-    def pause(self, error: NotifyError, now: float) -> float:
-        """Seconds until the next try, longer each time. Raises ``error`` once that has lasted."""
-        self._since = now if self._since is None else self._since
-        patient = self._worked or isinstance(error, QueueFull)
-        if not patient or now - self._since > self._seconds:
-            raise error
-        pause, self._next = self._next, min(2 * self._next, _LONGEST_PAUSE)
-        return pause
 
 
 def run(
@@ -110,10 +85,10 @@ def run(
     send: Send,
     options: Options | None = None,
 ) -> Batch:
-    """Runs a noted batch until all rows are published, or it is paused, cancelled or stopped.
+    """Runs a stored batch until all rows are published, or it is paused, cancelled or stopped.
 
-    One with nothing left to publish is returned as it is. Raises ``UsageError`` while another
-    process runs it, and what ``Engine.run`` raises.
+    A batch with nothing left to publish is returned unchanged. Raises ``UsageError`` while another
+    process runs the batch, and what ``BatchEngine.run`` raises.
     """
     options = options or Options()
     batch = batches.get(name)
@@ -125,11 +100,11 @@ def run(
         if batch.state == CANCELLED:
             return batch
         raise UsageError(f"batch {name} runs already {batch.running}")
-    Engine(batches, taken, rows, send, options).run()
+    BatchEngine(batches, taken, rows, send, options).run()
     return batches.get(name)
 
 
-class Engine:
+class BatchEngine:
     """Runs one batch that its owner has taken."""
 
     def __init__(
@@ -139,43 +114,47 @@ class Engine:
         self._batches = batches
         self._send = send
         self._options = options
-        self._failing = {row.number for row in batches.noted_rows(batch.name, failed=True)}
-        self._rows = _to_send(rows, batch.cursor, frozenset(self._failing))
+        self._failing = {row.number for row in batches.stored_rows(batch.name, failed=True)}
+        # Rows that failed in an earlier run and rows after the cursor are read in one pass,
+        # because a program's source may be readable only once.
+        retry = frozenset(self._failing)
+        after = min([batch.cursor, *(number - 1 for number in retry)])
+        self._rows = (r for r in rows(after) if r.number > batch.cursor or r.number in retry)
         self._new_failures = 0
         self._state = RUNNING
         self._saved_at = self._next_at = options.clock()
-        self._sending = Patience(options.patience)
-        # The batch has just been taken there.
-        self._saving = Patience(options.patience, worked=True)
+        self._send_backoff = OutageBackoff(options.patience)
+        # The archive has worked: the batch was just taken there.
+        self._save_backoff = OutageBackoff(options.patience, worked=True)
 
     def run(self) -> None:
-        """Leaves the batch in a state that is true.
+        """Sends the rows and releases the batch, whatever happens.
 
-        Raises ``TooManyFailures``, ``LostBatch``, ``Unavailable``, ``PublishError`` and what the
-        rows raise; then the batch can be run again.
+        Raises ``TooManyFailures``, ``LostBatch``, ``Unavailable``, ``PublishError`` and what
+        reading the rows raises. The batch can then be run again.
         """
         try:
             ended = self._send_all()
         except BaseException as error:
             state = PAUSED if isinstance(error, TooManyFailures) else ""
             with suppress(NotifyError):
-                self._batches.leave(self.batch, state)
+                self._batches.release(self.batch, state)
             raise
-        self._patiently(lambda: self._batches.leave(self.batch, PUBLISHED if ended else ""))
+        self._with_retries(lambda: self._batches.release(self.batch, PUBLISHED if ended else ""))
 
     def _send_all(self) -> bool:
-        """Whether it came to the end of the rows."""
-        while self._wanted():
-            rows = self._next_rows()
+        """Returns whether the last row was reached."""
+        while self._should_continue():
+            rows = self._next_window()
             if not rows:
                 return True
             if not self._sleep(self._next_at - self._options.clock()):
                 break
             begun = self._options.clock()
-            results, error = self._send_some(rows)
-            self._note(rows, results, error)
+            results, error = self._send_window(rows)
+            self._record(rows, results, error)
             self._options.watch(self.batch)
-            if error is not None and self._wanted():
+            if error is not None and self._should_continue():
                 raise error
             if self.batch.rate:
                 # A sleep that lasted too long is made up for, a pause is not.
@@ -183,21 +162,21 @@ class Engine:
                 self._next_at = planned + sum(not row.problem for row in rows) / self.batch.rate
         return False
 
-    def _next_rows(self) -> list[Row]:
-        """As many as may be under way at once, or as come within a moment."""
-        begun, rate, most = self._options.clock(), self.batch.rate, self._options.window
+    def _next_window(self) -> list[Row]:
+        """Reads a window of rows, or fewer if the source is slow."""
+        begun, rate, size = self._options.clock(), self.batch.rate, self._options.window
         if rate:
-            most = max(1, min(most, int(rate * _BURST)))
+            size = max(1, min(size, int(rate * _BURST)))
         rows: list[Row] = []
         for row in self._rows:
             rows.append(row)
-            if len(rows) >= most or self._options.clock() - begun > _BEAT:
+            if len(rows) >= size or self._options.clock() - begun > _SAVE_INTERVAL:
                 break
         return rows
 
-    def _send_some(self, rows: Sequence[Row]) -> tuple[list[RowResult], NotifyError | None]:
-        """Sends them again until each has a result; or what there is of results, with the error
-        with which it gave up or was stopped."""
+    def _send_window(self, rows: Sequence[Row]) -> tuple[list[RowResult], NotifyError | None]:
+        """Sends the rows, and retries until each has a result. If the engine gives up or is stopped
+        first, it returns the results so far and the last error."""
         results = [RowResult(number=row.number, left_out=True) for row in rows if row.problem]
         waiting = {row.number: row for row in rows if not row.problem}
         while waiting:
@@ -209,32 +188,38 @@ class Engine:
                     else:
                         del waiting[result.number]
                         results.append(result)
-                        self._sending.over()
+                        self._send_backoff.reset()
             except TEMPORARY as raised:
                 error = raised
             if error is None:
                 break
             try:
-                pause = self._sending.pause(error, self._options.clock())
+                pause = self._send_backoff.pause(error, self._options.clock())
             except TEMPORARY:
                 return results, error
             if not self._sleep(pause):
                 return results, error
         return results, None
 
-    def _note(
+    def _record(
         self, rows: Sequence[Row], results: Sequence[RowResult], gave_up: NotifyError | None
     ) -> None:
-        """Rows without a result are those to begin with next time, or, where others after them
-        have one, failed."""
+        """Counts the results of a window, moves the cursor behind it, and saves both.
+
+        If sending gave up before any row had a result, the cursor stays. If it gave up later, the
+        rows without a result are stored as failed.
+        """
         batch, published, rejected = self.batch, Counter(self.batch.published), 0
         if gave_up is not None:
-            over = {result.number for result in results}
-            if over <= {row.number for row in rows if row.problem}:
+            done = {result.number for result in results}
+            if done <= {row.number for row in rows if row.problem}:
                 return
-            left = [row for row in rows if row.number not in over]
-            results = [*results, *(_unsent(row, gave_up) for row in left)]
-        noted: list[NotedRow] = []
+            results = list(results)
+            for row in rows:
+                if row.number not in done:
+                    id = row.notification.id if row.notification else ""
+                    results.append(RowResult(number=row.number, id=id, error=gave_up))
+        to_store: list[StoredRow] = []
         last_error = ""
         for result in results:
             self._failing.discard(result.number)
@@ -242,13 +227,13 @@ class Engine:
                 self._failing.add(result.number)
                 self._new_failures += gave_up is None
                 last_error = str(result.error)
-                noted.append(NotedRow(number=result.number, id=result.id, error=last_error))
+                to_store.append(StoredRow(number=result.number, id=result.id, error=last_error))
             elif result.left_out:
                 rejected += 1
             else:
                 published[result.channel] += 1
                 if not batch.is_replay and result.id != f"{batch.name}:{result.number}":
-                    noted.append(NotedRow(number=result.number, id=result.id))
+                    to_store.append(StoredRow(number=result.number, id=result.id))
         self.batch = replace(
             batch,
             cursor=max(batch.cursor, rows[-1].number),
@@ -256,58 +241,75 @@ class Engine:
             rejected=batch.rejected + rejected,
             failed=len(self._failing),
         )
-        self._save(noted, [result.number for result in results] if batch.failed else ())
-        if self._new_failures >= _MOST_FAILURES:
+        self._save(to_store, [result.number for result in results] if batch.failed else ())
+        if self._new_failures >= _MAX_FAILURES:
             raise TooManyFailures(
                 f"{self._new_failures} rows could not be published, the last one because:"
                 f" {last_error}; batch {batch.name} is paused"
             )
 
-    def _save(self, noted: Sequence[NotedRow] = (), over: Collection[int] = ()) -> None:
-        """Notes the progress, and learns what others want. Raises ``LostBatch``."""
-        state = self._patiently(lambda: self._batches.save(self.batch, noted, over))
+    def _save(self, to_store: Sequence[StoredRow] = (), done: Collection[int] = ()) -> None:
+        """Saves the progress and reads back the batch's state. Raises ``LostBatch``."""
+        state = self._with_retries(lambda: self._batches.save(self.batch, to_store, done))
         if state is None:
             raise LostBatch
         self._state, self._saved_at = state, self._options.clock()
 
-    def _patiently(self, act: Callable[[], _T]) -> _T:
-        """Waits while the archive is away; raises that when it lasts, or when told to stop."""
+    def _with_retries(self, write: Callable[[], _T]) -> _T:
+        """Retries while the archive is unavailable, until the time limit or a stop."""
         while True:
             try:
-                done = act()
+                result = write()
             except StoreUnavailable as error:
-                again_at = self._options.clock() + self._saving.pause(error, self._options.clock())
+                again_at = self._options.clock() + self._save_backoff.pause(
+                    error, self._options.clock()
+                )
                 while (wait := again_at - self._options.clock()) > 0:
                     if self._options.stop.is_set():
                         raise
-                    self._options.sleep(min(wait, _BEAT))
+                    self._options.sleep(min(wait, _SAVE_INTERVAL))
             else:
-                self._saving.over()
-                return done
+                self._save_backoff.reset()
+                return result
 
-    def _wanted(self) -> bool:
+    def _should_continue(self) -> bool:
         return self._state == RUNNING and not self._options.stop.is_set()
 
     def _sleep(self, seconds: float) -> bool:
-        """Whether it is to go on after that."""
+        """Sleeps while renewing the lease; returns whether the run should continue."""
         until = self._options.clock() + seconds
-        while self._wanted():
+        while self._should_continue():
             now = self._options.clock()
-            if now - self._saved_at >= _BEAT:
+            if now - self._saved_at >= _SAVE_INTERVAL:
                 self._save()
             if now >= until:
                 break
-            self._options.sleep(min(until - now, _BEAT))
-        return self._wanted()
+            self._options.sleep(min(until - now, _SAVE_INTERVAL))
+        return self._should_continue()
 
 
-def _to_send(rows: Rows, cursor: int, failing: Collection[int]) -> Iterator[Row]:
-    """What failed in an earlier run and what comes after the cursor, in one pass: a program's
-    source may be one that can be read only once."""
-    first = min([cursor, *(number - 1 for number in failing)])
-    return (row for row in rows(first) if row.number > cursor or row.number in failing)
+class OutageBackoff:
+    """Exponential backoff while a server is unavailable, with a time limit. Pure.
 
+    Only a server that has worked before, or a full queue, is waited for. A broker that is down from
+    the start is reported at once, while the operator is still watching.
+    """
 
-def _unsent(row: Row, error: NotifyError) -> RowResult:
-    id = row.notification.id if row.notification else ""
-    return RowResult(number=row.number, id=id, error=error)
+    def __init__(self, seconds: float, *, worked: bool = False) -> None:
+        self._seconds = seconds
+        self._worked = worked
+        self._since: float | None = None
+        self._next = _FIRST_PAUSE
+
+    def reset(self) -> None:
+        """Records a success."""
+        self._worked, self._since, self._next = True, None, _FIRST_PAUSE
+
+    def pause(self, error: NotifyError, now: float) -> float:
+        """Returns the seconds until the next try, or raises ``error`` to give up."""
+        self._since = now if self._since is None else self._since
+        patient = self._worked or isinstance(error, QueueFull)
+        if not patient or now - self._since > self._seconds:
+            raise error
+        pause, self._next = self._next, min(2 * self._next, _LONGEST_PAUSE)
+        return pause

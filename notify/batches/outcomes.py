@@ -1,10 +1,10 @@
-"""What became of the rows of a batch after RabbitMQ had them.
+"""What became of the rows of a batch after they were published.
 
-The ledger is asked for their ids, hundreds at a time, and the archive for those that the ledger
-does not have as delivered. That costs a second for each 100,000 rows, and only who asks pays it.
-Counters that each delivery moves would cost every message something and still be wrong: a row may
-be a copy of another, die, be replayed and arrive. Ids are known without the file, because they are
-made of the batch's name and the row's number; of others the batch has noted the id.
+The ledger is asked for the rows' ids, hundreds at a time, and the archive for those that the ledger
+does not have as delivered. That takes a second per 100,000 rows, and only when somebody asks.
+Counters updated by each delivery would slow every message and still be wrong: a row may be a copy
+of another, or die, be replayed and arrive. The ids are known without the file: most consist of the
+batch's name and the row's number, and the others are stored.
 """
 
 from collections import Counter
@@ -15,7 +15,7 @@ from itertools import islice
 from typing import Final, TypeVar
 
 from notify.batches.batch import FINISHED, PUBLISHED, Batch, Row
-from notify.batches.preview import checked
+from notify.batches.preview import prepare_row
 from notify.batches.store import SENT, BatchStore
 from notify.config import Settings
 from notify.core.outcomes import Reason
@@ -34,12 +34,12 @@ NOT_PUBLISHED: Final = "not published"
 NOT_YET: Final = "not yet published"
 NOT_FOUND: Final = "not found"
 _PAGE: Final = 500
-_MOST_NAMED: Final = 20
+_MAX_MISSING: Final = 20
 _T = TypeVar("_T")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Outcome:
+class RowOutcome:
     """``detail`` is why a row is dead, was not published or is wrong."""
 
     number: int
@@ -50,30 +50,28 @@ class Outcome:
 
 @dataclass(kw_only=True, slots=True)
 class Reconciliation:
-    """``counts`` are rows by outcome; ``missing`` are the first of those that were published and
-    that neither the ledger nor the archive knows: they are in a queue still, or were forgotten
-    after their retention."""
+    """``counts`` has the rows by outcome. ``missing`` lists the first published rows that neither
+    ledger nor archive knows: they are still in a queue, or their retention has passed."""
 
     rows: int = 0
     counts: Counter[str] = field(default_factory=Counter)
-    missing: list[Outcome] = field(default_factory=list)
+    missing: list[RowOutcome] = field(default_factory=list)
 
 
-def ends(batch: Batch, batches: BatchStore, ledger: Ledger, settings: Settings) -> Counter[str]:
-    """How many of the published rows were delivered, are dead, cancelled, or of unknown outcome;
-    the others wait in a queue, or for their next attempt.
-
-    A batch whose rows all have their end becomes ``finished``. Raises ``Unavailable``.
-    """
+def count_outcomes(
+    batch: Batch, batches: BatchStore, ledger: Ledger, settings: Settings
+) -> Counter[str]:
+    """Counts the published rows by outcome, and marks the batch ``finished`` if none of them waits
+    in a queue or for a retry. Raises ``Unavailable``."""
     counts: Counter[str] = Counter()
-    for page in _pages(_published(batch, batches)):
-        counts.update(outcome for outcome, _ in _became(page, batches, ledger))
+    for page in _pages(_published_ids(batch, batches)):
+        counts.update(outcome for outcome, _ in _look_up(page, batches, ledger))
     del counts[NOT_FOUND], counts[WAITING]
     waiting = batch.sent - counts.total()
     if waiting > 0:
-        kept = max(channel.send.retention for channel in settings.channels.values())
+        retention = max(channel.send.retention for channel in settings.channels.values())
         published = batch.changed_at or datetime.now(UTC)
-        forgotten = datetime.now(UTC) - published > timedelta(seconds=kept)
+        forgotten = datetime.now(UTC) - published > timedelta(seconds=retention)
         counts[FORGOTTEN if forgotten else WAITING] = waiting
     if not counts[WAITING] and batch.state == PUBLISHED and not batch.failed:
         batches.set_state(batch.name, FINISHED, (PUBLISHED,))
@@ -86,19 +84,19 @@ def reconcile(
     batches: BatchStore,
     ledger: Ledger,
     settings: Settings,
-    each: Callable[[Outcome], None],
+    on_outcome: Callable[[RowOutcome], None],
 ) -> Reconciliation:
-    """Tells ``each`` of every row what became of it; none is kept in memory. Raises
+    """Calls ``on_outcome`` for every row of the source, without keeping the rows in memory. Raises
     ``Unavailable``."""
     begun = batch.created_at or datetime.now(UTC)
-    failures = {row.number: row.error or "" for row in batches.noted_rows(batch.name, failed=True)}
-    found = Reconciliation()
+    failures = {row.number: row.error or "" for row in batches.stored_rows(batch.name, failed=True)}
+    summary = Reconciliation()
     for page in _pages(rows):
         ids = [(row.notification.id, 1) if row.notification else ("", 1) for row in page]
-        for row, (outcome, detail) in zip(page, _became(ids, batches, ledger), strict=True):
+        for row, (outcome, detail) in zip(page, _look_up(ids, batches, ledger), strict=True):
             id = row.notification.id if row.notification else ""
             if outcome == NOT_FOUND:
-                row = checked(row, settings, begun)
+                row = prepare_row(row, settings, begun)
             if row.notification is None:
                 outcome = REJECTED
                 detail = f"{row.column}: {row.problem}" if row.column else row.problem
@@ -106,17 +104,18 @@ def reconcile(
                 outcome, detail = NOT_PUBLISHED, failures[row.number]
             elif outcome == NOT_FOUND and row.number > batch.cursor:
                 outcome = NOT_YET
-            what = Outcome(number=row.number, id=id, outcome=outcome, detail=detail)
-            found.rows += 1
-            found.counts[f"{DEAD}: {detail}" if outcome == DEAD and detail else outcome] += 1
-            if outcome == NOT_FOUND and len(found.missing) < _MOST_NAMED:
-                found.missing.append(what)
-            each(what)
-    return found
+            result = RowOutcome(number=row.number, id=id, outcome=outcome, detail=detail)
+            summary.rows += 1
+            summary.counts[f"{DEAD}: {detail}" if outcome == DEAD and detail else outcome] += 1
+            if outcome == NOT_FOUND and len(summary.missing) < _MAX_MISSING:
+                summary.missing.append(result)
+            on_outcome(result)
+    return summary
 
 
-def _published(batch: Batch, batches: BatchStore) -> Iterator[tuple[str, int]]:
-    """Ids and generations of the rows that may have been published: not every number is a row."""
+def _published_ids(batch: Batch, batches: BatchStore) -> Iterator[tuple[str, int]]:
+    """Yields the id and generation of each row that may have been published. Some ids do not exist,
+    because not every line of a file begins a row."""
     if batch.is_replay:
         after = 0
         while letters := batches.letters(batch.name, after=after, limit=_PAGE):
@@ -127,27 +126,27 @@ def _published(batch: Batch, batches: BatchStore) -> Iterator[tuple[str, int]]:
                 if letter.result == SENT
             )
         return
-    noted = batches.noted_rows(batch.name)
-    special = next(noted, None)
+    stored_rows = batches.stored_rows(batch.name)
+    stored_row = next(stored_rows, None)
     for number in range(1, batch.cursor + 1):
-        if special is None or special.number != number:
+        if stored_row is None or stored_row.number != number:
             yield f"{batch.name}:{number}", 1
         else:
-            if special.error is None:
-                yield special.id, 1
-            special = next(noted, None)
+            if stored_row.error is None:
+                yield stored_row.id, 1
+            stored_row = next(stored_rows, None)
 
 
-def _became(
+def _look_up(
     ids: Iterable[tuple[str, int]], batches: BatchStore, ledger: Ledger
 ) -> Iterator[tuple[str, str]]:
-    """The outcome of each id since that generation, with the reason of a death."""
+    """Yields the outcome of each id since the given generation, and the reason if it died."""
     ids = [*ids]
-    known, _ = ledger.known([id for id, _ in ids])
-    unsettled = {id for id, _ in ids if id not in known or known[id].state != SENT}
-    deaths = batches.last_deaths(unsettled)
+    records, _ = ledger.known([id for id, _ in ids])
+    undelivered = {id for id, _ in ids if id not in records or records[id].state != SENT}
+    deaths = batches.last_deaths(undelivered)
     for id, since in ids:
-        record, (generation, reason) = known.get(id), deaths.get(id, (0, ""))
+        record, (generation, reason) = records.get(id), deaths.get(id, (0, ""))
         if record is not None and record.state == SENT:
             yield DELIVERED, ""
         elif generation >= max(since, record.generation if record else 0):
@@ -157,8 +156,8 @@ def _became(
         elif record is None:
             yield NOT_FOUND, ""
         else:
-            over = {"dead": DEAD, "unknown": UNKNOWN}
-            yield over.get(record.state, WAITING), ""
+            final = {"dead": DEAD, "unknown": UNKNOWN}
+            yield final.get(record.state, WAITING), ""
 
 
 def _pages(items: Iterable[_T]) -> Iterator[list[_T]]:

@@ -19,12 +19,12 @@ from notify.core.segments import count
 from notify.errors import InvalidNotification
 
 _DAY: Final = 86400.0
-_READINGS: Final = 5
+_MOST_CHANGED: Final = 5
 
 
 @dataclass(kw_only=True, slots=True)
-class Load:
-    """What the rows of one channel are together."""
+class ChannelLoad:
+    """The volume of one channel's rows."""
 
     messages: int = 0
     segments: int = 0
@@ -39,12 +39,12 @@ class Load:
             self.bytes += notification.size
 
     def seconds(self, channel: ChannelSettings) -> float | None:
-        """How long its delivery takes at the configured limits; None where none says anything.
+        """Estimates the delivery time at the configured limits; None if there are no limits.
 
-        That is as long as the slowest of the providers takes that share it, where nothing else is
-        under way, nothing fails, and all is of normal priority; a day's cap is counted from now.
+        The slowest of the providers that share the load decides. The estimate assumes no other
+        traffic, no failures, normal priority, and an unused daily cap.
         """
-        # With weights they share; without, the first one has all while it can be used.
+        # Providers with weights share the load; without weights the first one takes it all.
         shares = [(provider.weight or 0.0, provider.limits) for provider in channel.providers]
         total = sum(weight for weight, _ in shares)
         if not total:
@@ -65,20 +65,31 @@ class Load:
 
 
 @dataclass(kw_only=True, slots=True)
-class Preview:
-    """What a source has. ``repeated`` rows name a recipient that an earlier one names on the same
-    channel; ``same_id`` rows have an id that an earlier one has; ``reread`` phone numbers were read
-    as another text than the file has, of which ``readings`` are those that changed most: how much,
-    minus the line, as written, as read. ``first`` is the first row that is wrong."""
+class BatchPreview:
+    """A summary of the rows of a source."""
 
     rows: int = 0
     rejected: int = 0
+    first_rejected: Row | None = None
     repeated: int = 0
+    """Rows with the channel and recipient of an earlier row."""
     same_id: int = 0
-    loads: dict[str, Load] = field(default_factory=dict)
-    reread: int = 0
-    readings: list[tuple[int, int, str, str]] = field(default_factory=list)
-    first: Row | None = None
+    """Rows with the id of an earlier row."""
+    loads: dict[str, ChannelLoad] = field(default_factory=dict)
+    normalised: int = 0
+    """Phone numbers that were changed by normalising."""
+    most_changed: list[tuple[int, int, str, str]] = field(default_factory=list)
+    """A heap of those that changed most: digits changed, negated line, original, result."""
+
+    def add_normalised(self, row: Row, number: str) -> None:
+        before, after = "".join(filter(str.isdigit, row.written)), number.removeprefix("+")
+        pairs = zip(reversed(before), reversed(after), strict=False)
+        common_suffix = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
+        changed = len(before) + len(after) - 2 * common_suffix
+        self.normalised += 1
+        heappush(self.most_changed, (changed, -row.number, row.written, number))
+        if len(self.most_changed) > _MOST_CHANGED:
+            heappop(self.most_changed)
 
 
 def preview(
@@ -86,61 +97,50 @@ def preview(
     settings: Settings,
     *,
     rejected: Callable[[Row], None] = lambda _: None,
-    watch: Callable[[Preview], None] = lambda _: None,
-) -> Preview:
-    """Reads all rows; ``rejected`` is told of each that is wrong.
-
-    Memory is bounded: what must be compared with all others is on disk.
-    """
-    found, now = Preview(), datetime.now(UTC)
-    with closing(Seen()) as seen:
+    watch: Callable[[BatchPreview], None] = lambda _: None,
+) -> BatchPreview:
+    """Checks all rows in bounded memory. Calls ``rejected`` with each invalid row, and ``watch``
+    after every row."""
+    summary, now = BatchPreview(), datetime.now(UTC)
+    with closing(DuplicateDetector()) as seen:
         for row in rows:
-            found.rows += 1
-            row = checked(row, settings, now)
-            ready = row.notification
-            if ready is None:
-                found.rejected += 1
-                found.first = found.first or row
+            summary.rows += 1
+            row = prepare_row(row, settings, now)
+            notification = row.notification
+            if notification is None:
+                summary.rejected += 1
+                summary.first_rejected = summary.first_rejected or row
                 rejected(row)
             else:
-                found.loads.setdefault(ready.channel, Load()).add(ready)
-                found.repeated += seen.before(f"{ready.channel} {ready.recipient}")
-                found.same_id += seen.before(f"id {ready.id}")
-                if ready.channel == "sms" and row.written:
-                    _add_reading(found, row, ready.recipient)
-            watch(found)
-    return found
+                summary.loads.setdefault(notification.channel, ChannelLoad()).add(notification)
+                summary.repeated += seen.is_duplicate(
+                    f"{notification.channel} {notification.recipient}"
+                )
+                summary.same_id += seen.is_duplicate(f"id {notification.id}")
+                if notification.channel == "sms" and row.written:
+                    summary.add_normalised(row, notification.recipient)
+            watch(summary)
+    return summary
 
 
-def checked(row: Row, settings: Settings, now: datetime) -> Row:
-    """As it is to be published, or with what is wrong with it."""
+def prepare_row(row: Row, settings: Settings, now: datetime) -> Row:
+    """Applies the client's checks; returns the row ready to publish, or with its problem."""
     if row.notification is None:
         return row
     try:
         return replace(row, notification=prepare(row.notification, settings, now))
     except InvalidNotification as error:
-        return Row(number=row.number, column=error.field, problem=error.problem)
+        return Row.invalid(row.number, error)
 
 
-def estimate(loads: Mapping[str, Load], settings: Settings) -> dict[str, float | None]:
-    """Seconds for each channel, None where no limit says anything."""
+def estimate(loads: Mapping[str, ChannelLoad], settings: Settings) -> dict[str, float | None]:
+    """The delivery time of each channel in seconds; None for one without limits."""
     return {name: load.seconds(settings.channel(name)) for name, load in loads.items()}
 
 
-def _add_reading(found: Preview, row: Row, recipient: str) -> None:
-    written = "".join(filter(str.isdigit, row.written))
-    read = recipient.removeprefix("+")
-    ends = zip(reversed(written), reversed(read), strict=False)
-    same = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], ends))
-    found.reread += 1
-    changed = len(written) + len(read) - 2 * same
-    heappush(found.readings, (changed, -row.number, row.written, recipient))
-    if len(found.readings) > _READINGS:
-        heappop(found.readings)
-
-
-class Seen:
-    """Which texts came before, as 64 bits of each in a temporary database."""
+class DuplicateDetector:
+    """Recognises texts that it has seen before, by 64-bit hashes in a temporary database on
+    disk."""
 
     def __init__(self) -> None:
         self._database = sqlite3.connect("", isolation_level=None)
@@ -149,7 +149,7 @@ class Seen:
         self._database.execute("CREATE TABLE seen (hash INTEGER PRIMARY KEY)")
         self._database.execute("BEGIN")
 
-    def before(self, text: str) -> bool:
+    def is_duplicate(self, text: str) -> bool:
         hashed = int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), signed=True)
         found = self._database.execute("INSERT OR IGNORE INTO seen VALUES (?)", (hashed,))
         return found.rowcount == 0

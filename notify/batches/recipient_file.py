@@ -1,8 +1,7 @@
-"""Notifications from a file: CSV or JSON Lines, one a row, perhaps compressed.
+"""Reads notifications from a file, one per row: CSV or JSON Lines, optionally in gzip.
 
-Errors name file, line and column, and quote nothing of the file. As in a spreadsheet, capitals in a
-column's name and blanks around a name or value do not matter, and neither do rows and columns in
-which nothing stands.
+Errors name file, line and column, and never quote the content. As in a spreadsheet, the case of a
+column's name, blanks around a name or value, and empty rows and columns do not matter.
 """
 
 import codecs
@@ -41,33 +40,33 @@ COLUMNS: Final = (
 )
 LONGEST_ROW: Final = 1 << 20
 LONGEST_CELL: Final = 1 << 17
-_TOO_MANY: Final = f"has more than {LONGEST_CELL} characters"
+_CELL_TOO_LONG: Final = f"has more than {LONGEST_CELL} characters"
 _LABEL: Final = "label."
 _VARIABLE: Final = "var."
-# What is for people is left as it is, indented perhaps.
+# These cells are not stripped: their text may be indented.
 _VERBATIM: Final = ("body", "html")
-# A first line for Excel, which does not show it.
+# Excel's hidden first line, which declares the delimiter.
 _SEPARATOR: Final = re.compile(r"[\ufeff\"]*sep=([^\w\s\"]|\t)[\"\s,;]*", re.IGNORECASE)
 _NAME: Final = re.compile(r"[A-Za-z_.-]{1,32}")
 _KEY: Final = re.compile(r'"([A-Za-z_]{1,32})"\s*:')
-# Bytes that the encoding does not have arrive as these.
+# Bytes that cannot be decoded become these surrogates.
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
 _OTHER_ENCODING: Final = "has bytes that are not of this encoding; --encoding names another"
 _FIELDS: Final = {each.name for each in fields(Notification)} - {"template_version"}
-_BESIDE_TEMPLATE: Final = frozenset(
+_ALLOWED_WITH_TEMPLATE: Final = frozenset(
     ("id", "channel", "recipient", "priority", "expires_at", "labels", "unsubscribe", "template")
 )
 _CHUNK: Final = 1 << 16
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
-Make = Callable[[dict[str, Any], Mapping[str, Any]], Notification]
-"""A notification from its fields, perhaps ``template``, and the template's variables. Raises
-``InvalidNotification``."""
+NotificationFactory = Callable[[dict[str, Any], Mapping[str, Any]], Notification]
+"""Builds a notification from its fields, which may include ``template``, and the template's
+variables. Raises ``InvalidNotification``."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FileFormat:
-    """Which file, and how it is read: ``defaults`` are cells by column, where a row has none."""
+    """A file and how to read it. ``defaults`` fill empty cells, by column."""
 
     path: str
     encoding: str = ""
@@ -78,33 +77,41 @@ class FileFormat:
 
 
 class RecipientFile:
-    """The rows of a file, which can be read as often as needed.
+    """The rows of a file, which can be read any number of times.
 
-    ``fingerprint`` is of the content and of what else decides what the rows become.
+    ``fingerprint`` covers all that determines the rows: content, encoding, defaults and the
+    template's version.
     """
 
     def __init__(
-        self, form: FileFormat, file: BinaryIO, settings: Settings, templates: Templates
+        self, file_format: FileFormat, file: BinaryIO, settings: Settings, templates: Templates
     ) -> None:
-        """Reads it once. Raises ``InvalidInput`` where it cannot be read, and ``UsageError`` for an
-        encoding that Python does not know."""
-        check_encoding(form.encoding)
-        self.name = "standard input" if form.path == STDIN else form.path
-        self._form = form
+        """Hashes the file. Raises ``InvalidInput`` if it cannot be read, and ``UsageError`` for an
+        unknown encoding."""
+        try:
+            "a".encode(file_format.encoding or "utf-8")
+        except (LookupError, ValueError):
+            raise UsageError("--encoding: is no encoding of text that is known here") from None
+        self.name = "standard input" if file_format.path == STDIN else file_format.path
+        self._format = file_format
         self._file = file
         self._settings = settings
         self._templates = templates
-        self._stamp = self._stamped()
+        self._opened_as = self._size_and_mtime()
         hashed = hashlib.sha256()
-        with self._readable():
+        with self._translate_errors():
             file.seek(0)
             while chunk := file.read(_CHUNK):
                 hashed.update(chunk)
-        template = form.defaults.get("template")
+        template = file_format.defaults.get("template")
         version = templates.get(template).version if template else ""
-        how = [form.encoding, {k: v for k, v in form.defaults.items() if v}, version]
-        if any(how):
-            hashed.update(json.dumps(how, sort_keys=True).encode())
+        options = [
+            file_format.encoding,
+            {k: v for k, v in file_format.defaults.items() if v},
+            version,
+        ]
+        if any(options):
+            hashed.update(json.dumps(options, sort_keys=True).encode())
         self.fingerprint = hashed.hexdigest()
 
     def check_same(self, batch: Batch) -> None:
@@ -113,30 +120,30 @@ class RecipientFile:
             raise InvalidInput(f"{self.name}: it or its template is not what it was")
 
     def rows(self, batch: str, after: int = 0) -> Iterator[Row]:
-        """Those that begin after that line. A row without an id has ``batch:line``.
+        """Yields the rows that begin after line ``after``. A row without an id gets ``batch:line``.
 
-        Raises ``InvalidInput`` where no row can be told from the next, and where the file was
-        changed meanwhile.
+        Raises ``InvalidInput`` if the file cannot be split into rows, or changes while it is read.
         """
-        with self._readable(), os.fdopen(os.dup(self._file.fileno()), "rb") as file:
+        with self._translate_errors(), os.fdopen(os.dup(self._file.fileno()), "rb") as file:
             file.seek(0)
             plain: io.BufferedReader = file
             if file.peek(2)[:2] == b"\x1f\x8b":
                 plain = io.BufferedReader(gzip.GzipFile(fileobj=file), _CHUNK)
             start = plain.peek(_CHUNK)[:_CHUNK]
-            encoding = self._form.encoding or "utf-8-sig"
-            if start.startswith(_UTF_16) and not self._form.encoding:
+            encoding = self._format.encoding or "utf-8-sig"
+            if start.startswith(_UTF_16) and not self._format.encoding:
                 raise InvalidInput(f"{self.name}: is not UTF-8; try --encoding utf-16")
             is_json = start.decode(encoding, errors="ignore").lstrip().startswith("{")
-            read = json_rows if is_json else csv_rows
             with io.TextIOWrapper(plain, encoding, errors="surrogateescape", newline="") as text:
-                yield from read(
-                    _lines(text), self.name, batch, self._make, self._form.defaults, after
-                )
-        if self._stamped() != self._stamp:
+                lines, defaults = _bounded_lines(text), self._format.defaults
+                if is_json:
+                    yield from json_rows(lines, batch, self._build, defaults, after)
+                else:
+                    yield from csv_rows(lines, self.name, batch, self._build, defaults, after)
+        if self._size_and_mtime() != self._opened_as:
             raise InvalidInput(f"{self.name}: was changed while it was read")
 
-    def _make(self, values: dict[str, Any], variables: Mapping[str, Any]) -> Notification:
+    def _build(self, values: dict[str, Any], variables: Mapping[str, Any]) -> Notification:
         channel, written = values.get("channel"), values.get("recipient")
         if isinstance(channel, str) and isinstance(written, str):
             values["recipient"] = recipient(channel, written, self._settings)
@@ -155,16 +162,16 @@ class RecipientFile:
         read = dict(variables) | dict(self._templates.get(template).read(texts))
         return from_template(self._templates, template, read, **values)
 
-    def _stamped(self) -> tuple[int, int]:
+    def _size_and_mtime(self) -> tuple[int, int]:
         stat = os.fstat(self._file.fileno())
         return stat.st_size, stat.st_mtime_ns
 
     @contextmanager
-    def _readable(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except UnicodeError as error:
-            encoding = self._form.encoding or "UTF-8"
+            encoding = self._format.encoding or "UTF-8"
             raise InvalidInput(f"{self.name}: cannot be read as {encoding}") from error
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
             raise InvalidInput(f"{self.name}: is a damaged gzip file") from error
@@ -174,33 +181,24 @@ class RecipientFile:
 
 @contextmanager
 def open_recipient_file(
-    form: FileFormat, stdin: BinaryIO, settings: Settings, templates: Templates
+    file_format: FileFormat, stdin: BinaryIO, settings: Settings, templates: Templates
 ) -> Iterator[RecipientFile]:
-    """What comes through a pipe is kept on disk, without a name there, because it is read more than
-    once. Raises ``InvalidInput`` and ``UsageError``."""
+    """Opens a file, or copies standard input to an unnamed temporary file, because rows are read
+    more than once. Raises ``InvalidInput`` and ``UsageError``."""
+    path = file_format.path
     try:
-        file = TemporaryFile("w+b") if form.path == STDIN else Path(form.path).open("rb")  # noqa: SIM115
+        file = TemporaryFile("w+b") if path == STDIN else Path(path).open("rb")  # noqa: SIM115
     except OSError as error:
-        raise InvalidInput(f"{form.path}: cannot be read: {error.strerror}") from error
+        raise InvalidInput(f"{path}: cannot be read: {error.strerror}") from error
     with file:
-        if form.path == STDIN:
+        if path == STDIN:
             copyfileobj(stdin, file)
             file.flush()
-        yield RecipientFile(form, cast(BinaryIO, file), settings, templates)
-
-
-def check_encoding(name: str) -> None:
-    """Raises ``UsageError`` for an encoding that Python does not know."""
-    try:
-        known = not name or bool("a".encode(name))
-    except (LookupError, ValueError):
-        known = False
-    if not known:
-        raise UsageError("--encoding: is no encoding of text that is known here")
+        yield RecipientFile(file_format, cast(BinaryIO, file), settings, templates)
 
 
 def plain_notification(values: dict[str, Any], variables: Mapping[str, Any]) -> Notification:
-    """A ``Make`` that knows no templates."""
+    """A ``NotificationFactory`` that knows no templates."""
     for name in variables:
         raise InvalidNotification(f"variables.{name}", "needs a template")
     return Notification.from_dict({"v": VERSION} | values)
@@ -210,61 +208,62 @@ def csv_rows(
     lines: Iterable[str],
     name: str,
     batch: str,
-    make: Make = plain_notification,
+    build: NotificationFactory = plain_notification,
     defaults: Mapping[str, str] = MappingProxyType({}),
     after: int = 0,
 ) -> Iterator[Row]:
-    """The rows of CSV text that begin after that line.
+    """Yields the rows of CSV text that begin after line ``after``.
 
-    Its header has the fields of a notification, ``data`` as JSON, ``label.NAME``, and with
-    ``template`` its variables as ``var.NAME``; they are separated by commas, semicolons or tabs.
-    ``name`` is the file's name for errors. Raises ``InvalidInput`` where no row can be told from
-    the next.
+    The header names fields of a notification (``data`` is JSON), ``label.NAME``, and with a
+    ``template`` its variables as ``var.NAME``. The delimiter is a comma, a semicolon or a tab.
+    ``name`` names the file in errors. Raises ``InvalidInput`` if the text cannot be split into
+    rows.
     """
-    # The process's limit is lower than what a row may have; a longer cell is named below.
+    # Python's default limit is lower than ours, and its error does not name the cell.
     csv.field_size_limit(LONGEST_ROW + 1)
-    tape = _Tape(lines)
-    reader = csv.reader(tape, strict=True, delimiter=tape.delimiter, skipinitialspace=True)
-    header = _header(reader, tape, name, defaults)
+    source = _CsvLines(lines)
+    reader = csv.reader(source, strict=True, delimiter=source.delimiter, skipinitialspace=True)
+    header = _read_header(reader, source, name, defaults)
     while True:
-        line = tape.line + 1
+        line = source.line + 1
         try:
             cells = next(reader)
         except StopIteration:
             return
-        except (_TooLong, csv.Error) as error:
-            if tape.line > line:
+        except (_LineTooLong, csv.Error) as error:
+            if source.line > line:
                 problem = "the rest of the file cannot be told into rows"
                 raise InvalidInput(
                     f"{name}:{line}: {error}; {problem}: is a quotation mark missing?"
                 ) from error
             column, problem = "", str(error)
-            if isinstance(error, _TooLong):
-                # Its beginning tells which cell it is.
-                cells = next(csv.reader([tape.last], delimiter=tape.delimiter))
-                column, problem = (
-                    _longest(header, cells),
-                    f"has more than {LONGEST_CELL} characters",
-                )
+            if isinstance(error, _LineTooLong):
+                # The beginning of the line shows which cell is too long.
+                cells = next(csv.reader([source.last], delimiter=source.delimiter))
+                column, problem = _longest_column(header, cells), _CELL_TOO_LONG
             yield Row(number=line, column=column, problem=problem)
             continue
         if line <= after or not any(cell.strip(UNSEEN) for cell in cells):
             continue
         try:
-            filled = {**defaults, **_filled(header, cells, tape.line if tape.line > line else 0)}
-            values, variables = _values(filled)
+            filled = {
+                **defaults,
+                **_cells_by_column(header, cells, source.line if source.line > line else 0),
+            }
+            values, variables = _split_cells(filled)
         except InvalidNotification as error:
-            yield Row(number=line, column=error.field, problem=error.problem)
+            yield Row.invalid(line, error)
         else:
-            yield _row(line, batch, values, variables, make)
+            yield _row(line, batch, values, variables, build)
 
 
-class _TooLong(Exception):
+class _LineTooLong(Exception):
     """A line is longer than a row may be."""
 
 
-class _Tape:
-    """The lines, counted; ``last`` is the one that was read last."""
+class _CsvLines:
+    """Feeds lines to ``csv.reader``: detects the delimiter, counts lines, and keeps the
+    ``last``."""
 
     def __init__(self, lines: Iterable[str]) -> None:
         given = iter(lines)
@@ -272,25 +271,28 @@ class _Tape:
         declared = _SEPARATOR.fullmatch(first)
         if declared:
             first, self.line = next(given, ""), 1
-        # The one that separates most of the names that we know.
-        delimiters = (declared[1] if declared else ",", ",", ";", "\t")
-        self.delimiter = max(delimiters, key=lambda each: _known_names(first.split(each)))
+
+        def known_columns(delimiter: str) -> int:
+            cells = first.split(delimiter)
+            return sum(_is_known(_column(cell.strip(f'"{UNSEEN}'))) for cell in cells)
+
+        self.delimiter = max((declared[1] if declared else ",", ",", ";", "\t"), key=known_columns)
         self._lines = chain([first] if first else [], given)
         self.last = ""
 
-    def __iter__(self) -> "_Tape":
+    def __iter__(self) -> "_CsvLines":
         return self
 
     def __next__(self) -> str:
         self.last = next(self._lines)
         self.line += 1
         if len(self.last) > LONGEST_ROW:
-            raise _TooLong(f"has more than {LONGEST_ROW} characters")
+            raise _LineTooLong(f"has more than {LONGEST_ROW} characters")
         return self.last
 
 
-def _lines(file: TextIO) -> Iterator[str]:
-    """Of one that is longer than a row may be, only the beginning."""
+def _bounded_lines(file: TextIO) -> Iterator[str]:
+    """Yields the file's lines; an overlong one is cut off just beyond the limit."""
     while line := file.readline(LONGEST_ROW + 1):
         rest = line
         while len(rest) >= LONGEST_ROW and not rest.endswith(("\n", "\r")):
@@ -298,27 +300,25 @@ def _lines(file: TextIO) -> Iterator[str]:
         yield line
 
 
-def _known_names(cells: Iterable[str]) -> int:
-    return sum(_is_known(_column(cell.strip(f'"{UNSEEN}'))) for cell in cells)
-
-
 def _is_known(column: str) -> bool:
     return column in COLUMNS or column.startswith((_LABEL, _VARIABLE))
 
 
 def _column(cell: str) -> str:
-    """Its name; that of a label keeps its capitals."""
+    """Normalises a column's name. The name of a label keeps its case."""
     kind, dot, label = cell.strip(UNSEEN).partition(".")
     name = f"{kind}{dot}".lower()
     return f"{name}{label}" if name == _LABEL else f"{name}{label.lower()}"
 
 
-def _header(reader: Any, tape: _Tape, name: str, defaults: Mapping[str, str]) -> list[str]:
-    """The columns' names; an empty one may stand between others, but not at the end."""
+def _read_header(
+    reader: Any, source: _CsvLines, name: str, defaults: Mapping[str, str]
+) -> list[str]:
+    """Reads and checks the column names. Empty names at the end are dropped."""
     try:
         cells = next(reader, None)
-    except (csv.Error, _TooLong) as error:
-        raise InvalidInput(f"{name}:{tape.line}: {error}") from error
+    except (csv.Error, _LineTooLong) as error:
+        raise InvalidInput(f"{name}:{source.line}: {error}") from error
     if not cells:
         raise InvalidInput(f"{name}: is empty; the first line must name the columns")
     header = [_column(cell) for cell in cells]
@@ -327,29 +327,29 @@ def _header(reader: Any, tape: _Tape, name: str, defaults: Mapping[str, str]) ->
     named = [column for column in header if column]
     for number, column in enumerate(header, 1):
         if column and not _is_known(column):
-            # In a file without a header it is somebody's number or text.
+            # If the header is missing, this cell is somebody's number or text.
             shown = repr(column) if _NAME.fullmatch(column) else f"number {number}"
             known = ", ".join(COLUMNS)
-            raise InvalidInput(f"{name}:{tape.line}: unknown column {shown}; known: {known}")
+            raise InvalidInput(f"{name}:{source.line}: unknown column {shown}; known: {known}")
     for column in ("channel", "recipient"):
         if column not in header and column not in defaults:
-            raise InvalidInput(f"{name}:{tape.line}: column {column!r} is missing")
+            raise InvalidInput(f"{name}:{source.line}: column {column!r} is missing")
     if len(set(named)) < len(named):
-        raise InvalidInput(f"{name}:{tape.line}: a column stands there twice")
+        raise InvalidInput(f"{name}:{source.line}: a column stands there twice")
     return header
 
 
-def _longest(header: Sequence[str], cells: Sequence[str]) -> str:
+def _longest_column(header: Sequence[str], cells: Sequence[str]) -> str:
     """The column of the longest cell."""
     number = max(range(len(cells)), key=lambda each: len(cells[each]))
     return header[number] if number < len(header) else f"number {number + 1}"
 
 
-def _filled(header: Sequence[str], cells: list[str], last: int) -> dict[str, str]:
-    """The cells by column in which something stands; ``last`` is the line with which a row of
-    several ends."""
+def _cells_by_column(header: Sequence[str], cells: list[str], last: int) -> dict[str, str]:
+    """Checks a row and returns its non-empty cells by column. ``last`` is the last line of a row
+    that spans several, otherwise 0."""
     if any(len(cell) > LONGEST_CELL for cell in cells):
-        raise InvalidNotification(_longest(header, cells), _TOO_MANY)
+        raise InvalidNotification(_longest_column(header, cells), _CELL_TOO_LONG)
     while len(cells) > len(header) and not cells[-1].strip(UNSEEN):
         cells.pop()
     if len(cells) != len(header):
@@ -368,8 +368,8 @@ def _filled(header: Sequence[str], cells: list[str], last: int) -> dict[str, str
     return filled
 
 
-def _values(filled: Mapping[str, str]) -> tuple[dict[str, Any], dict[str, str]]:
-    """Fields of a notification, and variables of a template."""
+def _split_cells(filled: Mapping[str, str]) -> tuple[dict[str, Any], dict[str, str]]:
+    """Splits cells into the fields of a notification and the variables of a template."""
     labels, variables, values = {}, {}, dict[str, Any]()
     for column, cell in filled.items():
         if column.startswith(_LABEL):
@@ -388,24 +388,23 @@ def _values(filled: Mapping[str, str]) -> tuple[dict[str, Any], dict[str, str]]:
 
 def json_rows(
     lines: Iterable[str],
-    _name: str,
     batch: str,
-    make: Make,
+    build: NotificationFactory,
     defaults: Mapping[str, str],
     after: int = 0,
 ) -> Iterator[Row]:
     """The rows of a JSON Lines file after that line: a notification's fields, or ``template`` and
     its variables in ``var``."""
-    fixed, given = _values(defaults)
-    labels = fixed.pop("labels")
-    fixed |= {"labels": labels} if labels else {}
+    default_values, default_variables = _split_cells(defaults)
+    labels = default_values.pop("labels")
+    default_values |= {"labels": labels} if labels else {}
     for number, line in enumerate(lines, 1):
         if number <= after or not line.strip():
             continue
         try:
-            values = fixed | _object(line)
-            own = values.pop("var", {})
-            if not isinstance(own, dict):
+            values = default_values | _parse_object(line)
+            variables = values.pop("var", {})
+            if not isinstance(variables, dict):
                 raise InvalidNotification("var", "must be an object")
             if values.pop("v", VERSION) != VERSION:
                 raise InvalidNotification("v", f"must be {VERSION}")
@@ -413,17 +412,17 @@ def json_rows(
                 if name not in _FIELDS:
                     shown = name if _KEY.fullmatch(f'"{name}":') else "of another name"
                     raise InvalidNotification(shown, "is not a field of a notification")
-                if "template" in values and name not in _BESIDE_TEMPLATE:
+                if "template" in values and name not in _ALLOWED_WITH_TEMPLATE:
                     raise InvalidNotification(name, "does not go with a template")
         except InvalidNotification as error:
-            yield Row(number=number, column=error.field, problem=error.problem)
+            yield Row.invalid(number, error)
         else:
-            yield _row(number, batch, values, given | own, make)
+            yield _row(number, batch, values, default_variables | variables, build)
 
 
-def _object(line: str) -> dict[str, Any]:
+def _parse_object(line: str) -> dict[str, Any]:
     if len(line) > LONGEST_ROW:
-        # The name whose value seems to be the longest.
+        # Report the key whose value seems to be the longest.
         keys = [*_KEY.finditer(line)]
         ends = [*(key.start() for key in keys[1:]), len(line)]
         lengths = {key[1]: end - key.end() for key, end in zip(keys, ends, strict=True)}
@@ -444,13 +443,17 @@ def _object(line: str) -> dict[str, Any]:
 
 
 def _row(
-    number: int, batch: str, values: dict[str, Any], variables: Mapping[str, Any], make: Make
+    number: int,
+    batch: str,
+    values: dict[str, Any],
+    variables: Mapping[str, Any],
+    build: NotificationFactory,
 ) -> Row:
     written = values.get("recipient")
     try:
-        made = make({"id": f"{batch}:{number}"} | values, variables)
+        notification = build({"id": f"{batch}:{number}"} | values, variables)
     except InvalidNotification as error:
         column = error.field.replace("variables.", _VARIABLE, 1)
         return Row(number=number, column=column, problem=error.problem)
-    same = written == made.recipient
-    return Row(number=number, notification=made, written="" if same else str(written))
+    same = written == notification.recipient
+    return Row(number=number, notification=notification, written="" if same else str(written))

@@ -1,25 +1,23 @@
-"""Dead letters are sent again: each once, under a new generation of its id.
+"""Sends dead letters again: each once, under a new generation of its id.
 
     with open_replays(settings) as replays:
-        order = Order(wanted=Filter(reason="retries_exhausted"), actor="ann", rate=50)
-        plan = replays.plan(order)      # counts; changes nothing
-        done = replays.run(order)       # begins a replay and runs it to its end
+        request = ReplayRequest(wanted=Filter(reason="retries_exhausted"), actor="ann", rate=50)
+        plan = replays.plan(request)  # counts; changes nothing
+        progress = replays.run(request)  # begins a replay and runs it to its end
 
-A replay is a batch whose rows are letters. Each goes through four steps, and a replay that was
-killed between any two of them goes on where it was:
+A replay is a batch whose rows are letters. Each letter goes through four steps, and a replay that
+is killed between any two of them can resume:
 
-1. the replay *takes* it in the archive, as a generation of its id that nobody else can take;
-2. the ledger opens that generation: a second time changes nothing;
-3. RabbitMQ confirms its message: a second one of the same generation is recognised;
-4. the result is noted in the archive.
+1. The replay *takes* the letter in the archive, as a generation that nobody else can take.
+2. The ledger opens that generation. Doing so twice changes nothing.
+3. RabbitMQ confirms the message. Workers recognise a second one of the same generation.
+4. The replay stores the result in the archive.
 """
 
-import hashlib
-import json
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
@@ -29,8 +27,15 @@ from typing import Any, Final
 from notify.archive import ArchivedLetter, Filter, Store
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
 from notify.batches.engine import TEMPORARY, Options, run
-from notify.batches.letters import LeftOut, LetterFacts, Order, judge, read_letter, surely_known
-from notify.batches.preview import Load, Seen, estimate
+from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
+from notify.batches.replay_rules import (
+    LeftOut,
+    LetterVerdict,
+    ReplayRequest,
+    decide_replay,
+    ledger_would_remember,
+    read_letter,
+)
 from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter
 from notify.broker import Outgoing, Publisher
 from notify.broker.publishcount import open_publisher
@@ -43,13 +48,10 @@ from notify.errors import NotifyError, UsageError
 from notify.ledger import REPLAY, Ledger, Replaying
 from notify.ledger.suppression_list import SuppressionList
 from notify.limits import Limits
-from notify.telemetry.logs import mask
 
 _PAGE: Final = 500
-# What of a filter is not shown: a text is private, and where a list is, is not what is in it.
-_PLACES: Final = ("begin", "limit", "offset", "after", "oldest")
-# What the ledger found where it did not open a generation.
-_FOUND: Final = {
+# Why the ledger refused to open a generation, by the state that it found.
+_REFUSALS: Final = {
     "sent": LeftOut.DELIVERED,
     "conflict": LeftOut.CONFLICT,
     "dead": LeftOut.SUPERSEDED,
@@ -59,34 +61,50 @@ _FOUND: Final = {
 
 @dataclass(kw_only=True, slots=True)
 class ReplayPlan:
-    """What a replay would do: ``ready`` of ``matching`` letters would be sent.
-
-    ``others`` are those that wait in other replays, by their names. ``doubtful`` of the ready ones
-    may be second copies, and ``renewed`` ones would be expired without ``expires_in``. ``verdicts``
-    are of letters that were named: id, and what keeps it from being sent with its explanation.
-    ``seconds`` is about how long it takes at the rate and the configured limits; None: nothing
-    limits it.
-    """
+    """What a replay would do: ``ready`` of ``matching`` letters would be sent."""
 
     matching: int = 0
     ready: int = 0
     doubtful: int = 0
+    """Ready letters that may have arrived already."""
     renewed: int = 0
+    """Ready letters that get a new ``expires_at``."""
     reasons: Counter[str] = field(default_factory=Counter)
     channels: Counter[str] = field(default_factory=Counter)
     left_out: Counter[LeftOut] = field(default_factory=Counter)
     others: Counter[str] = field(default_factory=Counter)
-    loads: dict[str, Load] = field(default_factory=dict)
+    """Letters that also wait in other replays, by replay."""
+    loads: dict[str, ChannelLoad] = field(default_factory=dict)
     verdicts: dict[int, tuple[str, LeftOut | None, str]] = field(default_factory=dict)
+    """For letters selected by number: the id, why it is left out, and the explanation."""
     edits: Mapping[str, Any] = field(default_factory=dict)
     seconds: float | None = None
+    """The estimated duration at the rate and the configured limits; None if there are none."""
+
+    def add(self, verdict: LetterVerdict, seen: DuplicateDetector, *, named: bool) -> None:
+        letter, left_out, note = verdict.facts.row.letter, verdict.left_out, verdict.note
+        if left_out is None and seen.is_duplicate(f"id {letter.id}"):
+            left_out, note = LeftOut.SAME_ID, LeftOut.SAME_ID.explanation
+        self.matching += 1
+        if named:
+            self.verdicts[verdict.facts.row.seq] = (letter.id or "", left_out, note)
+        if left_out is not None:
+            self.left_out[left_out] += 1
+            return
+        self.ready += 1
+        self.reasons[letter.reason] += 1
+        self.channels[letter.channel or ""] += 1
+        self.doubtful += verdict.facts.doubtful or verdict.facts.forgotten
+        expires_at = verdict.notification.expires_at
+        before = (letter.notification or {}).get("expires_at")
+        self.renewed += expires_at is not None and before != expires_at.isoformat()
+        self.loads.setdefault(letter.channel or "", ChannelLoad()).add(verdict.notification)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReplayProgress:
-    """A replay as far as it has come. ``results`` are letters by result: ``sent``, ``failed``, a
-    ``LeftOut``, or "" for those whose turn has not come; ``others`` are those that another replay
-    had taken, by its name."""
+    """``results`` counts a replay's letters by result: ``sent``, ``failed``, a ``LeftOut``, or ""
+    for those that wait. ``others`` counts those that another replay had taken, by its name."""
 
     batch: Batch
     results: Mapping[str, int]
@@ -101,27 +119,9 @@ class ReplayProgress:
         return {name: n for name, n in self.results.items() if name not in (SENT, FAILED, "")}
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class LetterVerdict:
-    """What is to be done with a letter: sent, or left out for a reason and a ``note`` that explains
-    it. ``other`` is the replay that has it; ``lost``: this one has taken it, and the ledger may
-    have forgotten that it was published."""
-
-    facts: LetterFacts
-    left_out: LeftOut | None = None
-    note: str = ""
-    other: str | None = None
-    lost: bool = False
-
-    @property
-    def notification(self) -> Notification:
-        assert self.facts.notification is not None
-        return self.facts.notification
-
-
 @contextmanager
 def open_replays(settings: Settings) -> Iterator["Replays"]:
-    """Nothing but the archive is connected to before it is needed. Raises ``StoreUnavailable``."""
+    """Connects to the archive now, and to other servers on demand. Raises ``StoreUnavailable``."""
     with ExitStack() as stack:
         archive = stack.enter_context(closing(Store(settings.archive.url)))
         archive.create()
@@ -138,7 +138,7 @@ def open_replays(settings: Settings) -> Iterator["Replays"]:
 
 @dataclass(frozen=True, kw_only=True)
 class Replays:
-    """Replays of dead letters, with what they need. Safe in threads."""
+    """Plans, runs and resumes replays. Thread-safe."""
 
     settings: Settings
     archive: Store
@@ -148,167 +148,175 @@ class Replays:
     publisher: Publisher
     suppression_list: SuppressionList
 
-    def plan(self, order: Order) -> ReplayPlan:
-        """What it would do, counted in little memory; nothing is changed.
-
-        Raises ``UsageError`` for a wrong order, and ``Unavailable``.
-        """
-        order.check(self.settings)
-        plan = ReplayPlan(edits=order.edits.shown(None, None))
-        rows = self._letters_of(order)
-        with closing(Seen()) as seen:
+    def plan(self, request: ReplayRequest) -> ReplayPlan:
+        """A dry run, in bounded memory. Raises ``UsageError`` and ``Unavailable``."""
+        request.check(self.settings)
+        plan = ReplayPlan(edits=request.edits.describe())
+        rows = self._selected_letters(request)
+        with closing(DuplicateDetector()) as seen:
             while page := list(islice(rows, _PAGE)):
-                _check_corrections(order, plan.matching + len(page))
+                request.check_count(plan.matching + len(page))
                 waiting = self.batches.waiting_in([row.seq for row in page])
                 plan.others.update(name for names in waiting.values() for name in names)
-                for verdict in self._examine(page, order):
-                    _add(plan, verdict, seen, named=not isinstance(order.wanted, Filter))
-        if order.edits.corrections and plan.matching:
-            plan.edits = self._shown_edits(order)
+                for verdict in self._examine(page, request):
+                    plan.add(verdict, seen, named=not isinstance(request.wanted, Filter))
+        if request.edits.corrections and plan.matching:
+            plan.edits = self._describe_edits(request)
         times = [*estimate(plan.loads, self.settings).values()]
-        times.append(plan.ready / order.rate if order.rate else None)
+        times.append(plan.ready / request.rate if request.rate else None)
         plan.seconds = max((time for time in times if time is not None), default=None)
         return plan
 
-    def run(self, order: Order, options: Options | None = None) -> ReplayProgress:
-        """Begins a replay and brings it to its end, or goes on with the one of the same order that
-        was interrupted.
+    def run(self, request: ReplayRequest, options: Options | None = None) -> ReplayProgress:
+        """Runs a new replay to its end, or resumes an interrupted one of the same request.
 
-        Raises ``NotFound`` where nothing matches, ``UsageError``, and ``Unavailable`` or
-        ``PublishError`` when nothing could be done for long: then ``resume`` goes on.
+        Raises ``NotFound`` if no letter matches, and ``UsageError``. Raises ``Unavailable`` or
+        ``PublishError`` after a long outage; ``resume`` then continues.
         """
-        name = self.interrupted(order) or self.begin(order)
+        name = self.interrupted(request) or self.begin(request)
         return self.resume(name, options)
 
-    def begin(self, order: Order) -> str:
-        """Fixes which letters are replayed, and sends none; its name."""
-        order.check(self.settings)
-        name = order.name or f"replay-{datetime.now(UTC):%Y%m%d-%H%M%S}-{token_hex(2)}"
+    def begin(self, request: ReplayRequest) -> str:
+        """Stores a replay with its letters, and returns its name. Sends nothing yet."""
+        request.check(self.settings)
+        name = request.name or f"replay-{datetime.now(UTC):%Y%m%d-%H%M%S}-{token_hex(2)}"
         check_name(name)
-        found = self.batches.find(name)
-        if found is not None:
-            if not found.is_replay or found.fingerprint != fingerprint(order):
-                text = f"there is a batch {name} already, of another order; take another name"
-            elif found.running:
-                text = f"replay {name} runs already {found.running}"
-            elif found.state == PAUSED:
-                text = f"replay {name} is paused: notify batch resume {name}"
+        existing = self.batches.find(name)
+        if existing is not None:
+            if not existing.is_replay or existing.fingerprint != request.fingerprint:
+                message = f"there is a batch {name} already, of another order; take another name"
+            elif existing.running:
+                message = f"replay {name} runs already {existing.running}"
+            elif existing.state == PAUSED:
+                message = f"replay {name} is paused: notify batch resume {name}"
             else:
-                text = f"replay {name} is {found.state}; take another name"
-            raise UsageError(text)
-        shown = {"wanted": _shown_filter(order), "edits": self._shown_edits(order)}
+                message = f"replay {name} is {existing.state}; take another name"
+            raise UsageError(message)
+        shown = {"wanted": request.describe_selection(), "edits": self._describe_edits(request)}
         batch = Batch(
             name=name,
-            source={"replay": shown | {"terms": order.terms}},
-            corrections=order.edits.corrections or None,
-            fingerprint=fingerprint(order),
-            rate=order.rate,
-            actor=order.actor,
+            source={"replay": shown | {"terms": request.terms}},
+            corrections=request.edits.corrections or None,
+            fingerprint=request.fingerprint,
+            rate=request.rate,
+            actor=request.actor,
         )
-        # Another letter may have come that matches, and a correction is of one.
-        at_most = 1 if order.edits.corrections else order.at_most
-        self.batches.begin(batch, meant(order), at_most)
+        # A correction is for one letter, even if a second match has arrived since the check.
+        at_most = 1 if request.edits.corrections else request.at_most
+        self.batches.begin(batch, request.selection, at_most)
         return name
 
     def resume(self, name: str, options: Options | None = None) -> ReplayProgress:
-        """Goes on with one that was paused, stopped or killed; one that is over is returned as it
-        is. What is left of one that is cancelled is for whoever cancels it. Raises as ``run``."""
-        found = self.batches.get(name)
+        """Continues a replay that was paused, stopped or killed. One that has ended is returned
+        unchanged; ``end_cancelled`` cleans up after a cancelled one. Raises as ``run`` does."""
+        batch = self.batches.get(name)
 
         def rows(after: int) -> Iterator[Row]:
-            return (Row(number=number) for number in range(after + 1, (found.total or 0) + 1))
+            return (Row(number=number) for number in range(after + 1, (batch.total or 0) + 1))
 
-        run(self.batches, name, rows, partial(self._send, name, Order.of(found)), options)
+        run(self.batches, name, rows, partial(self._send, name, ReplayRequest.of(batch)), options)
         if not self.batches.results(name).keys() & {"", FAILED}:
             self.batches.end_replay(name)
         return self.result(name)
 
     def end_cancelled(self, name: str) -> None:
-        """Sends or gives back what a cancelled replay had in its hands when its process ended.
+        """Sends or releases the letters that a cancelled replay had taken when its process ended.
 
-        Raises ``Unavailable``; then it is to be done again.
+        Raises ``Unavailable``; the call must then be repeated.
         """
-        order = Order.of(self.batches.get(name))
+        request = ReplayRequest.of(self.batches.get(name))
         while held := self.batches.open_letters(name):
             rows = [Row(number=letter.number) for letter in held]
-            for result in self._send(name, order, rows, ending=True):
+            for result in self._send(name, request, rows, ending=True):
                 if isinstance(result.error, TEMPORARY):
                     raise result.error
-        self.batches.end_replay(name, left_out=LeftOut.CANCELLED, note=LeftOut.CANCELLED.words)
+        self.batches.end_replay(
+            name, left_out=LeftOut.CANCELLED, note=LeftOut.CANCELLED.explanation
+        )
 
     def result(self, name: str) -> ReplayProgress:
-        """A replay as far as it has come."""
+        """Reads a replay's progress."""
         batches = self.batches
         return ReplayProgress(
             batch=batches.get(name), results=batches.results(name), others=batches.others(name)
         )
 
-    def interrupted(self, order: Order) -> str:
-        """The name of the replay of the same order that was killed or stopped, if there is one."""
-        wanted = fingerprint(order)
+    def interrupted(self, request: ReplayRequest) -> str:
+        """The name of a killed or stopped replay of the same request; empty if there is none."""
+        wanted = request.fingerprint
         for batch in self.batches.unfinished():
             if batch.is_replay and batch.fingerprint == wanted and not batch.running:
                 return batch.name
         return ""
 
-    def _letters_of(self, order: Order) -> Iterator[ArchivedLetter]:
-        """The oldest first, a page at a time."""
-        wanted = meant(order)
+    def _selected_letters(self, request: ReplayRequest) -> Iterator[ArchivedLetter]:
+        """Streams the selected letters, oldest first."""
+        wanted = request.selection
         if isinstance(wanted, Filter):
             found = self.archive.stream(replace(wanted, oldest=True))
         else:
             found = iter(self.batches.archived(wanted).values())
-        return islice(found, order.at_most)
+        return islice(found, request.at_most)
 
-    def _shown_edits(self, order: Order) -> dict[str, Any]:
-        """The changes for people. Raises ``UsageError`` where several letters would be corrected,
-        and ``InvalidNotification``."""
-        if order.edits.corrections:
-            found = list(islice(self._letters_of(order), 2))
-            _check_corrections(order, len(found))
+    def _describe_edits(self, request: ReplayRequest) -> dict[str, Any]:
+        """Describes the edits for people. Raises ``UsageError`` if several letters would be
+        corrected, and ``InvalidNotification``."""
+        if request.edits.corrections:
+            found = list(islice(self._selected_letters(request), 2))
+            request.check_count(len(found))
             if found and found[0].letter.notification is not None:
                 before = Notification.from_dict(found[0].letter.notification)
-                after = order.edits.apply(before, self.settings, datetime.now(UTC))
-                return order.edits.shown(before, after)
-        return order.edits.shown(None, None)
+                after = request.edits.apply(before, self.settings, datetime.now(UTC))
+                return request.edits.describe(before, after)
+        return request.edits.describe()
 
     def _examine(
-        self, rows: Sequence[ArchivedLetter], order: Order, taken: Sequence[ReplayLetter] = ()
+        self,
+        rows: Sequence[ArchivedLetter],
+        request: ReplayRequest,
+        taken: Sequence[ReplayLetter] = (),
     ) -> list[LetterVerdict]:
-        """One verdict for each, with few questions to archive and Redis for all. ``taken`` are the
-        rows of a replay that is to send them now. Raises ``Unavailable``."""
+        """Gathers the facts for a page of letters in a few queries, and decides about each.
+
+        ``taken`` has the replay's row for each letter, except in a dry run. Raises ``Unavailable``.
+        """
         now, settings = datetime.now(UTC), self.settings
         ids = sorted({row.letter.id for row in rows if row.letter.id is not None})
         records, now_ms = self.ledger.known(ids)
-        latest, makers = self.batches.last_deaths(ids), self.batches.makers(ids)
-        facts = [read_letter(row, order, settings, now) for row in rows]
+        latest, generations = self.batches.last_deaths(ids), self.batches.generations(ids)
+        facts = [read_letter(row, request, settings, now) for row in rows]
         readable = [each.notification for each in facts if each.notification is not None]
         blocks = iter(self.suppression_list.blocked_of(readable))
-        down = self._providers_down(readable) if order.breaker_closed else {}
+        down = self._providers_down(readable) if request.breaker_closed else {}
         intact_since = self.ledger.health().intact_since if taken else None
         verdicts = []
         for number, each in enumerate(facts):
             id, notification = each.row.letter.id or "", each.notification
+            provider_down = False
+            if notification is not None and down:
+                # If the letter's provider is no longer in use, all others of its channel count.
+                breakers = down[notification.channel]
+                provider_down = breakers.get(each.row.letter.provider or "", all(breakers.values()))
             each = replace(
                 each,
                 known=records.get(id),
                 now_ms=now_ms,
                 latest=latest.get(id, (0, ""))[0],
-                makers=makers.get(id, ()),
+                generations=generations.get(id, ()),
                 block=None if notification is None else next(blocks),
-                provider_down=_is_down(each, down),
+                provider_down=provider_down,
             )
-            mine = taken[number] if taken else None
-            if mine is None or mine.generation is None or notification is None:
-                verdicts.append(_verdict(each, order, now, mine.batch if mine else ""))
+            stored = taken[number] if taken else None
+            if stored is None or stored.generation is None or notification is None:
+                verdicts.append(decide_replay(each, request, now, stored.batch if stored else ""))
                 continue
-            # What was begun is brought to an end, unless the ledger has forgotten that.
+            # A letter that an earlier run took is sent, unless the ledger may have lost its record.
             retention = settings.channel(notification.channel).send.retention
-            lost = each.known is None and not surely_known(
-                mine, intact_since=intact_since, retention=retention, now=now
+            lost = each.known is None and not ledger_would_remember(
+                stored, intact_since=intact_since, retention=retention, now=now
             )
-            left_out = LeftOut.FORGOTTEN if lost and not order.unknown else None
-            note = left_out.words if left_out else ""
+            left_out = LeftOut.FORGOTTEN if lost and not request.unknown else None
+            note = left_out.explanation if left_out else ""
             verdicts.append(LetterVerdict(facts=each, left_out=left_out, note=note, lost=lost))
         return verdicts
 
@@ -323,33 +331,34 @@ class Replays:
         return down
 
     def _send(
-        self, name: str, order: Order, rows: Sequence[Row], *, ending: bool = False
+        self, name: str, request: ReplayRequest, rows: Sequence[Row], *, ending: bool = False
     ) -> Iterator[RowResult]:
-        """Takes some letters through the four steps. ``ending`` sends only what the ledger has
-        opened, and gives the others back."""
-        found = self.batches.letters(name, [row.number for row in rows])
-        letters = {letter.number: letter for letter in found}
-        archived = self.batches.archived([letter.dead_seq for letter in found])
-        noted: dict[int, ReplayLetter] = {}
+        """Moves a window of letters through the four steps. With ``ending``, sends only those whose
+        generation the ledger has already opened, and releases the others."""
+        window = self.batches.letters(name, [row.number for row in rows])
+        letters = {letter.number: letter for letter in window}
+        archived = self.batches.archived([letter.dead_seq for letter in window])
+        results: dict[int, ReplayLetter] = {}
         errors: dict[int, NotifyError] = {}
 
         def leave_out(number: int, reason: LeftOut, note: str = "", **more: Any) -> None:
             """Without a generation, another replay may take it."""
-            changes = {"generation": None, "other": None, "note": note or reason.words} | more
-            noted[number] = replace(letters[number], result=str(reason), **changes)
+            changes = {"generation": None, "other": None, "note": note or reason.explanation} | more
+            results[number] = replace(letters[number], result=str(reason), **changes)
 
         def sent(number: int, generation: int) -> None:
             changes: dict[str, Any] = {"generation": generation, "other": None, "note": ""}
-            noted[number] = replace(letters[number], result=SENT, **changes)
+            results[number] = replace(letters[number], result=SENT, **changes)
 
-        waiting = [letter for letter in found if letter.result in (None, FAILED)]
+        # Decide which letters may be sent.
+        waiting = [letter for letter in window if letter.result in (None, FAILED)]
         for letter in waiting:
             if letter.dead_seq not in archived:
                 leave_out(letter.number, LeftOut.PURGED)
-        waiting = [letter for letter in waiting if letter.number not in noted]
+        waiting = [letter for letter in waiting if letter.number not in results]
         dead = [archived[letter.dead_seq] for letter in waiting]
         ready: dict[int, LetterVerdict] = {}
-        for letter, verdict in zip(waiting, self._examine(dead, order, waiting), strict=True):
+        for letter, verdict in zip(waiting, self._examine(dead, request, waiting), strict=True):
             known = verdict.facts.known
             opened = known is not None and known.generation >= (letter.generation or 0)
             if verdict.left_out is not None:
@@ -362,6 +371,7 @@ class Replays:
             else:
                 ready[letter.number] = verdict
 
+        # 1. Take them in the archive.
         wanted = [
             replace(letters[number], generation=verdict.facts.generation + 1)
             for number, verdict in ready.items()
@@ -371,13 +381,25 @@ class Replays:
         opening: dict[int, Replaying] = {}
         for number, answer in taken.items():
             if not answer.other:
-                opening[number] = self._opening(name, order, ready[number], answer.generation)
+                verdict = ready[number]
+                opening[number] = Replaying(
+                    envelope=Envelope(
+                        notification=labelled(verdict.notification, REPLAY, name),
+                        generation=answer.generation,
+                        first_queued=datetime.now(UTC),
+                        provider=request.edits.provider,
+                    ),
+                    retention=self.settings.channel(verdict.notification.channel).send.retention,
+                    archived=verdict.facts.row.letter.attempt,
+                    digest=verdict.facts.digest,
+                )
             elif answer.other == name:
                 leave_out(number, LeftOut.SAME_ID)
             else:
-                note = f"{LeftOut.TAKEN.words}, {answer.other}"
+                note = f"{LeftOut.TAKEN.explanation}, {answer.other}"
                 leave_out(number, LeftOut.TAKEN, note, other=answer.other)
 
+        # 2. Open their generations in the ledger.
         outgoing: list[Outgoing] = []
         records = self.ledger.replay([*opening.values()]) if opening else []
         for (number, replaying), record in zip(opening.items(), records, strict=True):
@@ -386,11 +408,12 @@ class Replays:
                 exchange, message = straight(encode(replaying.envelope, now=datetime.now(UTC)))
                 outgoing.append(Outgoing(key=number, exchange=exchange, message=message))
             elif taken[number].before and record.generation >= generation:
-                # It was published before this process was started, and somebody has it.
+                # An earlier run published it, and a worker has received it.
                 sent(number, generation)
             else:
-                leave_out(number, _FOUND.get(record.state, LeftOut.ON_ITS_WAY))
+                leave_out(number, _REFUSALS.get(record.state, LeftOut.ON_ITS_WAY))
 
+        # 3. Publish them, and wait for the confirms.
         for published in self.publisher.publish_many(outgoing, window=len(outgoing) + 1):
             number, error = published.key, published.error
             if error is None:
@@ -398,12 +421,14 @@ class Replays:
                 continue
             errors[number] = error
             if not isinstance(error, TEMPORARY):
-                # Given back: whoever takes it next makes the same generation of it.
+                # Released: the next replay takes the letter as the same generation.
                 failed = replace(letters[number], generation=None, result=FAILED, note=str(error))
-                noted[number] = failed
-        self.batches.note_letters([*noted.values()])
+                results[number] = failed
 
-        for number, letter in (letters | noted).items():
+        # 4. Store the results.
+        self.batches.record_results([*results.values()])
+
+        for number, letter in (letters | results).items():
             id, row = letter.id or "", archived.get(letter.dead_seq)
             if number in errors:
                 yield RowResult(number=number, id=id, error=errors[number])
@@ -411,108 +436,3 @@ class Replays:
                 yield RowResult(number=number, id=id, channel=(row and row.letter.channel) or "")
             else:
                 yield RowResult(number=number, left_out=True)
-
-    def _opening(
-        self, name: str, order: Order, verdict: LetterVerdict, generation: int
-    ) -> Replaying:
-        notification = labelled(verdict.notification, REPLAY, name)
-        return Replaying(
-            envelope=Envelope(
-                notification=notification,
-                generation=generation,
-                first_queued=datetime.now(UTC),
-                provider=order.edits.provider,
-            ),
-            retention=self.settings.channel(notification.channel).send.retention,
-            archived=verdict.facts.row.letter.attempt,
-            digest=verdict.facts.digest,
-        )
-
-
-def meant(order: Order) -> Filter | tuple[int, ...]:
-    """The letters of an order: open ones, unless it says otherwise."""
-    wanted = order.wanted
-    if isinstance(wanted, Filter) and wanted.state is None and wanted.id is None:
-        return replace(wanted, state="open")
-    return wanted
-
-
-def fingerprint(order: Order) -> str:
-    """The same for the same order of the same person, whenever it is given. One that has a name is
-    known by that, and not by its times."""
-    wanted = order.wanted
-    if (order.name or order.times) and isinstance(wanted, Filter):
-        times = () if order.name else order.times
-        order = replace(order, wanted=replace(wanted, since=None, until=None), times=times)
-    text = json.dumps(asdict(order), sort_keys=True, default=str)
-    return hashlib.sha256(text.encode()).hexdigest()
-
-
-def _shown_filter(order: Order) -> dict[str, Any]:
-    """What was asked for, without what tells who is meant."""
-    wanted = meant(order)
-    if not isinstance(wanted, Filter):
-        return {"letters": len(wanted)}
-    shown: dict[str, Any] = {}
-    for name, value in asdict(wanted).items():
-        if value in (None, ()) or name in _PLACES:
-            continue
-        if name == "recipient":
-            value = mask(value)
-        elif name == "text":
-            value = "…"
-        elif name == "labels":
-            value = [f"{label}={text}" for label, text in value]
-        shown[name] = value.isoformat() if isinstance(value, datetime) else value
-    return shown | ({} if order.at_most is None else {"at_most": order.at_most})
-
-
-def _check_corrections(order: Order, number: int) -> None:
-    """Raises ``UsageError`` where one text or recipient would become that of several."""
-    if order.edits.corrections and number > 1:
-        names = " and ".join(order.edits.corrections)
-        raise UsageError(f"{names} can be changed of one dead letter only, and several match")
-
-
-def _verdict(facts: LetterFacts, order: Order, now: datetime, replay: str) -> LetterVerdict:
-    left_out = judge(facts, order, now)
-    if left_out is None:
-        return LetterVerdict(facts=facts)
-    other, note = facts.later.batch if facts.later else None, left_out.words
-    if left_out is LeftOut.TAKEN and other == replay:
-        return LetterVerdict(facts=facts, left_out=LeftOut.SAME_ID, note=LeftOut.SAME_ID.words)
-    if left_out is LeftOut.SUPPRESSED and facts.block is not None:
-        note = f"it would be archived again as {facts.block.reason} ({facts.block.detail})"
-    elif left_out is LeftOut.INVALID:
-        note = f"{note}: {facts.problem}"
-    elif other:
-        note = f"{note}, {other}" if left_out is LeftOut.TAKEN else f"{note}, by {other}"
-    return LetterVerdict(facts=facts, left_out=left_out, note=note, other=other)
-
-
-def _is_down(facts: LetterFacts, down: Mapping[str, Mapping[str, bool]]) -> bool:
-    """Where a letter's provider is in use no more, all others of its channel count."""
-    if facts.notification is None or not down:
-        return False
-    states = down[facts.notification.channel]
-    return states.get(facts.row.letter.provider or "", all(states.values()))
-
-
-def _add(plan: ReplayPlan, verdict: LetterVerdict, seen: Seen, *, named: bool) -> None:
-    letter, left_out, note = verdict.facts.row.letter, verdict.left_out, verdict.note
-    if left_out is None and seen.before(f"id {letter.id}"):
-        left_out, note = LeftOut.SAME_ID, LeftOut.SAME_ID.words
-    plan.matching += 1
-    if named:
-        plan.verdicts[verdict.facts.row.seq] = (letter.id or "", left_out, note)
-    if left_out is not None:
-        plan.left_out[left_out] += 1
-        return
-    plan.ready += 1
-    plan.reasons[letter.reason] += 1
-    plan.channels[letter.channel or ""] += 1
-    plan.doubtful += verdict.facts.doubtful or verdict.facts.forgotten
-    expires_at = verdict.notification.expires_at
-    before = (letter.notification or {}).get("expires_at")
-    plan.renewed += expires_at is not None and before != expires_at.isoformat()
-    plan.loads.setdefault(letter.channel or "", Load()).add(verdict.notification)

@@ -1,7 +1,7 @@
-"""Batches in the archive's database: how far each is, who runs it, and whose turn a letter is.
+"""Batches in the archive's database: their progress, their owners, and the letters of replays.
 
-A replay's letters are fixed when it begins. Before one goes it is *taken*: the replay notes which
-generation of its id the letter becomes, and no other replay can note the same.
+A replay's letters are fixed when it begins. Before it sends a letter, the replay *takes* it: it
+records which generation of the id the letter becomes, and no other replay can record the same.
 """
 
 import json
@@ -37,20 +37,21 @@ SENT: Final = "sent"
 FAILED: Final = "failed"
 _LOCK: Final = 0x6E6F7471  # any number that is only ours
 _PAGE: Final = 500
-_TO_RUN: Final = (RUNNING, PAUSED, PUBLISHED)
-# How the source of such a batch begins, as it is stored.
+_PURGED_AT_ONCE: Final = 1000
+_RUNNABLE: Final = (RUNNING, PAUSED, PUBLISHED)
+# The stored JSON of a batch's source begins with its kind.
 _REPLAY: Final = '{"replay"'
 _SCHEDULE: Final = '{"schedule"'
 _JSON: Final = ("source", "corrections", "published")
 _TIMES: Final = ("beat_at", "created_at", "changed_at")
-_LETTER: Final = update(REPLAY_LETTERS).where(
+_UPDATE_LETTER: Final = update(REPLAY_LETTERS).where(
     REPLAY_LETTERS.c.batch == bindparam("at_batch"),
     REPLAY_LETTERS.c.number == bindparam("at_number"),
 )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class NotedRow:
+class StoredRow:
     """A row with an id of its own, or with the ``error`` for which it was not published."""
 
     number: int
@@ -60,9 +61,11 @@ class NotedRow:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReplayLetter:
-    """A letter of a replay. ``generation`` is what it became, or is about to become; ``result`` is
-    None until it is known; ``other`` is the replay that had it before; ``at`` is when it was taken,
-    and later when its result was noted."""
+    """A dead letter as a row of a replay.
+
+    ``generation`` is set when the replay takes the letter, ``result`` when the outcome is known,
+    and ``at`` both times. ``other`` names a replay that took the letter first.
+    """
 
     batch: str
     number: int
@@ -76,9 +79,12 @@ class ReplayLetter:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Taken:
-    """Whose a letter is that a replay asked for: its own as ``generation``, and was so ``before``,
-    or an ``other`` replay has it, or another letter of this one has the same id."""
+class TakeResult:
+    """The answer to a replay that wants to take a letter.
+
+    Either the replay has the letter as ``generation`` (``before``: it had already), or ``other``
+    names the replay that has the id. That is the same replay if two of its letters share an id.
+    """
 
     generation: int = 0
     before: bool = False
@@ -89,7 +95,7 @@ class BatchStore(Database):
     """The batches at an SQLAlchemy URL. Every method raises ``StoreUnavailable``."""
 
     def add(self, batch: Batch) -> Batch:
-        """Notes a new batch, or returns the one that has this name already."""
+        """Stores a new batch, or returns the existing one of this name."""
         with self.writing() as connection:
             self._lock(connection)
             found = _find(connection, batch.name)
@@ -109,61 +115,62 @@ class BatchStore(Database):
             return _find(connection, name)
 
     def latest(self, limit: int, *, replays: bool = False) -> list[Batch]:
-        """The newest first; with ``replays`` these only."""
+        """Lists batches, or only ``replays``, newest first."""
         query = select(BATCHES).order_by(BATCHES.c.created_at.desc(), BATCHES.c.name)
         if replays:
             query = query.where(BATCHES.c.source.startswith(_REPLAY, autoescape=True))
         return self._batches(query.limit(limit))
 
     def unfinished(self) -> list[Batch]:
-        """Those that run, or would if somebody ran them, the newest first."""
+        """Lists the running and the interrupted batches, newest first."""
         query = select(BATCHES).where(BATCHES.c.state == RUNNING)
         return self._batches(query.order_by(BATCHES.c.created_at.desc(), BATCHES.c.name))
 
     def set_state(self, name: str, state: str, only: Collection[str]) -> bool:
-        """Changes the state, where it is one of ``only``; whoever runs the batch sees it soon."""
-        change = _change(name).where(BATCHES.c.state.in_(only)).returning(BATCHES.c.name)
+        """Changes the state if it is one of ``only``. The owner sees that at its next save."""
+        change = _update_batch(name).where(BATCHES.c.state.in_(only)).returning(BATCHES.c.name)
         with self.writing() as connection:
             changed = connection.execute(change.values(state=state, changed_at=_now()))
             return changed.scalar() is not None
 
     def take(self, name: str, owner: str, window: int) -> Batch | None:
-        """Makes ``owner`` the one that runs it, unless there is one that lives, or it is over.
+        """Makes ``owner`` the batch's owner; returns None if it has a living one, or has ended.
 
-        Who was killed may have published up to ``window`` rows that it could not note.
+        A killed owner may have published up to ``window`` rows that it could not save.
         """
         with self.writing() as connection:
             found = _find(connection, name, lock=True)
-            if found is None or found.running or found.state not in _TO_RUN:
+            if found is None or found.running or found.state not in _RUNNABLE:
                 return None
             repeats = found.repeats + (window if found.owner else 0)
-            change = _change(name).values(
+            change = _update_batch(name).values(
                 owner=owner, state=RUNNING, repeats=repeats, beat_at=_now(), changed_at=_now()
             )
             connection.execute(change)
             return _find(connection, name)
 
     def save(
-        self, batch: Batch, rows: Sequence[NotedRow] = (), over: Collection[int] = ()
+        self, batch: Batch, rows: Sequence[StoredRow] = (), done: Collection[int] = ()
     ) -> str | None:
-        """Notes how far its owner has come; the state, None where another process has it now.
+        """Saves the owner's progress, stores ``rows``, and deletes the stored rows that are
+        ``done``.
 
-        ``rows`` are to be remembered, and nothing more of those that are ``over``.
+        Returns the batch's state, or None if another process owns it now.
         """
         names = ("cursor", "rejected", "failed")
         values: dict[str, Any] = {name: getattr(batch, name) for name in names}
         values |= {"published": json.dumps(dict(batch.published)), "beat_at": _now()}
         values |= {"changed_at": _now()}
         with self.writing() as connection:
-            change = _change(batch.name).where(BATCHES.c.owner == batch.owner)
+            change = _update_batch(batch.name).where(BATCHES.c.owner == batch.owner)
             state: str | None = connection.execute(
                 change.values(values).returning(BATCHES.c.state)
             ).scalar()
-            if state is not None and (rows or over):
-                again = [*over, *(row.number for row in rows)]
+            if state is not None and (rows or done):
+                obsolete = [*done, *(row.number for row in rows)]
                 columns = BATCH_ROWS.c
-                mine = delete(BATCH_ROWS).where(columns.batch == batch.name)
-                connection.execute(mine.where(columns.number.in_(again)))
+                deletion = delete(BATCH_ROWS).where(columns.batch == batch.name)
+                connection.execute(deletion.where(columns.number.in_(obsolete)))
                 new = [
                     {"batch": batch.name, "number": row.number, "id": row.id}
                     | {"error": clean(row.error)}
@@ -173,20 +180,20 @@ class BatchStore(Database):
                     connection.execute(insert(BATCH_ROWS), new)
         return state
 
-    def leave(self, batch: Batch, state: str = "") -> bool:
-        """Its owner gives it up, in ``state`` where it still runs; False where it had it not."""
+    def release(self, batch: Batch, state: str = "") -> bool:
+        """Ends the ownership, and sets ``state`` if the batch is still running. Returns False if
+        the caller was not the owner."""
         values: dict[str, Any] = {"owner": None, "changed_at": _now()}
         if state:
             # Somebody may have paused or cancelled it at the last moment.
             values["state"] = case((BATCHES.c.state == RUNNING, state), else_=BATCHES.c.state)
-        change = _change(batch.name).where(BATCHES.c.owner == batch.owner)
+        change = _update_batch(batch.name).where(BATCHES.c.owner == batch.owner)
         with self.writing() as connection:
             changed = connection.execute(change.values(values).returning(BATCHES.c.name))
             return changed.scalar() is not None
 
-    def forget(self, before: datetime, most: int = 1000) -> int:
-        """Forgets batches of schedules that were over before that, ``most`` of them; how many these
-        were."""
+    def purge(self, before: datetime) -> int:
+        """Deletes some of the schedules' batches that ended ``before``; returns how many."""
         columns = BATCHES.c
         old = select(columns.name).where(
             columns.changed_at < micros(before),
@@ -194,12 +201,12 @@ class BatchStore(Database):
             columns.source.startswith(_SCHEDULE, autoescape=True),
         )
         with self.writing() as connection:
-            names = [*connection.scalars(old.order_by(columns.name).limit(most))]
+            names = [*connection.scalars(old.order_by(columns.name).limit(_PURGED_AT_ONCE))]
             connection.execute(delete(BATCH_ROWS).where(BATCH_ROWS.c.batch.in_(names)))
             connection.execute(delete(BATCHES).where(columns.name.in_(names)))
         return len(names)
 
-    def noted_rows(self, name: str, *, failed: bool = False) -> Iterator[NotedRow]:
+    def stored_rows(self, name: str, *, failed: bool = False) -> Iterator[StoredRow]:
         """Rows with an id of their own or an error, in order; with ``failed`` the latter only."""
         columns = BATCH_ROWS.c
         query = select(columns.number, columns.id, columns.error).where(columns.batch == name)
@@ -209,7 +216,7 @@ class BatchStore(Database):
         while True:
             with self.reading() as connection:
                 page = query.where(columns.number > after).order_by(columns.number).limit(_PAGE)
-                rows = [NotedRow(**row._asdict()) for row in connection.execute(page)]
+                rows = [StoredRow(**row._asdict()) for row in connection.execute(page)]
             yield from rows
             if len(rows) < _PAGE:
                 return
@@ -218,16 +225,15 @@ class BatchStore(Database):
     def errors(self, name: str) -> dict[str, int]:
         """How many rows were not published for each reason, the most first."""
         columns = BATCH_ROWS.c
-        mine = (columns.batch == name, columns.error.is_not(None))
-        return self._counted(columns.error, *mine)
+        return self._count_by(columns.error, columns.batch == name, columns.error.is_not(None))
 
     # Replays: their letters.
 
     def begin(
         self, batch: Batch, wanted: Filter | Sequence[int], at_most: int | None = None
     ) -> None:
-        """Notes a replay and its letters, the oldest first: all or nothing. Raises ``NotFound``
-        where there are none."""
+        """Stores a replay and its letters, oldest first, in one transaction. Raises ``NotFound`` if
+        no letter matches."""
         letters = DEAD_LETTERS.c
         columns: tuple[Any, ...] = (letters.seq, letters.id, letters.dead_at)
         with self.writing() as connection:
@@ -244,11 +250,11 @@ class BatchStore(Database):
             chosen = select(literal(batch.name), number, found.c.seq, found.c.id, literal(""))
             names = ["batch", "number", "dead_seq", "id", "note"]
             connection.execute(insert(REPLAY_LETTERS).from_select(names, chosen))
-            mine = select(func.count()).where(REPLAY_LETTERS.c.batch == batch.name)
-            total = int(connection.execute(mine).scalar_one())
+            count = select(func.count()).where(REPLAY_LETTERS.c.batch == batch.name)
+            total = int(connection.execute(count).scalar_one())
             if not total:
                 raise NotFound("no dead letter matches")
-            connection.execute(_change(batch.name).values(total=total))
+            connection.execute(_update_batch(batch.name).values(total=total))
 
     def letters(
         self,
@@ -259,8 +265,8 @@ class BatchStore(Database):
         result: str | None = None,
         limit: int | None = None,
     ) -> list[ReplayLetter]:
-        """Those of a replay with these numbers, or with one above ``after``; perhaps only those of
-        one result. In order."""
+        """Lists a replay's letters in order: those with these ``numbers``, or those ``after``
+        one."""
         columns = REPLAY_LETTERS.c
         wanted = columns.number.in_(numbers) if numbers else columns.number > after
         query = select(REPLAY_LETTERS).where(columns.batch == name, wanted)
@@ -268,24 +274,24 @@ class BatchStore(Database):
             query = query.where(columns.result == result)
         return self._letters(query.order_by(columns.number).limit(limit))
 
-    def open_letters(self, name: str, limit: int = _PAGE) -> list[ReplayLetter]:
-        """Those that a replay has taken and of which no result is known."""
+    def open_letters(self, name: str) -> list[ReplayLetter]:
+        """A page of the letters that a replay has taken and that have no result yet."""
         columns = REPLAY_LETTERS.c
         query = select(REPLAY_LETTERS).where(columns.batch == name, columns.result.is_(None))
         query = query.where(columns.generation.is_not(None)).order_by(columns.number)
-        return self._letters(query.limit(limit))
+        return self._letters(query.limit(_PAGE))
 
     def of_letter(self, seq: int) -> list[tuple[ReplayLetter, Batch]]:
-        """What replays made of one dead letter, the first of them first."""
+        """The replays that included one dead letter, oldest first."""
         query = select(REPLAY_LETTERS).join(BATCHES, BATCHES.c.name == REPLAY_LETTERS.c.batch)
         query = query.where(REPLAY_LETTERS.c.dead_seq == seq)
         letters = self._letters(query.order_by(BATCHES.c.created_at, REPLAY_LETTERS.c.number))
         return [(letter, self.get(letter.batch)) for letter in letters]
 
-    def makers(self, ids: Collection[str]) -> dict[str, list[ReplayLetter]]:
-        """All letters that became a generation of these ids."""
+    def generations(self, ids: Collection[str]) -> dict[str, list[ReplayLetter]]:
+        """For each id, the letters that replays have taken as its generations."""
         with self.reading() as connection:
-            return _makers(connection, ids)
+            return _generations(connection, ids)
 
     def archived(self, seqs: Collection[int]) -> dict[int, ArchivedLetter]:
         """The dead letters with these numbers, by number, the oldest first."""
@@ -304,7 +310,7 @@ class BatchStore(Database):
             return {row.id: (row.generation, row.reason) for row in found}
 
     def waiting_in(self, seqs: Collection[int]) -> dict[int, list[str]]:
-        """The replays that are not over, for each of these letters that waits in one."""
+        """For each dead letter, the names of the unfinished replays in which it waits."""
         columns = REPLAY_LETTERS.c
         query = select(columns.dead_seq, columns.batch)
         query = query.join(BATCHES, BATCHES.c.name == columns.batch)
@@ -318,39 +324,45 @@ class BatchStore(Database):
 
     def take_letters(
         self, letters: Sequence[ReplayLetter], again: Collection[int] = ()
-    ) -> dict[int, Taken]:
-        """Takes letters as their ``generation``, each unless another has it; by number. A second
-        time changes nothing. Those of the numbers ``again`` are taken whatever replays that are
-        over made of them."""
+    ) -> dict[int, TakeResult]:
+        """Takes each letter as its ``generation``, unless another replay has it. Idempotent.
+
+        Letters whose numbers are in ``again`` are taken even if an earlier replay has sent them.
+        Returns the answers by number.
+        """
         with self.writing() as connection:
             self._lock(connection)
-            made = _makers(connection, {letter.id or "" for letter in letters})
-            answers: dict[int, Taken] = {}
+            by_id = _generations(connection, {letter.id or "" for letter in letters})
+            answers: dict[int, TakeResult] = {}
             new = []
             for letter in letters:
-                mine = made.setdefault(letter.id or "", [])
-                answer = answers[letter.number] = _answer(letter, letter.number in again, mine)
+                taken = by_id.setdefault(letter.id or "", [])
+                answer = answers[letter.number] = _decide_take(
+                    letter, letter.number in again, taken
+                )
                 if not answer.other and not answer.before:
-                    mine.append(replace(letter, generation=answer.generation))
-                    new.append(_at(letter) | {"generation": answer.generation, "at": _now()})
+                    taken.append(replace(letter, generation=answer.generation))
+                    new.append(
+                        _letter_key(letter) | {"generation": answer.generation, "at": _now()}
+                    )
             if new:
                 names = ("generation", "at")
-                connection.execute(_LETTER.values({n: bindparam(n) for n in names}), new)
+                connection.execute(_UPDATE_LETTER.values({n: bindparam(n) for n in names}), new)
         return answers
 
-    def note_letters(self, letters: Sequence[ReplayLetter]) -> None:
-        """What came of letters of a replay, with their generations: without one, another replay
-        may take it. What was sent stays so."""
+    def record_results(self, letters: Sequence[ReplayLetter]) -> None:
+        """Stores the letters' results; ``sent`` is never overwritten. A letter that is stored
+        without a generation is free for another replay to take."""
         if not letters:
             return
         names = ("generation", "result", "other", "note")
         notes = [
-            _at(letter)
+            _letter_key(letter)
             | {name: getattr(letter, name) for name in names}
             | {"note": clean(letter.note), "at": _now()}
             for letter in letters
         ]
-        change = _LETTER.where(REPLAY_LETTERS.c.result.is_distinct_from(SENT))
+        change = _UPDATE_LETTER.where(REPLAY_LETTERS.c.result.is_distinct_from(SENT))
         values: dict[str, Any] = {name: bindparam(name) for name in (*names, "at")}
         seqs = [letter.dead_seq for letter in letters if letter.result == SENT]
         with self.writing() as connection:
@@ -360,27 +372,27 @@ class BatchStore(Database):
                 connection.execute(sent.values(state=REPLAYED))
 
     def end_replay(self, name: str, left_out: str = "", note: str = "") -> None:
-        """Keeps nothing of a corrected recipient or text but what people are shown. With
-        ``left_out`` that is the result of letters that were never taken."""
+        """Deletes the replay's corrections, which are personal data. ``left_out``, if given,
+        becomes the result of the letters that were never taken."""
         columns = REPLAY_LETTERS.c
         rest = update(REPLAY_LETTERS).where(columns.batch == name, columns.result.is_(None))
         rest = rest.where(columns.generation.is_(None))
         with self.writing() as connection:
             if left_out:
                 connection.execute(rest.values(result=left_out, note=note, at=_now()))
-            connection.execute(_change(name).values(corrections=None))
+            connection.execute(_update_batch(name).values(corrections=None))
 
     def results(self, name: str) -> dict[str, int]:
-        """Letters of a replay by result, "" where there is none yet; the most first."""
+        """Counts a replay's letters by result, "" for none yet; the largest count first."""
         columns = REPLAY_LETTERS.c
-        return self._counted(func.coalesce(columns.result, ""), columns.batch == name)
+        return self._count_by(func.coalesce(columns.result, ""), columns.batch == name)
 
     def others(self, name: str) -> dict[str, int]:
-        """How many letters which other replay had taken, the most first."""
+        """Counts the letters that other replays had taken, by replay; the largest count first."""
         columns = REPLAY_LETTERS.c
-        return self._counted(columns.other, columns.batch == name, columns.other.is_not(None))
+        return self._count_by(columns.other, columns.batch == name, columns.other.is_not(None))
 
-    def _counted(self, value: Any, *conditions: Any) -> dict[str, int]:
+    def _count_by(self, value: Any, *conditions: Any) -> dict[str, int]:
         count = func.count().label("number")
         query = select(value.label("value"), count).where(*conditions).group_by("value")
         with self.reading() as connection:
@@ -396,26 +408,29 @@ class BatchStore(Database):
             return [_to_letter(row._asdict()) for row in connection.execute(query)]
 
     def _lock(self, connection: Connection) -> None:
-        """One at a time until the end of the transaction; SQLite has one writer anyway."""
+        """Excludes other lockers until the transaction ends; SQLite has one writer anyway."""
         if self.dialect == "postgresql":
             connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
 
 
-def _answer(wanted: ReplayLetter, again: bool, made: Sequence[ReplayLetter]) -> Taken:
+def _decide_take(wanted: ReplayLetter, again: bool, taken: Sequence[ReplayLetter]) -> TakeResult:
+    """Decides whether a letter may be taken, given the letters already ``taken`` for its id."""
     generation = wanted.generation or 0
-    for letter in made:
+    for letter in taken:
         if (letter.batch, letter.number) == (wanted.batch, wanted.number):
-            return Taken(generation=letter.generation or generation, before=True)
-    if any(letter.batch == wanted.batch for letter in made):
-        return Taken(other=wanted.batch)
-    later = [letter for letter in made if (letter.generation or 0) >= generation]
+            return TakeResult(generation=letter.generation or generation, before=True)
+    if any(letter.batch == wanted.batch for letter in taken):
+        return TakeResult(other=wanted.batch)
+    later = [letter for letter in taken if (letter.generation or 0) >= generation]
     for letter in reversed(later):
         if not again or letter.result is None:
-            return Taken(other=letter.batch)
-    return Taken(generation=max([generation, *(1 + (letter.generation or 0) for letter in later)]))
+            return TakeResult(other=letter.batch)
+    return TakeResult(
+        generation=max([generation, *(1 + (letter.generation or 0) for letter in later)])
+    )
 
 
-def _makers(connection: Connection, ids: Collection[str]) -> dict[str, list[ReplayLetter]]:
+def _generations(connection: Connection, ids: Collection[str]) -> dict[str, list[ReplayLetter]]:
     columns = REPLAY_LETTERS.c
     query = select(REPLAY_LETTERS).where(columns.id.in_(ids), columns.generation.is_not(None))
     found: dict[str, list[ReplayLetter]] = {}
@@ -431,11 +446,11 @@ def _find(connection: Connection, name: str, *, lock: bool = False) -> Batch | N
     return _to_batch(row._asdict()) if row else None
 
 
-def _change(name: str) -> Any:
+def _update_batch(name: str) -> Any:
     return update(BATCHES).where(BATCHES.c.name == name)
 
 
-def _at(letter: ReplayLetter) -> dict[str, Any]:
+def _letter_key(letter: ReplayLetter) -> dict[str, Any]:
     return {"at_batch": letter.batch, "at_number": letter.number}
 
 

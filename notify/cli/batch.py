@@ -16,12 +16,12 @@ from notify.batches import Batch, Row, check_name, open_batches
 from notify.batches.batch import CANCELLED, FINISHED, PAUSED, RUNNING
 from notify.batches.cancelling import cancel_batch
 from notify.batches.engine import run
-from notify.batches.letters import OWN, Order
-from notify.batches.outcomes import Outcome, ends, reconcile
-from notify.batches.preview import Preview, estimate, preview
+from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
+from notify.batches.preview import BatchPreview, estimate, preview
 from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
 from notify.batches.replay import open_replays
+from notify.batches.replay_rules import OWN, ReplayRequest
 from notify.batches.store import BatchStore
 from notify.cli.context import (
     FAILED,
@@ -36,7 +36,7 @@ from notify.cli.context import (
     utc,
 )
 from notify.cli.progress import duration, progress, run_watched
-from notify.cli.replay import plan_or_run, resume_replay, state_of
+from notify.cli.replay import plan_or_run, resume_replay
 from notify.cli.tables import csv_cell, show_fields, show_rows
 from notify.client import Client
 from notify.config import Settings
@@ -108,20 +108,20 @@ def send_file(
 
 def _check_rows(
     file: RecipientFile, name: str, settings: Settings, skip: bool, rejects: Path | None
-) -> Preview:
+) -> BatchPreview:
     """Raises ``InvalidInput`` for rows that are wrong, unless they are to be left out."""
     with _listed(rejects) as rejected, progress(f"checking {file.name}", None) as tell:
 
-        def watch(found: Preview) -> None:
+        def watch(found: BatchPreview) -> None:
             tell(found.rows, f"{found.rejected} wrong" if found.rejected else "")
 
         found = preview(file.rows(name), settings, rejected=rejected, watch=watch)
-    if found.first is None:
+    if found.first_rejected is None:
         return found
     listed = f"; all are in {rejects}" if rejects is not None else "; --rejects FILE lists all"
     if not skip:
         more = found.rejected - 1
-        error = found.first.error(file.name)
+        error = found.first_rejected.error(file.name)
         raise InvalidInput(f"{error} (and {more} more rows{listed})" if more else str(error))
     say(f"{found.rejected} of {found.rows} rows are wrong{listed}", err=True)
     return found
@@ -149,7 +149,7 @@ def _listed(path: Path | None) -> Iterator[Callable[[Row], None]]:
         yield add
 
 
-def _preview_lines(found: Preview, settings: Settings, rate: float) -> Iterator[str]:
+def _preview_lines(found: BatchPreview, settings: Settings, rate: float) -> Iterator[str]:
     """What would be sent, and how long it takes at least."""
     times = estimate(found.loads, settings)
     for channel, load in sorted(found.loads.items()):
@@ -157,9 +157,9 @@ def _preview_lines(found: Preview, settings: Settings, rate: float) -> Iterator[
         time = times[channel]
         at_limits = "no limit is configured" if time is None else f"about {duration(time)}"
         yield f"{channel}: {load.messages} notifications{segments}; {at_limits}"
-    if found.reread:
-        yield f"{found.reread} phone numbers were read like this, the most changed first:"
-    for _, line, written, number in sorted(found.readings, reverse=True):
+    if found.normalised:
+        yield f"{found.normalised} phone numbers were read like this, the most changed first:"
+    for _, line, written, number in sorted(found.most_changed, reverse=True):
         shown = "".join(filter(str.isprintable, " ".join(written.split())))
         yield f"  line {-line}: {shown} is {number}"
     if found.repeated:
@@ -234,7 +234,7 @@ def _facts(found: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]
     of_a_schedule = ("schedule", "planned")
     return {
         "name": found.name,
-        "state": state_of(found),
+        "state": found.status,
         "running": found.running,
         "rows": found.total,
         "published": found.sent,
@@ -283,7 +283,7 @@ def show_batch(
         found = batches.get(name)
         counts = {"delivered": 0, "waiting": 0, "dead": 0}
         try:
-            counts |= ends(found, batches, ledger, context.settings)
+            counts |= count_outcomes(found, batches, ledger, context.settings)
         except LedgerUnavailable as error:
             say(f"what became of its rows is not known: {error}", err=True)
             counts = {}
@@ -302,7 +302,7 @@ def show_batch(
 
 
 @contextmanager
-def _listing(target: str) -> Iterator[Callable[[Outcome], None]]:
+def _listing(target: str) -> Iterator[Callable[[RowOutcome], None]]:
     """Writes outcomes as CSV: to a file, or for "-" to standard output."""
     if not target:
         yield lambda _: None
@@ -436,5 +436,7 @@ def retry_failed(
             facts = {"batch": name, "done": yes, "results": {}}
             show(facts, f"{name} has no open dead letters", as_json=as_json)
             return
-        order = Order(wanted=wanted, actor=user(), priority=OWN, rate=rate or 0.0, unknown=unknown)
-        command.exit(plan_or_run(replays, order, yes=yes, as_json=as_json))
+        request = ReplayRequest(
+            wanted=wanted, actor=user(), priority=OWN, rate=rate or 0.0, unknown=unknown
+        )
+        command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))

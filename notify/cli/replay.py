@@ -8,9 +8,9 @@ from typing import Any, Final
 import click
 
 from notify.archive import Filter
-from notify.batches.batch import CANCELLED, RUNNING, Batch
-from notify.batches.letters import OWN, Edits, LeftOut, Order
-from notify.batches.replay import ReplayPlan, ReplayProgress, Replays, meant, open_replays
+from notify.batches.batch import CANCELLED
+from notify.batches.replay import ReplayPlan, ReplayProgress, Replays, open_replays
+from notify.batches.replay_rules import OWN, LeftOut, ReplayEdits, ReplayRequest
 from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.cli.context import (
     PARTLY,
@@ -95,7 +95,7 @@ def replay(
         raise UsageError(
             "say which dead letters: ids or numbers, or a filter such as --reason, or --all"
         )
-    edits = Edits(
+    edits = ReplayEdits(
         provider=through,
         recipient=to,
         subject=subject,
@@ -114,7 +114,7 @@ def replay(
                 for key in keys
             ]
             letters = tuple(dict.fromkeys(row.seq for row in found))
-        order = Order(
+        request = ReplayRequest(
             wanted=letters,
             actor=user(),
             edits=edits,
@@ -127,10 +127,10 @@ def replay(
             name=name,
             times=tuple(sorted(command.meta.get(TIMES, ()))),
         )
-        meaning = meant(order)
-        if isinstance(meaning, Filter) and not replays.archive.count(meaning, 1):
-            raise NotFound(f"no {'open ' if meaning.state == 'open' else ''}dead letter matches")
-        command.exit(plan_or_run(replays, order, yes=yes, as_json=as_json))
+        selection = request.selection
+        if isinstance(selection, Filter) and not replays.archive.count(selection, 1):
+            raise NotFound(f"no {'open ' if selection.state == 'open' else ''}dead letter matches")
+        command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
 
 
 def _text(given: str | None) -> str | None:
@@ -145,21 +145,21 @@ def _text(given: str | None) -> str | None:
         raise InvalidInput(f"{path}: is not UTF-8") from error
 
 
-def plan_or_run(replays: Replays, order: Order, *, yes: bool, as_json: bool) -> int:
+def plan_or_run(replays: Replays, request: ReplayRequest, *, yes: bool, as_json: bool) -> int:
     """Says what would be done, or does it with a bar; the exit code."""
     if not yes:
-        plan = replays.plan(order)
-        facts = _plan_facts(plan, order)
+        plan = replays.plan(request)
+        facts = _plan_facts(plan, request)
         show(facts, "\n".join(_plan_lines(facts)), as_json=as_json)
         return PARTLY if plan.left_out else 0
-    name = replays.interrupted(order)
+    name = replays.interrupted(request)
     if name:
         say(f"going on with {name}", err=True)
-    named = order.wanted if isinstance(order.wanted, tuple) else ()
-    return resume_replay(replays, name or replays.begin(order), len(named), as_json=as_json)
+    named = request.wanted if isinstance(request.wanted, tuple) else ()
+    return resume_replay(replays, name or replays.begin(request), len(named), as_json=as_json)
 
 
-def _plan_facts(plan: ReplayPlan, order: Order) -> dict[str, Any]:
+def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
     facts: dict[str, Any] = {
         "done": False,
         "matching": plan.matching,
@@ -171,7 +171,7 @@ def _plan_facts(plan: ReplayPlan, order: Order) -> dict[str, Any]:
         "renewed": plan.renewed,
         "waiting_in_other_replays": dict(plan.others.most_common()),
         "edits": dict(plan.edits),
-        "rate": order.rate or None,
+        "rate": request.rate or None,
         "seconds": plan.seconds,
     }
     if plan.verdicts:
@@ -207,7 +207,7 @@ def _plan_lines(facts: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _left_out(facts: Mapping[str, Any]) -> Iterator[str]:
-    words = {str(each): each.words for each in LeftOut}
+    words = {str(each): each.explanation for each in LeftOut}
     for reason, number in facts["left_out"].items():
         yield f"  left out: {number}, {reason}: {words[reason]}"
 
@@ -236,7 +236,7 @@ def _replay_facts(done: ReplayProgress) -> dict[str, Any]:
         "name": batch.name,
         "at": batch.created_at and utc(batch.created_at),
         "actor": batch.actor,
-        "state": state_of(batch),
+        "state": batch.status,
         "filter": replay["wanted"],
         "edits": replay["edits"],
         "rate": batch.rate or None,
@@ -249,11 +249,6 @@ def _replay_facts(done: ReplayProgress) -> dict[str, Any]:
         "waiting": done.results.get("", 0),
         "taken_by_others": dict(done.others),
     }
-
-
-def state_of(batch: Batch) -> str:
-    """In a word; it may have been killed."""
-    return "interrupted" if batch.state == RUNNING and not batch.running else batch.state
 
 
 def _result_lines(facts: Mapping[str, Any]) -> Iterator[str]:

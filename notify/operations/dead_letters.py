@@ -231,7 +231,7 @@ def _replay_history(row: ArchivedLetter, replays: Replays) -> dict[str, Any]:
             }
         )
     id, made_by = row.letter.id or "", ""
-    for each in replays.batches.makers([id]).get(id, []):
+    for each in replays.batches.generations([id]).get(id, []):
         if each.generation == row.letter.generation:
             batch = replays.batches.get(each.batch)
             replay = f"{batch.name} by {batch.actor or 'somebody'}{_format_edits(batch)}"

@@ -80,7 +80,7 @@ class Audience(RecipientFile):
             try:
                 yield replace(row, notification=made.evolve(**changes))
             except InvalidNotification as error:
-                yield Row(number=row.number, column=error.field, problem=error.problem)
+                yield Row.invalid(row.number, error)
 
 
 def run_audience(
@@ -100,7 +100,7 @@ def run_audience(
     name = batch_name(schedule.name, planned)
     copy = _copy(settings, name)
     with open_batches(settings) as batches, OwnClient(settings) as client:
-        batches.forget(datetime.now(UTC) - _REMEMBERED)
+        batches.purge(datetime.now(UTC) - _REMEMBERED)
         batch = batches.find(name)
         if batch is not None:
             if _is_over(batch) or (batch.state != RUNNING and not resume):
@@ -178,8 +178,8 @@ def check_audience(schedule: Schedule, settings: Settings) -> None:
     with _opened(Path(schedule.file)) as file:
         audience = Audience(settings, schedule, datetime.now(schedule.where), file)
         found = preview(islice(audience.rows(schedule.name), _LOOKED_AT), settings)
-    if found.first is not None and found.rejected == found.rows:
-        raise found.first.error(schedule.file)
+    if found.first_rejected is not None and found.rejected == found.rows:
+        raise found.first_rejected.error(schedule.file)
 
 
 def _copy(settings: Settings, batch: str) -> Path:

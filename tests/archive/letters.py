@@ -54,4 +54,4 @@ def replayed(store: Store, seq: int) -> None:
     with closing(BatchStore(url)) as batches:
         batches.begin(Batch(name=f"r-{seq}", actor="ann", source=source), [seq])
         (letter,) = batches.letters(f"r-{seq}")
-        batches.note_letters([replace(letter, generation=2, result=SENT)])
+        batches.record_results([replace(letter, generation=2, result=SENT)])

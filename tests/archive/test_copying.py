@@ -13,7 +13,7 @@ from notify.archive import SCHEMA, Filter, Purge, Store
 from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive.schema import METADATA
 from notify.batches import Batch
-from notify.batches.store import BatchStore, NotedRow
+from notify.batches.store import BatchStore, StoredRow
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, StoreUnavailable
 from tests.archive.conftest import on_postgresql, on_sqlite
@@ -39,7 +39,7 @@ def filled(store: Store, archive_url: str) -> Store:
         batches.add(Batch(name="b", rate=2.5, total=7))
         taken = batches.take("b", "me", 0)
         assert taken is not None
-        batches.save(replace(taken, cursor=4), [NotedRow(number=3, id="b:3", error="no")])
+        batches.save(replace(taken, cursor=4), [StoredRow(number=3, id="b:3", error="no")])
     return store
 
 

@@ -64,7 +64,7 @@ def test_what_waits_in_a_replay_stays(filled: Store, archive_url: str) -> None:
     with closing(BatchStore(archive_url)) as batches:
         batches.begin(Batch(name="r"), (5,))
         assert filled.purge(purge(keep=0)) == 5
-        batches.note_letters([ReplayLetter(batch="r", number=1, dead_seq=5, result="cancelled")])
+        batches.record_results([ReplayLetter(batch="r", number=1, dead_seq=5, result="cancelled")])
     assert filled.purge(purge(keep=0)) == 1
 
 

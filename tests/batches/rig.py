@@ -9,10 +9,10 @@ from threading import Event
 
 from notify.batches import Batch, Row
 from notify.batches.batch import this_process
-from notify.batches.engine import Engine, Options
+from notify.batches.engine import BatchEngine, Options
 from notify.batches.engine import Rows as Reading
 from notify.batches.publishing import publish_with
-from notify.batches.store import BatchStore, NotedRow
+from notify.batches.store import BatchStore, StoredRow
 from notify.client import Client, Sent
 from notify.core.notification import Notification
 from notify.errors import NotifyError
@@ -28,22 +28,22 @@ def gone(run: str = "") -> str:
     return json.dumps(json.loads(this_process(run)) | {"started": 1})
 
 
-class Mortal(BatchStore):
+class KillableStore(BatchStore):
     """A database that a killed process does not reach any more."""
 
     dead = False
 
     def save(
-        self, batch: Batch, rows: Sequence[NotedRow] = (), over: Collection[int] = ()
+        self, batch: Batch, rows: Sequence[StoredRow] = (), done: Collection[int] = ()
     ) -> str | None:
         if self.dead:
             raise Killed
-        return super().save(batch, rows, over)
+        return super().save(batch, rows, done)
 
-    def leave(self, batch: Batch, state: str = "") -> bool:
+    def release(self, batch: Batch, state: str = "") -> bool:
         if self.dead:
             raise Killed
-        return super().leave(batch, state)
+        return super().release(batch, state)
 
 
 @dataclass
@@ -54,7 +54,7 @@ class Broker(Client):
     published: Counter[str] = field(default_factory=Counter)
     refuse: Callable[[str], NotifyError | None] = lambda _id: None
     lives: int = -1
-    store: Mortal | None = None
+    store: KillableStore | None = None
 
     def send_many(
         self, notifications: Iterable[Notification], *, window: int = 500
@@ -133,7 +133,7 @@ class Run:
     rate: float = 0.0
     watch: Callable[[Batch], None] = lambda _: None
     stop: Event = field(default_factory=Event)
-    store: type[Mortal] = Mortal
+    store: type[KillableStore] = KillableStore
 
     def __post_init__(self) -> None:
         self.batches = self.broker.store = self.store(self.url)
@@ -142,7 +142,7 @@ class Run:
         batch = self.batches.take(self.name, gone(f"{id(self)}"), self.window)
         assert batch is not None
         self.clock = Clock()
-        self.engine = Engine(
+        self.engine = BatchEngine(
             self.batches,
             batch,
             self.rows,

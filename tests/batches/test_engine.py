@@ -20,7 +20,7 @@ from notify.errors import (
     StoreUnavailable,
     Unroutable,
 )
-from tests.batches.rig import Broker, Killed, Mortal, Rows, Run, stored
+from tests.batches.rig import Broker, KillableStore, Killed, Rows, Run, stored
 from tests.deployment import sms
 
 WINDOW = 10
@@ -209,7 +209,7 @@ def test_a_source_that_breaks_gives_the_batch_back(url: str) -> None:
 
 
 def test_an_archive_that_is_away_for_a_while_is_waited_for(url: str) -> None:
-    class Away(Mortal):
+    class Away(KillableStore):
         """Away for some saves, and when it is left: then it has noted that all the same."""
 
         calls = 0
@@ -233,7 +233,7 @@ def test_an_archive_that_is_away_for_a_while_is_waited_for(url: str) -> None:
 
 
 def test_an_archive_that_stays_away_ends_the_run(url: str) -> None:
-    class Gone(Mortal):
+    class Gone(KillableStore):
         def save(self, *_: object) -> str | None:
             raise StoreUnavailable("away")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from notify.batches import Row
-from notify.batches.preview import Load, preview
+from notify.batches.preview import ChannelLoad, preview
 from notify.batches.recipient_file import csv_rows
 from notify.config import ChannelSettings
 from tests.cli.conftest import NOWHERE
@@ -49,9 +49,9 @@ def test_the_slowest_share_decides(
     tmp_path: Path, providers: tuple[str, ...], expected: float | None
 ) -> None:
     given = channel(tmp_path, *providers)
-    large = Load(messages=1000, segments=3000, bytes=500_000)
+    large = ChannelLoad(messages=1000, segments=3000, bytes=500_000)
     assert large.seconds(given) == pytest.approx(expected)
-    assert not Load().seconds(given)
+    assert not ChannelLoad().seconds(given)
 
 
 def test_what_a_source_has_is_counted(tmp_path: Path) -> None:
@@ -66,7 +66,7 @@ def test_what_a_source_has_is_counted(tmp_path: Path) -> None:
     assert (found.rows, found.rejected, found.repeated, found.same_id) == (6, 1, 2, 1)
     assert (found.loads["sms"].messages, found.loads["sms"].segments) == (2, 3)
     assert found.loads["email"].messages == 3
-    assert rejected == [found.first]
+    assert rejected == [found.first_rejected]
 
 
 def on_a_terminal(directory: Path, answer: str, *arguments: str) -> tuple[int, str]:

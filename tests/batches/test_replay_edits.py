@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from notify.archive import Filter
-from notify.batches.letters import Edits, Order
 from notify.batches.replay import Replays, open_replays
+from notify.batches.replay_rules import ReplayEdits, ReplayRequest
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, UsageError
@@ -26,9 +26,9 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 NEW = "+491709999999"
 
 
-def order(replays: Replays, id: str, **edits: str) -> Order:
+def order(replays: Replays, id: str, **edits: str) -> ReplayRequest:
     (row,) = replays.archive.get(id)
-    return Order(wanted=(row.seq,), actor="ann", edits=Edits(**edits))  # type: ignore[arg-type]
+    return ReplayRequest(wanted=(row.seq,), actor="ann", edits=ReplayEdits(**edits))  # type: ignore[arg-type]
 
 
 def test_a_corrected_text_is_the_new_truth(deployment: Deployment, replays: Replays) -> None:
@@ -139,7 +139,9 @@ def test_what_dies_at_the_last_moment_is_not_changed_with_it(
         begin(*arguments)
 
     monkeypatch.setattr(replays.batches, "begin", late)
-    done = replays.run(Order(wanted=Filter(), actor="ann", edits=Edits(recipient=NEW)))
+    done = replays.run(
+        ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(recipient=NEW))
+    )
     assert (done.batch.total, done.sent) == (1, 1)
     assert [row.letter.id for row in replays.archive.find(Filter(state="open"))] == ["n-2"]
 
@@ -151,7 +153,9 @@ def test_another_provider_first(deploy: Callable[..., Deployment]) -> None:
     mail = Notification(channel="email", recipient="a@example.com", id="m-1", subject="S", body="B")
     bury(deployment, mail)
     with open_replays(deployment.settings) as replays:
-        done = replays.run(Order(wanted=Filter(), actor="ann", edits=Edits(provider="second")))
+        done = replays.run(
+            ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(provider="second"))
+        )
     assert (done.sent, done.left_out) == (2, {"no provider": 1})
     assert done.batch.source["replay"]["edits"] == {"provider": "second"}
     deployment.worker()

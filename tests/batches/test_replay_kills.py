@@ -9,12 +9,12 @@ from notify.batches import engine
 from notify.batches.batch import RUNNING
 from notify.batches.cancelling import cancel_batch
 from notify.batches.engine import Options
-from notify.batches.letters import Order
 from notify.batches.replay import Replays
+from notify.batches.replay_rules import ReplayRequest
 from notify.testing.sandbox import Answer
 from tests.batches import rig
+from tests.batches.killable import KillSwitch, killable
 from tests.batches.letters import bury, text
-from tests.batches.mortal import Life, mortal
 from tests.batches.rig import Killed
 from tests.deployment import Deployment
 from tests.waiting import eventually
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 COUNT = 8
 OPTIONS = Options(window=6)
-STEPS = ("take_letters", "replay", "publish", "confirm", "note_letters", "save")
+STEPS = ("take_letters", "replay", "publish", "confirm", "record_results", "save")
 MOMENTS = [(step, nth) for step in STEPS for nth in (1, 2)]
 
 
@@ -33,8 +33,8 @@ def _gone(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "this_process", rig.gone)
 
 
-def order(number: int, **values: Any) -> Order:
-    return Order(wanted=Filter(), actor="ann", name=f"run-{number}", **values)
+def order(number: int, **values: Any) -> ReplayRequest:
+    return ReplayRequest(wanted=Filter(), actor="ann", name=f"run-{number}", **values)
 
 
 def bury_some(deployment: Deployment, number: int) -> set[str]:
@@ -46,7 +46,7 @@ def bury_some(deployment: Deployment, number: int) -> set[str]:
 
 def kill(replays: Replays, number: int, step: str, nth: int) -> None:
     with pytest.raises(Killed):
-        mortal(replays, Life(at=step, nth=nth)).run(order(number), options=OPTIONS)
+        killable(replays, KillSwitch(at=step, nth=nth)).run(order(number), options=OPTIONS)
 
 
 def check_each_once(deployment: Deployment, ids: set[str]) -> None:
@@ -103,13 +103,13 @@ def test_one_that_was_killed_is_cancelled(deployment: Deployment, replays: Repla
         ids |= bury_some(deployment, number)
         kill(replays, number, step, nth)
         if replays.archive.count(Filter(state="open")):
-            other = replays.run(Order(wanted=Filter(), actor="bob"))
+            other = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
             assert other.sent + other.others.get(name, 0) == other.batch.total
         assert cancel_batch(replays, name) == ""
         assert replays.batches.results(name).get("", 0) == 0
         assert replays.batches.open_letters(name) == []
         if replays.archive.count(Filter(state="open")):
-            rest = replays.run(Order(wanted=Filter(), actor="eve"))
+            rest = replays.run(ReplayRequest(wanted=Filter(), actor="eve"))
             assert set(rest.results) == {"sent"}
         assert replays.archive.count(Filter(state="open")) == 0, (step, nth)
     deployment.worker()
@@ -122,7 +122,7 @@ def test_one_that_was_killed_is_cancelled(deployment: Deployment, replays: Repla
         return delivered | cancelled == ids and not delivered & cancelled
 
     eventually(ended, "each is delivered or cancelled")
-    replays.run(Order(wanted=Filter(reason="cancelled"), actor="eve"))
+    replays.run(ReplayRequest(wanted=Filter(reason="cancelled"), actor="eve"))
     check_each_once(deployment, ids)
 
 
@@ -141,7 +141,7 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
     if ending == "cancelled":
         cancel_batch(replays, "run-1")
         assert replays.batches.results("run-1") == {"replayed": held, "cancelled": COUNT - held}
-        done = replays.run(Order(wanted=Filter(), actor="bob"))
+        done = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
     else:
         done = replays.resume("run-1", options=OPTIONS)
     assert dict(done.results) == {"replayed": held, "sent": COUNT - held}

@@ -9,8 +9,8 @@ import pytest
 
 from notify.archive import Filter, Store
 from notify.batches import Batch, cancelling
-from notify.batches.letters import Order
 from notify.batches.replay import Replays, open_replays
+from notify.batches.replay_rules import ReplayRequest
 from notify.batches.store import ReplayLetter
 from notify.core.outcomes import Reason
 from tests.amqpclient import connect, drop
@@ -99,7 +99,7 @@ def test_two_operators_at_once_send_each_once(
     filters = {"a": Filter(channel="sms"), "b": Filter(reason="retries_exhausted")}
     with open_replays(archived.settings) as replays:
         for name, wanted in filters.items():
-            replays.begin(Order(wanted=wanted, actor=name, rate=50.0, name=name))
+            replays.begin(ReplayRequest(wanted=wanted, actor=name, rate=50.0, name=name))
     processes = [archived.start("batch", "resume", name, "--json") for name in filters]
     assert {process.popen.wait(90) for process in processes} <= {0, 5}
     first, second = map(report, processes)
@@ -162,9 +162,9 @@ def test_cancelled_while_another_host_may_run_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """What that has in hand is its, until it is known to be gone."""
-    monkeypatch.setattr(cancelling, "_PATIENCE", 0.1)
+    monkeypatch.setattr(cancelling, "_STOP_TIMEOUT", 0.1)
     bury(deployment, text(1), text(2))
-    replays.begin(Order(wanted=Filter(), actor="ann", name="far"))
+    replays.begin(ReplayRequest(wanted=Filter(), actor="ann", name="far"))
     owner = json.dumps({"host": "far", "pid": 1, "machine": "another"})
     replays.batches.take("far", owner, 0)
     wish = ReplayLetter(batch="far", number=1, dead_seq=1, id="n-1", generation=2)
@@ -172,7 +172,7 @@ def test_cancelled_while_another_host_may_run_it(
     said = shell("batch", "cancel", "far")
     assert (said.code, "repeat this in a minute" in said.out) == (0, True)
     assert replays.batches.results("far") == {"": 2}
-    replays.batches.leave(Batch(name="far", owner=owner))
+    replays.batches.release(Batch(name="far", owner=owner))
     assert shell("batch", "cancel", "far").out == "far: cancelled\n"
     assert replays.batches.results("far") == {"cancelled": 2}
     again = shell("batch", "retry-failed", "far", "--yes")

@@ -8,8 +8,8 @@ import pytest
 from notify.archive import Filter, Purge
 from notify.batches import Batch
 from notify.batches.batch import PUBLISHED
-from notify.batches.letters import Edits, LeftOut, Order
 from notify.batches.replay import Replays
+from notify.batches.replay_rules import LeftOut, ReplayEdits, ReplayRequest
 from notify.core.outcomes import Reason
 from notify.delivery import provision
 from notify.errors import NotFound, UsageError
@@ -33,7 +33,7 @@ def suppress(deployment: Deployment, recipient: str) -> None:
 def test_what_a_filter_finds_is_sent_again(deployment: Deployment, replays: Replays) -> None:
     bury(deployment, *(text(n) for n in range(5)))
     bury(deployment, text(7), reason=Reason.REFUSED)
-    order = Order(wanted=Filter(reason="retries_exhausted"), actor="ann")
+    order = ReplayRequest(wanted=Filter(reason="retries_exhausted"), actor="ann")
     plan = replays.plan(order)
     assert (plan.matching, plan.ready, plan.left_out) == (5, 5, {})
     assert plan.reasons == {"retries_exhausted": 5}
@@ -70,7 +70,7 @@ def test_what_must_not_be_sent_is_left_out_and_said(
     eventually(lambda: late.expired(datetime.now(UTC)), "the expiry")
     expected = {LeftOut.DELIVERED: 1, LeftOut.EXPIRED: 1, LeftOut.SUPPRESSED: 1, LeftOut.UNKNOWN: 2}
 
-    order = Order(wanted=Filter(), actor="ann")
+    order = ReplayRequest(wanted=Filter(), actor="ann")
     plan = replays.plan(order)
     assert (plan.left_out, plan.ready) == (expected, 2)
     done = replays.run(order)
@@ -78,7 +78,7 @@ def test_what_must_not_be_sent_is_left_out_and_said(
     assert (done.sent, done.batch.state) == (2, PUBLISHED)
     assert results(replays, done.batch.name)["n-6"] == LeftOut.UNKNOWN
 
-    agreed = Order(wanted=Filter(), actor="ann", unknown=True)
+    agreed = ReplayRequest(wanted=Filter(), actor="ann", unknown=True)
     plan = replays.plan(agreed)
     assert (plan.ready, plan.doubtful) == (2, 2)
     assert replays.run(agreed).sent == 2
@@ -89,7 +89,7 @@ def test_expired_ones_can_be_given_a_new_life(deployment: Deployment, replays: R
     late = text(1, expires_at=datetime.now(UTC) + timedelta(milliseconds=200))
     bury(deployment, late, text(2))
     eventually(lambda: late.expired(datetime.now(UTC)), "the expiry")
-    order = Order(wanted=Filter(), actor="ann", edits=Edits(expires_in=3600.0))
+    order = ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(expires_in=3600.0))
     plan = replays.plan(order)
     assert (plan.ready, plan.renewed) == (2, 1)
     assert replays.run(order).sent == 2
@@ -102,14 +102,14 @@ def test_two_letters_of_one_id_are_sent_once(deployment: Deployment, replays: Re
     bury(deployment, text(1), text(2))
     (row,) = replays.archive.get("n-1")
     replays.archive.add([row.letter.evolve(reason=Reason.DELIVERY_LIMIT)])
-    replays.run(Order(wanted=(replays.archive.get("n-2")[0].seq,), actor="ann"))
+    replays.run(ReplayRequest(wanted=(replays.archive.get("n-2")[0].seq,), actor="ann"))
     bury(deployment, text(2), generation=2)
-    order = Order(wanted=Filter(id=None), actor="ann")
+    order = ReplayRequest(wanted=Filter(id=None), actor="ann")
     assert replays.plan(order).left_out == {LeftOut.SAME_ID: 1}
     done = replays.run(order)
     assert (done.sent, done.left_out) == (2, {"same id": 1})
     numbers = tuple(row.seq for id in ("n-1", "n-2") for row in replays.archive.get(id))
-    plan = replays.plan(Order(wanted=numbers, actor="ann"))
+    plan = replays.plan(ReplayRequest(wanted=numbers, actor="ann"))
     assert (plan.ready, plan.left_out) == (0, {LeftOut.ON_ITS_WAY: 4})
 
 
@@ -119,12 +119,12 @@ def test_what_was_replayed_and_is_forgotten_needs_consent(
     """Nobody knows whether it arrived."""
     bury(deployment, text(1))
     everything = Filter(state="replayed")
-    order = Order(wanted=everything, actor="ann")
-    assert replays.run(Order(wanted=Filter(), actor="ann")).sent == 1
+    order = ReplayRequest(wanted=everything, actor="ann")
+    assert replays.run(ReplayRequest(wanted=Filter(), actor="ann")).sent == 1
     deployment.ledger._redis.client.flushdb()
     deployment.ledger.mark()
     assert replays.plan(order).left_out == {LeftOut.FORGOTTEN: 1}
-    again = Order(wanted=everything, actor="ann", unknown=True)
+    again = ReplayRequest(wanted=everything, actor="ann", unknown=True)
     assert replays.plan(again).doubtful == 1
     done = replays.run(again)
     (letter,) = replays.batches.letters(done.batch.name)
@@ -139,25 +139,25 @@ def test_a_conflict_is_never_sent(deployment: Deployment, replays: Replays) -> N
         reason=Reason.CONFLICT, notification=other.to_dict(), digest=other.digest
     )
     replays.archive.add([strange, strange.evolve(reason=Reason.UNROUTABLE)])
-    done = replays.run(Order(wanted=Filter(), actor="ann", unknown=True))
+    done = replays.run(ReplayRequest(wanted=Filter(), actor="ann", unknown=True))
     assert (done.sent, done.left_out) == (1, {"conflict": 2})
 
 
 def test_at_most_so_many_the_oldest_first(deployment: Deployment, replays: Replays) -> None:
     bury(deployment, *(text(n) for n in range(4)))
     bury(deployment, text(9), generation=3)
-    order = Order(wanted=Filter(), actor="ann", at_most=2)
+    order = ReplayRequest(wanted=Filter(), actor="ann", at_most=2)
     assert replays.plan(order).matching == 2
     done = replays.run(order)
     assert results(replays, done.batch.name) == {"n-0": "sent", "n-1": "sent"}
     assert done.batch.source["replay"]["wanted"] == {"state": "open", "at_most": 2}
-    limited = Order(wanted=Filter(), actor="ann", most_generations=2)
+    limited = ReplayRequest(wanted=Filter(), actor="ann", most_generations=2)
     assert replays.plan(limited).left_out == {LeftOut.TOO_OFTEN: 1}
 
 
 def test_letters_that_come_later_are_not_sent(deployment: Deployment, replays: Replays) -> None:
     bury(deployment, *(text(n) for n in range(3)))
-    name = replays.begin(Order(wanted=Filter(), actor="ann"))
+    name = replays.begin(ReplayRequest(wanted=Filter(), actor="ann"))
     bury(deployment, text(7))
     done = replays.resume(name)
     assert (done.batch.total, done.sent) == (3, 3)
@@ -174,8 +174,8 @@ def test_a_channel_that_is_gone_and_what_was_purged(
     strange = {**(row.letter.notification or {}), "recipient": "nowhere"}
     replays.archive.add([row.letter.evolve(id="n-9", notification=strange)])
     expected = {LeftOut.NO_CHANNEL: 1, LeftOut.NOT_PARSED: 1, LeftOut.INVALID: 1}
-    assert replays.plan(Order(wanted=Filter(), actor="ann")).left_out == expected
-    done = replays.run(Order(wanted=Filter(), actor="ann"))
+    assert replays.plan(ReplayRequest(wanted=Filter(), actor="ann")).left_out == expected
+    done = replays.run(ReplayRequest(wanted=Filter(), actor="ann"))
     assert (done.sent, len(done.left_out)) == (2, 3)
     notes = " ".join(each.note for each in replays.batches.letters(done.batch.name))
     assert "nowhere" not in notes
@@ -185,11 +185,14 @@ def test_a_channel_that_is_gone_and_what_was_purged(
 def test_a_wrong_order_is_refused(replays: Replays, deployment: Deployment) -> None:
     bury(deployment, text(1), text(2))
     for edits, said in (
-        (Edits(provider="nobody"), "provider: there is no 'nobody'; there are hooks, mails, texts"),
-        (Edits(body="New"), "body can be changed of one dead letter only"),
-        (Edits(expires_in=-1.0), "expires-in: must be"),
+        (
+            ReplayEdits(provider="nobody"),
+            "provider: there is no 'nobody'; there are hooks, mails, texts",
+        ),
+        (ReplayEdits(body="New"), "body can be changed of one dead letter only"),
+        (ReplayEdits(expires_in=-1.0), "expires-in: must be"),
     ):
-        order = Order(wanted=Filter(), actor="ann", edits=edits)
+        order = ReplayRequest(wanted=Filter(), actor="ann", edits=edits)
         for act in (replays.plan, replays.run):
             with pytest.raises(UsageError, match=said):
                 act(order)
@@ -200,7 +203,7 @@ def test_an_interrupted_run_is_found_behind_many_others(
     deployment: Deployment, replays: Replays
 ) -> None:
     bury(deployment, text(1))
-    order = Order(wanted=Filter(), actor="ann")
+    order = ReplayRequest(wanted=Filter(), actor="ann")
     name = replays.begin(order)
     for number in range(101):
         replays.batches.add(Batch(name=f"later-{number}", state=PUBLISHED))
@@ -210,7 +213,9 @@ def test_an_interrupted_run_is_found_behind_many_others(
 def test_what_waits_for_its_turn_is_not_purged(deployment: Deployment, replays: Replays) -> None:
     bury(deployment, text(1), text(2))
     everything = Purge(wanted=Filter(), open_before=None, keep=0)
-    replays.begin(Order(wanted=(replays.archive.get("n-1")[0].seq,), actor="ann", name="mine"))
+    replays.begin(
+        ReplayRequest(wanted=(replays.archive.get("n-1")[0].seq,), actor="ann", name="mine")
+    )
     assert replays.archive.purge(everything) == 1
     assert replays.resume("mine").sent == 1
     assert replays.archive.purge(everything) == 1

@@ -9,7 +9,7 @@ import pytest
 
 from notify.archive import Filter, Store
 from notify.batches import Batch
-from notify.batches.store import SENT, BatchStore, ReplayLetter, Taken
+from notify.batches.store import SENT, BatchStore, ReplayLetter, TakeResult
 from notify.errors import NotFound
 from tests.archive.letters import NOW, dead
 
@@ -30,43 +30,43 @@ def wish(batch: str, number: int, generation: int = 2) -> ReplayLetter:
 
 
 def test_the_first_who_asks_has_it(batches: BatchStore) -> None:
-    mine = Taken(generation=2)
+    mine = TakeResult(generation=2)
     assert batches.take_letters([wish("a", 1), wish("a", 2)]) == {1: mine, 2: mine}
     assert batches.take_letters([wish("a", 1)]) == {1: replace(mine, before=True)}
-    assert batches.take_letters([wish("b", 1), wish("b", 3)]) == {1: Taken(other="a"), 3: mine}
-    batches.note_letters([replace(wish("a", 1), result=SENT)])
-    assert batches.take_letters([wish("b", 1)]) == {1: Taken(other="a")}
+    assert batches.take_letters([wish("b", 1), wish("b", 3)]) == {1: TakeResult(other="a"), 3: mine}
+    batches.record_results([replace(wish("a", 1), result=SENT)])
+    assert batches.take_letters([wish("b", 1)]) == {1: TakeResult(other="a")}
     # It has died again, and that letter is another one.
-    assert batches.take_letters([wish("b", 1, 3)]) == {1: Taken(generation=3)}
+    assert batches.take_letters([wish("b", 1, 3)]) == {1: TakeResult(generation=3)}
 
 
 def test_what_is_given_back_can_be_taken(batches: BatchStore) -> None:
     batches.take_letters([wish("a", 1)])
-    batches.note_letters([replace(wish("a", 1), generation=None, result="cancelled")])
-    assert batches.take_letters([wish("b", 1)]) == {1: Taken(generation=2)}
+    batches.record_results([replace(wish("a", 1), generation=None, result="cancelled")])
+    assert batches.take_letters([wish("b", 1)]) == {1: TakeResult(generation=2)}
 
 
 def test_what_was_sent_stays_so(batches: BatchStore) -> None:
     """Whatever a process notes that lost its replay while it was stopped."""
     batches.take_letters([wish("a", 1)])
-    batches.note_letters([replace(wish("a", 1), result=SENT)])
-    batches.note_letters([replace(wish("a", 1), generation=None, result="purged")])
+    batches.record_results([replace(wish("a", 1), result=SENT)])
+    batches.record_results([replace(wish("a", 1), generation=None, result="purged")])
     (first, *_) = batches.letters("a")
     assert (first.result, first.generation) == (SENT, 2)
 
 
 def test_again_only_when_the_other_replay_is_over(batches: BatchStore) -> None:
     batches.take_letters([wish("a", 1)])
-    assert batches.take_letters([wish("b", 1)], again=[1]) == {1: Taken(other="a")}
-    batches.note_letters([replace(wish("a", 1), result=SENT)])
-    assert batches.take_letters([wish("b", 1)], again=[1]) == {1: Taken(generation=3)}
+    assert batches.take_letters([wish("b", 1)], again=[1]) == {1: TakeResult(other="a")}
+    batches.record_results([replace(wish("a", 1), result=SENT)])
+    assert batches.take_letters([wish("b", 1)], again=[1]) == {1: TakeResult(generation=3)}
 
 
 def test_one_id_once_in_a_replay(batches: BatchStore) -> None:
     twin = replace(wish("a", 2, 3), id="n-0")
     assert batches.take_letters([wish("a", 1), twin]) == {
-        1: Taken(generation=2),
-        2: Taken(other="a"),
+        1: TakeResult(generation=2),
+        2: TakeResult(other="a"),
     }
 
 

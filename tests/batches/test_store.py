@@ -8,7 +8,7 @@ import pytest
 
 from notify.batches import Batch
 from notify.batches.batch import PUBLISHED
-from notify.batches.store import BatchStore, NotedRow
+from notify.batches.store import BatchStore, StoredRow
 
 
 @pytest.fixture
@@ -25,11 +25,11 @@ def test_what_a_schedule_began_is_forgotten_once_it_is_over(batches: BatchStore)
     for name in ("over", "file"):
         taken = batches.take(name, "me", 10)
         assert taken is not None
-        batches.save(taken, [NotedRow(number=1, id="x", error="x")])
-        assert batches.leave(taken, PUBLISHED)
+        batches.save(taken, [StoredRow(number=1, id="x", error="x")])
+        assert batches.release(taken, PUBLISHED)
     now = datetime.now(UTC)
-    assert batches.forget(now - timedelta(minutes=1)) == 0
-    assert batches.forget(now + timedelta(minutes=1)) == 1
+    assert batches.purge(now - timedelta(minutes=1)) == 0
+    assert batches.purge(now + timedelta(minutes=1)) == 1
     found = [batches.find(name) is not None for name in ("over", "under-way", "file")]
     assert found == [False, True, True]
     assert (batches.errors("over"), batches.errors("file")) == ({}, {"x": 1})

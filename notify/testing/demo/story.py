@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from notify.archive import ArchivedLetter, Filter, Store
-from notify.batches.letters import Order
 from notify.batches.recipient_file import csv_rows
 from notify.batches.replay import open_replays
+from notify.batches.replay_rules import ReplayRequest
 from notify.client import Client
 from notify.core.notification import Notification
 from notify.delivery import provision
@@ -160,7 +160,7 @@ class _Story:
         self.screen.say(f"archive: dead letter {row.seq} is {row.letter.reason}; endpoint reopened")
         self.sandbox.script(CLOSED)
         with open_replays(self.settings) as replays:
-            done = replays.run(Order(wanted=(row.seq,), actor="demo"))
+            done = replays.run(ReplayRequest(wanted=(row.seq,), actor="demo"))
             (letter,) = replays.batches.letters(done.batch.name)
         if not done.sent:
             raise NotifyError(f"the replay was refused: {letter.note}")

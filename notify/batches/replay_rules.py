@@ -1,8 +1,9 @@
-"""Whether a dead letter may be sent again, as what, and if not, why. Pure, but for the settings."""
+"""What a replay is asked to do, and the rules for which dead letters it may send again. Pure."""
 
+import hashlib
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Any, Final, Self
@@ -25,22 +26,24 @@ from notify.ledger.suppression_list import Block
 from notify.telemetry.logs import mask
 
 OWN: Final = "own"
-"""Each letter with the priority that it had."""
-_LONGEST_LIFE: Final = 366 * 86_400.0
-# Its worker died, or nobody knows what the provider did with it.
+"""In place of a priority: each letter keeps the one that it had."""
+_MAX_EXPIRES_IN: Final = 366 * 86_400.0
+# The worker died during the send, or the provider's answer never came.
 _MAY_HAVE_ARRIVED: Final = (Reason.UNKNOWN_OUTCOME, Reason.POISON)
-_CLOCKS_DIFFER: Final = timedelta(seconds=5)
+_CLOCK_TOLERANCE: Final = timedelta(seconds=5)
+# These fields of a filter select a page, not letters.
+_PAGING_FIELDS: Final = ("begin", "limit", "offset", "after", "oldest")
 
 
 class LeftOut(StrEnum):
-    """Why a letter is not sent again; ``words`` say it to people."""
+    """Why a letter is not sent again, with an ``explanation`` for people."""
 
-    words: str
+    explanation: str
 
-    def __new__(cls, value: str, words: str) -> Self:
+    def __new__(cls, value: str, explanation: str) -> Self:
         member = str.__new__(cls, value)
         member._value_ = value
-        member.words = words
+        member.explanation = explanation
         return member
 
     NOT_PARSED = "not parsed", "it could not be parsed, so there is nothing to send"
@@ -77,13 +80,12 @@ class LeftOut(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Edits:
-    """What is sent otherwise than before. ``recipient``, ``subject`` and ``body`` are for one
-    letter only.
+class ReplayEdits:
+    """Changes that a replay makes. ``recipient``, ``subject`` and ``body`` need a single letter.
 
-    ``provider`` has it first, and keeps it while it can be used. ``expires_in`` seconds from its
-    turn is the new ``expires_at`` of what has one. ``body`` is JSON for a webhook that posts
-    ``data``; the HTML part of a mail is left out with it.
+    ``provider`` is tried first, for as long as it is usable. ``expires_in`` gives a notification
+    that expires a new deadline, in seconds from when it is replayed. ``body`` is JSON for a webhook
+    that posts ``data``; in a mail, a new body drops the HTML part.
     """
 
     provider: str = ""
@@ -94,7 +96,7 @@ class Edits:
 
     @property
     def corrections(self) -> dict[str, str]:
-        """What replaces something of the letter itself: personal data."""
+        """The edits that replace part of the letter itself, and so are personal data."""
         values = {name: getattr(self, name) for name in ("recipient", "subject", "body")}
         return {name: value for name, value in values.items() if value is not None}
 
@@ -118,9 +120,11 @@ class Edits:
         changed = notification.evolve(**changes) if changes else notification
         return prepare(changed, settings, now) if self.corrections else changed
 
-    def shown(self, before: Notification | None, after: Notification | None) -> dict[str, Any]:
-        """The changes for people: masked, and of a text only how long it is. ``before`` and
-        ``after`` are of the one letter that is corrected."""
+    def describe(
+        self, before: Notification | None = None, after: Notification | None = None
+    ) -> dict[str, Any]:
+        """Describes the edits without personal data: a recipient is masked, and a text is reduced
+        to its length. ``before`` and ``after`` are the corrected notification, if there is one."""
         shown: dict[str, Any] = {"provider": self.provider, "expires_in": self.expires_in}
         shown = {name: value for name, value in shown.items() if value}
         if before is None or after is None:
@@ -143,31 +147,53 @@ def _length(value: Any) -> str:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Order:
+class ReplayRequest:
     """Which letters are to be sent again, by whom and how.
 
-    ``wanted`` is a filter, whose open letters are meant where it names no state, or the numbers of
-    letters. ``unknown`` consents to what may be a second copy, ``cancelled`` to what somebody
-    cancelled: None where the letters are named, or that is the reason they are asked for by.
-    ``priority`` may be ``OWN``. ``rate`` is letters per second, 0 for no limit. ``at_most`` are
-    taken, the oldest. Letters of more than ``most_generations`` are left out: they were replayed so
-    often less one; and with ``breaker_closed`` those whose provider's breaker is open when their
-    turn comes. ``name`` is made up where it is empty. ``times`` are those of the filter as somebody
-    wrote them: "6h" is another instant each time, and the same order.
+    The field names are stored, in ``terms`` and ``fingerprint``: renaming one would strand the
+    replays that are under way.
     """
 
     wanted: Filter | tuple[int, ...]
+    """A filter, or the numbers of letters."""
     actor: str
-    edits: Edits = field(default_factory=Edits)
+    edits: ReplayEdits = field(default_factory=ReplayEdits)
     unknown: bool = False
+    """Also sends letters that may have arrived."""
     cancelled: bool | None = None
+    """Also sends cancelled letters. None: only if they are selected by number or by that reason."""
     priority: str = "normal"
     rate: float = 0.0
+    """Letters per second; 0 for no limit."""
     at_most: int | None = None
+    """Takes only this many letters, the oldest."""
     most_generations: int | None = None
+    """Leaves out letters of a higher generation: they were replayed at least this often."""
     breaker_closed: bool = False
+    """Leaves out letters whose provider's breaker is open when their turn comes."""
     name: str = ""
+    """Generated if empty."""
     times: tuple[str, ...] = ()
+    """The filter's times as typed: "6h" is another instant each time, but the same request."""
+
+    @property
+    def selection(self) -> Filter | tuple[int, ...]:
+        """``wanted``, restricted to open letters unless the filter names a state or an id."""
+        wanted = self.wanted
+        if isinstance(wanted, Filter) and wanted.state is None and wanted.id is None:
+            return replace(wanted, state="open")
+        return wanted
+
+    @property
+    def fingerprint(self) -> str:
+        """Equal for the same request by the same person, whenever it is made. A request with a
+        name is recognised whatever its times are."""
+        timeless = self
+        if (self.name or self.times) and isinstance(self.wanted, Filter):
+            wanted = replace(self.wanted, since=None, until=None)
+            timeless = replace(self, wanted=wanted, times=() if self.name else self.times)
+        text = json.dumps(asdict(timeless), sort_keys=True, default=str)
+        return hashlib.sha256(text.encode()).hexdigest()
 
     @property
     def takes_cancelled(self) -> bool:
@@ -177,7 +203,7 @@ class Order:
 
     @property
     def terms(self) -> dict[str, Any]:
-        """What a replay must know to go on, without personal data."""
+        """What is stored so that the replay can resume; no personal data."""
         names = ("unknown", "priority", "rate", "most_generations", "breaker_closed")
         edits = {"provider": self.edits.provider, "expires_in": self.edits.expires_in}
         own = {name: getattr(self, name) for name in names}
@@ -185,16 +211,16 @@ class Order:
 
     @classmethod
     def of(cls, batch: Batch) -> Self:
-        """As it was given when the replay began; its letters are fixed."""
+        """Restores the request of a stored replay, whose letters are already fixed."""
         terms = dict(batch.source["replay"]["terms"])
-        edits = Edits(**terms.pop("edits") | dict(batch.corrections or {}))
+        edits = ReplayEdits(**terms.pop("edits") | dict(batch.corrections or {}))
         return cls(wanted=(), actor=batch.actor, name=batch.name, edits=edits, **terms)
 
     def check(self, settings: Settings) -> None:
-        """Raises ``UsageError`` for what no letter could be sent with."""
+        """Raises ``UsageError`` for options with which no letter could be sent."""
         if self.priority not in (*PRIORITIES, OWN):
             raise UsageError(f"priority: must be one of {', '.join((*PRIORITIES, OWN))}")
-        if self.edits.expires_in is not None and not 0 < self.edits.expires_in <= _LONGEST_LIFE:
+        if self.edits.expires_in is not None and not 0 < self.edits.expires_in <= _MAX_EXPIRES_IN:
             raise UsageError("expires-in: must be a time of at most a year")
         if self.rate < 0:
             raise UsageError("rate: must not be negative")
@@ -203,27 +229,51 @@ class Order:
             known = ", ".join(sorted(names))
             raise UsageError(f"provider: there is no {self.edits.provider!r}; there are {known}")
 
+    def check_count(self, letters: int) -> None:
+        """Raises ``UsageError`` if a correction would apply to more than one letter."""
+        if self.edits.corrections and letters > 1:
+            names = " and ".join(self.edits.corrections)
+            raise UsageError(f"{names} can be changed of one dead letter only, and several match")
+
+    def describe_selection(self) -> dict[str, Any]:
+        """The selection without personal data."""
+        selection = self.selection
+        if not isinstance(selection, Filter):
+            return {"letters": len(selection)}
+        shown: dict[str, Any] = {}
+        for name, value in asdict(selection).items():
+            if value in (None, ()) or name in _PAGING_FIELDS:
+                continue
+            if name == "recipient":
+                value = mask(value)
+            elif name == "text":
+                value = "…"
+            elif name == "labels":
+                value = [f"{label}={text}" for label, text in value]
+            shown[name] = value.isoformat() if isinstance(value, datetime) else value
+        return shown | ({} if self.at_most is None else {"at_most": self.at_most})
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class LetterFacts:
-    """All that is known of one dead letter.
-
-    ``notification`` is what would be sent, ``digest`` that of what is archived; ``problem`` says
-    why there is none. ``known`` is the ledger's record, ``now_ms`` the ledger's time. ``latest`` is
-    the highest generation of its id in the archive, ``makers`` what became generations of it.
-    """
+    """Everything that the rules need to know about one dead letter."""
 
     row: ArchivedLetter
     notification: Notification | None = None
+    """What would be sent. If it is invalid, ``problem`` says why."""
     digest: str = ""
+    """The digest of the archived notification, before any edits."""
     problem: str = ""
     known: Known | None = None
+    """The ledger's record, at the ledger's time ``now_ms``."""
     now_ms: int = 0
     latest: int = 0
-    makers: Sequence[ReplayLetter] = ()
+    """The highest generation of the id in the archive."""
+    generations: Sequence[ReplayLetter] = ()
+    """The generations of the id that replays have taken."""
     block: Block | None = None
     configured: bool = True
-    takes: bool = True
+    provider_accepts: bool = True
     provider_down: bool = False
 
     @property
@@ -232,13 +282,13 @@ class LetterFacts:
 
     @property
     def later(self) -> ReplayLetter | None:
-        """What replayed it last."""
-        later = [each for each in self.makers if (each.generation or 0) > self.generation]
+        """The newest generation that a replay has taken after this letter's own."""
+        later = [each for each in self.generations if (each.generation or 0) > self.generation]
         return max(later, key=lambda each: each.generation or 0, default=None)
 
     @property
-    def left_behind(self) -> bool:
-        """Its worker has died without a word."""
+    def lease_expired(self) -> bool:
+        """Whether a worker claimed the notification and never recorded a result."""
         known = self.known
         return known is not None and known.state == "sending" and known.lease_until < self.now_ms
 
@@ -249,7 +299,7 @@ class LetterFacts:
         unknown = self.known is not None and self.known.state == "unknown"
         if letter.reason == Reason.CANCELLED:
             unknown = any(attempt.get("outcome") == "unknown" for attempt in letter.attempts)
-        return unknown or self.left_behind or letter.reason in _MAY_HAVE_ARRIVED
+        return unknown or self.lease_expired or letter.reason in _MAY_HAVE_ARRIVED
 
     @property
     def forgotten(self) -> bool:
@@ -264,19 +314,39 @@ class LetterFacts:
         if known is None or known.state not in ("sending", "waiting"):
             return False
         if known.generation > self.generation:
-            # A replay that was begun and not finished, by a program that took no note of it.
+            # The exception: a replay opened the generation, but neither finished nor stored that.
             begun = known.generation == self.generation + 1 and known.attempt == 0
             return not (begun and known.state == "waiting" and self.later is None)
         if known.state == "sending":
-            return not self.left_behind
-        # The message that should have carried it on may be in the archive.
+            return not self.lease_expired
+        # This letter may itself be the message for the next attempt.
         return self.row.letter.attempt <= known.attempt
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LetterVerdict:
+    """A letter is sent, or it is ``left_out`` with a ``note`` that explains why.
+
+    ``other`` names the replay that has the letter. ``lost`` is true if this replay has taken it,
+    and the ledger may have forgotten that it was published.
+    """
+
+    facts: LetterFacts
+    left_out: LeftOut | None = None
+    note: str = ""
+    other: str | None = None
+    lost: bool = False
+
+    @property
+    def notification(self) -> Notification:
+        assert self.facts.notification is not None
+        return self.facts.notification
+
+
 def read_letter(
-    row: ArchivedLetter, order: Order, settings: Settings, now: datetime
+    row: ArchivedLetter, request: ReplayRequest, settings: Settings, now: datetime
 ) -> LetterFacts:
-    """What the letter itself says, with the notification as it would be sent."""
+    """The facts that need no server: parses the letter and applies the edits."""
     letter = row.letter
     configured = letter.channel in settings.channels
     if letter.notification is None or letter.id is None or not configured:
@@ -284,21 +354,46 @@ def read_letter(
     try:
         archived = Notification.from_dict(letter.notification)
         if letter.reason == Reason.INVALID:
-            # Otherwise a publisher would have such an id after all.
+            # A publisher must not get a reserved id through by way of a replay.
             check_id(archived.id)
-        changed = order.edits.apply(archived, settings, now)
-        if order.priority != OWN and changed.priority != order.priority:
-            changed = changed.evolve(priority=order.priority)
+        changed = request.edits.apply(archived, settings, now)
+        if request.priority != OWN and changed.priority != request.priority:
+            changed = changed.evolve(priority=request.priority)
     except InvalidNotification as error:
         return LetterFacts(row=row, problem=str(error))
-    provider = order.edits.provider
+    provider = request.edits.provider
     names = [each.name for each in candidates(settings.channel(changed.channel).providers, changed)]
-    takes = not provider or provider in names
-    return LetterFacts(row=row, notification=changed, digest=archived.digest, takes=takes)
+    accepts = not provider or provider in names
+    return LetterFacts(
+        row=row, notification=changed, digest=archived.digest, provider_accepts=accepts
+    )
 
 
-def judge(facts: LetterFacts, order: Order, now: datetime) -> LeftOut | None:
-    """Why it is not sent again; None when it is."""
+def decide_replay(
+    facts: LetterFacts, request: ReplayRequest, now: datetime, replay: str
+) -> LetterVerdict:
+    """Decides whether the replay of this name sends a letter, and explains it if not."""
+    left_out = _reason_to_leave_out(facts, request, now)
+    if left_out is None:
+        return LetterVerdict(facts=facts)
+    other, note = facts.later.batch if facts.later else None, left_out.explanation
+    if left_out is LeftOut.TAKEN and other == replay:
+        return LetterVerdict(
+            facts=facts, left_out=LeftOut.SAME_ID, note=LeftOut.SAME_ID.explanation
+        )
+    if left_out is LeftOut.SUPPRESSED and facts.block is not None:
+        note = f"it would be archived again as {facts.block.reason} ({facts.block.detail})"
+    elif left_out is LeftOut.INVALID:
+        note = f"{note}: {facts.problem}"
+    elif other:
+        note = f"{note}, {other}" if left_out is LeftOut.TAKEN else f"{note}, by {other}"
+    return LetterVerdict(facts=facts, left_out=left_out, note=note, other=other)
+
+
+def _reason_to_leave_out(
+    facts: LetterFacts, request: ReplayRequest, now: datetime
+) -> LeftOut | None:
+    """The first rule that keeps the letter from being sent; None if there is none."""
     letter, known, later = facts.row.letter, facts.known, facts.later
     if letter.id is None or letter.notification is None:
         return LeftOut.NOT_PARSED
@@ -317,33 +412,33 @@ def judge(facts: LetterFacts, order: Order, now: datetime) -> LeftOut | None:
         return LeftOut.DELIVERED
     if facts.on_its_way:
         return LeftOut.ON_ITS_WAY
-    over = known is not None and known.state in ("dead", "unknown")
+    died = known is not None and known.state in ("dead", "unknown")
     if facts.latest > facts.generation or (
-        known is not None and over and known.generation > facts.generation
+        known is not None and died and known.generation > facts.generation
     ):
         return LeftOut.SUPERSEDED
-    if letter.reason == Reason.CANCELLED and not order.takes_cancelled:
+    if letter.reason == Reason.CANCELLED and not request.takes_cancelled:
         return LeftOut.UNWANTED
-    if facts.forgotten and not order.unknown:
+    if facts.forgotten and not request.unknown:
         return LeftOut.FORGOTTEN
-    if facts.doubtful and not order.unknown:
+    if facts.doubtful and not request.unknown:
         return LeftOut.UNKNOWN
     if facts.notification.expired(now):
         return LeftOut.EXPIRED
     if facts.block is not None:
         return LeftOut.SUPPRESSED
-    if not facts.takes:
+    if not facts.provider_accepts:
         return LeftOut.NO_PROVIDER
-    if order.most_generations is not None and facts.generation > order.most_generations:
+    if request.most_generations is not None and facts.generation > request.most_generations:
         return LeftOut.TOO_OFTEN
     return LeftOut.PROVIDER_DOWN if facts.provider_down else None
 
 
-def surely_known(
+def ledger_would_remember(
     taken: ReplayLetter, *, intact_since: datetime | None, retention: float, now: datetime
 ) -> bool:
-    """Whether the ledger would know, had the letter's generation been opened since it was taken."""
+    """Whether the ledger would still have a record if the taken generation had been opened."""
     if taken.at is None or intact_since is None:
         return False
     kept = now - taken.at < timedelta(seconds=retention)
-    return kept and taken.at - _CLOCKS_DIFFER > intact_since
+    return kept and taken.at - _CLOCK_TOLERANCE > intact_since

@@ -10,8 +10,8 @@ import pytest
 from notify.archive import Filter
 from notify.batches.batch import PUBLISHED, RUNNING
 from notify.batches.engine import Options
-from notify.batches.letters import Order
 from notify.batches.replay import Replays
+from notify.batches.replay_rules import ReplayRequest
 from notify.broker import Outgoing, Publisher, Result
 from notify.errors import (
     LedgerUnavailable,
@@ -33,7 +33,7 @@ OPTIONS = Options(
     clock=lambda: 20 * time.monotonic(),
     sleep=lambda seconds: time.sleep(seconds / 20),
 )
-ORDER = Order(wanted=Filter(), actor="ann", name="run")
+ORDER = ReplayRequest(wanted=Filter(), actor="ann", name="run")
 
 
 @dataclass
@@ -104,7 +104,7 @@ PARTS: Sequence[tuple[str, str, type[NotifyError]]] = (
     ("ledger", "known", LedgerUnavailable),
     ("batches", "take_letters", StoreUnavailable),
     ("batches", "archived", StoreUnavailable),
-    ("batches", "note_letters", StoreUnavailable),
+    ("batches", "record_results", StoreUnavailable),
     ("batches", "save", StoreUnavailable),
 )
 
@@ -142,7 +142,7 @@ def test_the_archive_is_away_when_results_are_noted(
     deployment: Deployment, replays: Replays
 ) -> None:
     bury(deployment, *(text(n) for n in range(COUNT)))
-    locked = flaky(replays, "batches", "note_letters", StoreUnavailable, range(2, 100))
+    locked = flaky(replays, "batches", "record_results", StoreUnavailable, range(2, 100))
     with pytest.raises(StoreUnavailable):
         locked.run(ORDER, options=Options(window=4, patience=0.1))
     assert replays.batches.get("run").state == RUNNING
@@ -160,9 +160,9 @@ def test_what_no_queue_takes_is_said_and_can_go_again(
     assert dict(done.results) == {"sent": COUNT - 2, "failed": 2}
     assert (done.batch.state, done.batch.failed) == (PUBLISHED, 2)
     assert replays.archive.count(Filter(state="open")) == 2
-    other = replays.plan(Order(wanted=Filter(), actor="bob"))
+    other = replays.plan(ReplayRequest(wanted=Filter(), actor="bob"))
     assert (other.ready, other.left_out) == (2, {})
-    assert replays.run(Order(wanted=Filter(), actor="bob", at_most=1)).sent == 1
+    assert replays.run(ReplayRequest(wanted=Filter(), actor="bob", at_most=1)).sent == 1
     done = replays.resume("run", options=OPTIONS)
     assert dict(done.results) == {"sent": COUNT - 1, "on its way": 1}
     assert done.batch.failed == 0

@@ -10,7 +10,7 @@ from tests.batches.rig import Killed
 
 
 @dataclass
-class Life:
+class KillSwitch:
     """Ends before the step called ``at`` is taken for the ``nth`` time."""
 
     at: str
@@ -25,12 +25,12 @@ class Life:
             raise Killed
 
 
-class Mortal:
+class Killable:
     """Something that a killed process does not reach any more."""
 
-    def __init__(self, real: Any, life: Life) -> None:
+    def __init__(self, real: Any, switch: KillSwitch) -> None:
         self._real = real
-        self._life = life
+        self._switch = switch
 
     def __getattr__(self, name: str) -> Any:
         value = getattr(self._real, name)
@@ -38,37 +38,37 @@ class Mortal:
             return value
 
         def act(*arguments: Any, **named: Any) -> Any:
-            self._life.step(name)
+            self._switch.step(name)
             return value(*arguments, **named)
 
         return act
 
 
-class MortalPublisher(Publisher):
+class KillablePublisher(Publisher):
     """Ends when so many messages were handed to the broker, confirmed or not."""
 
-    def __init__(self, real: Publisher, life: Life) -> None:
+    def __init__(self, real: Publisher, switch: KillSwitch) -> None:
         self._own = real
-        self._life = life
+        self._switch = switch
 
     def publish_many(
         self, items: Iterable[Outgoing], *, window: int = 500, timeout: float | None = None
     ) -> Iterator[Result]:
         def until_killed() -> Iterator[Outgoing]:
             for item in items:
-                self._life.step("publish")
+                self._switch.step("publish")
                 yield item
 
         for result in self._own.publish_many(until_killed(), window=window, timeout=timeout):
-            self._life.step("confirm")
+            self._switch.step("confirm")
             yield result
 
 
-def mortal(replays: Replays, life: Life) -> Replays:
+def killable(replays: Replays, switch: KillSwitch) -> Replays:
     """The same, until their process is killed."""
-    mortals: dict[str, Any] = {
-        "batches": Mortal(replays.batches, life),
-        "ledger": Mortal(replays.ledger, life),
-        "publisher": MortalPublisher(replays.publisher, life),
+    killables: dict[str, Any] = {
+        "batches": Killable(replays.batches, switch),
+        "ledger": Killable(replays.ledger, switch),
+        "publisher": KillablePublisher(replays.publisher, switch),
     }
-    return replace(replays, **mortals)
+    return replace(replays, **killables)

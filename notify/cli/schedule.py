@@ -31,7 +31,7 @@ from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
 from notify.schedules import files
 from notify.schedules.planning import preview as planned_next
 from notify.schedules.recurrence import TICK
-from notify.schedules.schedule import Schedule, describe
+from notify.schedules.schedule import Schedule, validation_problems
 from notify.schedules.store import Entry, Schedules
 
 when_options = options(
@@ -143,7 +143,7 @@ def _facts(entry: Entry) -> dict[str, Any]:
 
 
 def _local(instant: datetime, made: Schedule) -> str:
-    return instant.astimezone(made.where).isoformat(sep=" ", timespec="seconds")
+    return instant.astimezone(made.tz).isoformat(sep=" ", timespec="seconds")
 
 
 @schedule.command()
@@ -229,7 +229,7 @@ def preview(
         try:
             made = Schedule.model_validate({"name": "preview", "recipient": "-", **values})
         except ValidationError as error:
-            raise InvalidInput("\n".join(describe(error))) from None
+            raise InvalidInput("\n".join(validation_problems(error))) from None
     else:
         with Schedules(context.settings) as schedules:
             made = _readable(schedules.get(name))
@@ -417,7 +417,7 @@ def export(command: click.Context, context: Context, path: Path | None, force: b
     """
     with Schedules(context.settings) as schedules:
         path = path or files.copy_path(context.settings)
-        if not force and (lost := files.lost(schedules, path)):
+        if not force and (lost := files.count_lost(schedules, path)):
             raise UsageError(
                 f"{path}: has {lost} schedules that Redis has lost: notify schedule apply --copy"
                 f" {path} --yes brings them back; --force writes a copy without them"

@@ -1,8 +1,13 @@
-"""Notifications at certain times: stored in Redis by RedBeat's keys, fired by ``notify beat``.
+"""Notifications at set times: stored in Redis under RedBeat's keys, and fired by ``notify beat``.
 
-``schedule`` is what a schedule is; ``recurrence``, with ``cron``, when it is planned; and ``beat``
-fires it, by what ``planning`` says is to be fired now and ``firing`` does. ``store.Schedules``
-keeps them, ``files`` has their files and copies, ``audience`` the batches of those for many.
+- ``schedule``: the value; ``recurrence`` and ``cron`` compute its planned instants
+- ``store``: the schedules in Redis; ``files``: those in the configuration, and the exported copy
+- ``beat``: the process; ``planning`` decides what is due, and ``firing`` publishes it
+- ``audience``: schedules with many recipients, whose firings are batches
+
+Called by programs (``Schedules``), ``operations``, ``testing`` and ``cli``.
+
+Touches Redis (redis-py, RedBeat), RabbitMQ through the client, the archive through ``batches``,
+``config/schedules/``, recipient files and the state directory. Starts a process for each batch.
+Uses Celery's beat, cronsim and pydantic.
 """
-
-__all__: list[str] = []

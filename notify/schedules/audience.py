@@ -1,8 +1,8 @@
-"""Schedules for many: each firing is an ordinary batch, ``schedule-NAME-INSTANT``.
+"""Schedules with many recipients: each firing is an ordinary batch, ``schedule-NAME-INSTANT``.
 
-Its rows are read from a private copy of the file, or of what the Python function gave: what is sent
-for hours may be overwritten meanwhile. The copy goes when the batch is over; another host makes it
-anew, and goes on with the batch only if that is the same.
+The batch reads a private snapshot of the file, or of the Python function's result, because sending
+may take hours and the original may change meanwhile. The snapshot is deleted when the batch ends.
+Another host takes a new one, and resumes the batch only if the rows are the same.
 """
 
 import json
@@ -33,21 +33,21 @@ from notify.schedules.private_file import private_file
 from notify.schedules.schedule import Schedule, batch_name, firing_labels, template_texts
 from notify.templates import Templates
 
-_LOOKED_AT: Final = 20
-# So long it is known what was sent to many.
-_REMEMBERED: Final = timedelta(days=90)
-# Copies of what nobody has brought to its end.
-_ABANDONED: Final = 7 * 86400.0
+_CHECKED_ROWS: Final = 20
+# The batches of schedules are kept for this long.
+_RETENTION: Final = timedelta(days=90)
+# After this many seconds the snapshot of an unfinished batch is deleted.
+_ABANDONED_AFTER: Final = 7 * 86400.0
 _CELLS: Final = ("channel", "priority", "subject", "body", "html", "unsubscribe", "template")
-# What a notification has that is not for a row to say.
-_MADE: Final = ("v", "id", "created_at", "template", "template_version")
+# Fields that are dropped from a ``Notification`` that a function yields.
+_GENERATED_FIELDS: Final = ("v", "id", "created_at", "template", "template_version")
 
 
 class Audience(RecipientFile):
-    """The rows of one firing; what the schedule says stands where a row says nothing.
+    """The rows of one firing, with the schedule's values as defaults.
 
-    Each has the id ``batch:line``, because the same row of the next firing is another notification;
-    an id of its own becomes its label ``row``.
+    Every row gets the id ``batch:line``, because the same row in the next firing is another
+    notification. A row's own id becomes its label ``row``.
     """
 
     def __init__(
@@ -60,8 +60,8 @@ class Audience(RecipientFile):
             texts = template_texts(schedule, planned, templates)
             cells |= {f"var.{name}": text for name, text in texts.items()}
         path = schedule.file or schedule.python or ""
-        form = FileFormat(path=path, encoding=schedule.encoding, defaults=cells)
-        super().__init__(form, file, settings, templates)
+        file_format = FileFormat(path=path, encoding=schedule.encoding, defaults=cells)
+        super().__init__(file_format, file, settings, templates)
         self._schedule = schedule
         self._planned = planned
         # A function may have nobody to send to; a file needs a first line.
@@ -70,15 +70,23 @@ class Audience(RecipientFile):
     def rows(self, batch: str, after: int = 0) -> Iterator[Row]:
         expires_at = self._schedule.expires_at(self._planned)
         for row in () if self._empty else super().rows(batch, after):
-            made, id = row.notification, f"{batch}:{row.number}"
-            if made is None:
+            notification, id = row.notification, f"{batch}:{row.number}"
+            if notification is None:
                 yield row
                 continue
-            own = made.labels if made.id == id else {**made.labels, "row": made.id}
+            own = (
+                notification.labels
+                if notification.id == id
+                else {**notification.labels, "row": notification.id}
+            )
             labels = firing_labels(self._schedule, self._planned, own)
-            changes = {"id": id, "labels": labels, "expires_at": made.expires_at or expires_at}
+            changes = {
+                "id": id,
+                "labels": labels,
+                "expires_at": notification.expires_at or expires_at,
+            }
             try:
-                yield replace(row, notification=made.evolve(**changes))
+                yield replace(row, notification=notification.evolve(**changes))
             except InvalidNotification as error:
                 yield Row.invalid(row.number, error)
 
@@ -91,32 +99,32 @@ def run_audience(
     *,
     resume: bool = False,
 ) -> Batch:
-    """Runs the batch of a firing, or goes on with it; as it is when it is over, paused or stopped.
+    """Starts or continues the batch of a firing, and returns it when it ends, pauses or is stopped.
 
-    With ``resume`` one that is paused goes on too. Raises ``InvalidInput`` where there are no such
-    rows, or others than it began with; ``UsageError`` while another process runs it; and what
-    publishing raises, after which it can be run again.
+    A paused batch continues only with ``resume``. Raises ``InvalidInput`` if the rows cannot be
+    read or have changed, ``UsageError`` while another process runs the batch, and what publishing
+    raises; the batch can then be run again.
     """
     name = batch_name(schedule.name, planned)
-    copy = _copy(settings, name)
+    snapshot = _snapshot_path(settings, name)
     with open_batches(settings) as batches, OwnClient(settings) as client:
-        batches.purge(datetime.now(UTC) - _REMEMBERED)
+        batches.purge(datetime.now(UTC) - _RETENTION)
         batch = batches.find(name)
         if batch is not None:
-            if _is_over(batch) or (batch.state != RUNNING and not resume):
+            if _has_ended(batch) or (batch.state != RUNNING and not resume):
                 return batch
-            # It may have been edited since.
+            # The batch keeps the schedule as it was when it fired, despite later edits.
             schedule, _ = firing_of(batch)
-        if not copy.exists():
-            _make_copy(schedule, planned, copy)
-        with _opened(copy) as file:
+        if not snapshot.exists():
+            _take_snapshot(schedule, planned, snapshot)
+        with _open_file(snapshot) as file:
             audience = Audience(settings, schedule, planned, file)
             if batch is None:
                 try:
                     total = sum(1 for _ in audience.rows(name))
                 except InvalidInput:
-                    # What is there next time is read next time.
-                    copy.unlink()
+                    # The next try reads the source again, which may have been repaired.
+                    snapshot.unlink()
                     raise
                 source = {"schedule": schedule.name, "planned": planned.isoformat()}
                 batch = Batch(
@@ -131,12 +139,12 @@ def run_audience(
             audience.check_same(batch)
             rows = partial(audience.rows, name)
             batch = run(batches, name, rows, publish_with(client, name), options)
-    if _is_over(batch):
-        copy.unlink(missing_ok=True)
+    if _has_ended(batch):
+        snapshot.unlink(missing_ok=True)
     return batch
 
 
-def _is_over(batch: Batch) -> bool:
+def _has_ended(batch: Batch) -> bool:
     return batch.state == CANCELLED or (batch.is_published and not batch.failed)
 
 
@@ -148,18 +156,18 @@ def firing_of(batch: Batch) -> tuple[Schedule, datetime]:
 
 @contextmanager
 def open_audience(settings: Settings, batch: Batch) -> Iterator[Audience]:
-    """The rows of a batch that a schedule began, from its copy or, where that is gone, made anew.
+    """Opens the rows of a schedule's batch: its snapshot or, if that is gone, a temporary new one.
 
-    Raises ``InvalidInput`` where these are not the rows that it began with.
+    Raises ``InvalidInput`` if the rows differ from those that the batch began with.
     """
     schedule, planned = firing_of(batch)
-    copy = _copy(settings, batch.name)
+    snapshot = _snapshot_path(settings, batch.name)
     with ExitStack() as stack:
-        if copy.exists():
-            file = stack.enter_context(_opened(copy))
+        if snapshot.exists():
+            file = stack.enter_context(_open_file(snapshot))
         else:
             file = cast(BinaryIO, stack.enter_context(TemporaryFile()))
-            _fill(schedule, planned, file)
+            _write_audience(schedule, planned, file)
             file.flush()
         audience = Audience(settings, schedule, planned, file)
         audience.check_same(batch)
@@ -167,94 +175,95 @@ def open_audience(settings: Settings, batch: Batch) -> Iterator[Audience]:
 
 
 def check_audience(schedule: Schedule, settings: Settings) -> None:
-    """Raises ``InvalidInput`` where this host could not send to it as it is now: of a file, the
-    first rows are looked at."""
+    """Raises ``InvalidInput`` if this host cannot import the function or read the file, or if the
+    file's first rows are all invalid."""
     if schedule.python is not None:
-        _function(schedule.python)
+        _import_function(schedule.python)
     if schedule.file is None:
         return
     if not Path(schedule.file).is_absolute():
         raise InvalidInput(f"file: must be an absolute path, and {schedule.file} is not")
-    with _opened(Path(schedule.file)) as file:
-        audience = Audience(settings, schedule, datetime.now(schedule.where), file)
-        found = preview(islice(audience.rows(schedule.name), _LOOKED_AT), settings)
-    if found.first_rejected is not None and found.rejected == found.rows:
-        raise found.first_rejected.error(schedule.file)
+    with _open_file(Path(schedule.file)) as file:
+        audience = Audience(settings, schedule, datetime.now(schedule.tz), file)
+        summary = preview(islice(audience.rows(schedule.name), _CHECKED_ROWS), settings)
+    if summary.first_rejected is not None and summary.rejected == summary.rows:
+        raise summary.first_rejected.error(schedule.file)
 
 
-def _copy(settings: Settings, batch: str) -> Path:
+def _snapshot_path(settings: Settings, batch: str) -> Path:
     return state_directory(settings) / "audiences" / batch
 
 
-def _make_copy(schedule: Schedule, planned: datetime, copy: Path) -> None:
+def _take_snapshot(schedule: Schedule, planned: datetime, snapshot: Path) -> None:
+    """Writes the snapshot, and deletes abandoned ones."""
     try:
-        copy.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for left in copy.parent.iterdir():
-            if time.time() - left.stat().st_mtime > _ABANDONED:
-                left.unlink(missing_ok=True)
-        with private_file(copy) as file:
-            _fill(schedule, planned, file)
+        snapshot.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for old in snapshot.parent.iterdir():
+            if time.time() - old.stat().st_mtime > _ABANDONED_AFTER:
+                old.unlink(missing_ok=True)
+        with private_file(snapshot) as file:
+            _write_audience(schedule, planned, file)
     except OSError as error:
         problem = f"no private copy of the audience can be kept: {error.strerror}"
-        raise InvalidInput(f"{copy}: {problem}") from error
+        raise InvalidInput(f"{snapshot}: {problem}") from error
 
 
-def _fill(schedule: Schedule, planned: datetime, copy: BinaryIO) -> None:
-    """Writes down who the audience is now."""
+def _write_audience(schedule: Schedule, planned: datetime, snapshot: BinaryIO) -> None:
+    """Copies the current audience into a file."""
     if schedule.python is not None:
-        for line in _generated(schedule.python, planned.astimezone(schedule.where)):
-            copy.write(line.encode() + b"\n")
+        for line in _call_function(schedule.python, planned.astimezone(schedule.tz)):
+            snapshot.write(line.encode() + b"\n")
         return
-    with _opened(Path(schedule.file or "")) as file:
+    with _open_file(Path(schedule.file or "")) as file:
         before = os.fstat(file.fileno())
         while chunk := file.read(1 << 20):
-            copy.write(chunk)
+            snapshot.write(chunk)
         after = os.fstat(file.fileno())
     if (before.st_size, before.st_mtime_ns) != (after.st_size, after.st_mtime_ns):
         raise InvalidInput(f"{schedule.file}: was changed while it was read")
 
 
-def _opened(path: Path) -> BinaryIO:
+def _open_file(path: Path) -> BinaryIO:
     try:
         if not path.is_file():
-            # A pipe would be waited for.
+            # Opening a pipe would block.
             raise InvalidInput(f"{path}: cannot be read: there is no such file")
         return path.open("rb")
     except OSError as error:
         raise InvalidInput(f"{path}: cannot be read: {error.strerror}") from error
 
 
-def _generated(name: str, planned: datetime) -> Iterator[str]:
-    """What a function of others gives, as JSON; what goes wrong in there is told by its name
-    only."""
+def _call_function(name: str, planned: datetime) -> Iterator[str]:
+    """Yields the items of the user's function as JSON. An exception is reported only by its type,
+    since its message may hold personal data."""
     try:
-        for item in _function(name)(planned):
-            yield _line(item)
+        for item in _import_function(name)(planned):
+            yield _json_line(item)
     except NotifyError:
         raise
     except Exception as error:
         raise InvalidInput(f"{name}: failed with {type(error).__name__}") from error
 
 
-def _line(item: Any) -> str:
-    """What is no row becomes one with a field that there is not, so that it is counted."""
+def _json_line(item: Any) -> str:
+    """An item that is no row becomes one with an unknown field, so that it counts as rejected."""
     if isinstance(item, Notification):
-        item = {key: value for key, value in item.to_dict().items() if key not in _MADE}
+        item = {key: value for key, value in item.to_dict().items() if key not in _GENERATED_FIELDS}
     try:
         if isinstance(item, Mapping):
-            return json.dumps(dict(item), sort_keys=True, default=_plain)
+            return json.dumps(dict(item), sort_keys=True, default=_json_default)
     except (TypeError, ValueError, RecursionError):
         pass
     return '{"no_row": null}'
 
 
-def _plain(value: Any) -> str:
+def _json_default(value: Any) -> str:
     if isinstance(value, date):
         return value.isoformat()
     raise TypeError
 
 
-def _function(name: str) -> Callable[[datetime], Iterable[Any]]:
+def _import_function(name: str) -> Callable[[datetime], Iterable[Any]]:
     module, _, function = name.partition(":")
     try:
         found: Callable[[datetime], Iterable[Any]] = getattr(import_module(module), function)

@@ -1,10 +1,10 @@
-"""``notify beat``: RedBeat's scheduler, which publishes, waits for the confirms, and then advances.
+"""``notify beat``: a RedBeat scheduler that publishes, waits for the confirms, and then advances.
 
-RedBeat itself marks a run as done and then publishes it, reads all that is due entry by entry
-before the first is fired, and ends for all with one that it cannot read. Here 500 are read in one
-round trip, published together and moved on together; then the lock is renewed. One beat has it, the
-others stand by, and one of them takes over when it runs out. Should two fire at once, their ids are
-the same.
+RedBeat itself marks a run as done before it publishes, reads all due entries one by one before it
+fires the first, and stops altogether at an entry that it cannot read. This scheduler reads 500
+entries in one round trip, publishes and advances them together, and then renews the lock. One beat
+holds the lock; the others stand by, and one takes over when it expires. If two fire at once, they
+publish the same ids.
 """
 
 import logging
@@ -36,7 +36,7 @@ from notify.delivery.app import make_app
 from notify.delivery.provision import ledger
 from notify.errors import ConfigError, InvalidNotification, NotifyError, Unavailable, Unconfirmed
 from notify.ledger.connection import open_redis, translated
-from notify.schedules.files import lost
+from notify.schedules.files import count_lost
 from notify.schedules.firing import Firing, publish
 from notify.schedules.planning import plan
 from notify.schedules.store import CHUNK, QUARANTINED, Entry, Schedules
@@ -48,24 +48,24 @@ from notify.templates import Templates
 
 log = logging.getLogger(__name__)
 
-# What is new is found within the one; another beat takes over within both together.
+# A new schedule is noticed within the interval. Another beat takes over within the interval plus
+# the lock's time.
 _INTERVAL: Final = 1.0
 _LOCK_SECONDS: Final = 12
 _COUNT_EVERY: Final = 10.0
 _TOLERATED_SKEW: Final = 1.0
 _SECTIONS: Final = ("broker", "channels", "log", "metrics", "redis")
-# Batches of schedules that run at once, each in a process; and how soon one that ended is begun
-# again.
-_MOST_BATCHES: Final = 16
-_BEGIN_AGAIN: Final = 10.0
-_PATIENCE: Final = 20.0
+# Batch processes: how many run at once, how soon one is restarted, how long it has to stop.
+_MAX_BATCHES: Final = 16
+_RESTART_AFTER: Final = 10.0
+_STOP_TIMEOUT: Final = 20.0
 
 
 def run_beat(settings: Settings) -> int:
-    """Fires schedules until SIGTERM or SIGINT. One beat leads, others stand by for its lock.
+    """Fires schedules until SIGTERM or SIGINT.
 
-    Raises ``ConfigError`` where Redis would lose schedules, and ``LedgerUnavailable`` when it does
-    not answer at the start; later on it is waited for.
+    Raises ``ConfigError`` if Redis is set up so that it would lose schedules, and
+    ``LedgerUnavailable`` if it is down at the start. A later outage is waited out.
     """
     set_up_logging(settings.log.level, settings.log.format)
     with closing(ledger(settings)) as opened:
@@ -114,7 +114,7 @@ def beat_app(settings: Settings) -> Celery:
 
 
 class Scheduler(RedBeatScheduler):
-    """RedBeat's, with its keys and its lock, in the loop of Celery's beat."""
+    """Uses RedBeat's keys and lock, and runs in the loop of Celery's beat."""
 
     def __init__(
         self, app: Celery, *, settings: Settings, reporter: Reporter, **options: Any
@@ -126,15 +126,15 @@ class Scheduler(RedBeatScheduler):
         self._metrics.serve(settings, "beat")
         self._schedules = Schedules(settings)
         self._client = CountedClient(settings, self._metrics)
-        self._uses = settings
-        self._batches = _Batches(settings)
+        self._client_settings = settings
+        self._batches = _BatchProcesses(settings)
         self._problem = ""
         self._count_at = 0.0
         self._stored = 0
         self._skewed = False
         super().__init__(app, **options)
-        # RedBeat's own way to it waits within a signal handler of Celery's, in which errors are
-        # lost.
+        # RedBeat would wait for the lock in a Celery signal handler, which swallows errors.
+        # ``_lead`` takes it instead.
         lock_key: str = app.redbeat_conf.lock_key
         self.lock_key = None
         self.lock = app.redbeat_redis.lock(lock_key, timeout=self.lock_timeout)
@@ -143,23 +143,23 @@ class Scheduler(RedBeatScheduler):
         """Nothing is installed: Celery would add a schedule of its own for result backends."""
 
     def tick(self, *_: Any, **__: Any) -> float:
-        """Fires what is due, if this beat leads; in how many seconds to look again."""
+        """Fires what is due, if this beat leads; returns the seconds until the next tick."""
         began = time.monotonic()
         try:
             if not self._lead():
                 return _INTERVAL
-            rest = self._fire_due()
+            delay = self._fire_due()
             self._metrics.tick_seconds.observe(time.monotonic() - began)
-            return rest
+            return delay
         except NotifyError as error:
-            self._waits(str(error))
+            self._set_problem(str(error))
         except Exception as error:
-            # A bug, or what nobody thought of: to end would only bring it again.
-            self._waits(safe_traceback(error))
+            # Exiting would not help: the restarted beat would meet the same bug.
+            self._set_problem(safe_traceback(error))
         return _INTERVAL
 
     def close(self) -> None:
-        """Another beat leads at once, and goes on with the batches."""
+        """Releases the lock, so that another beat leads at once and resumes the batches."""
         try:
             super().close()
         except LockError:
@@ -192,24 +192,25 @@ class Scheduler(RedBeatScheduler):
         return leads
 
     def _fire_due(self) -> float:
+        """Fires chunk after chunk until nothing is due; returns the seconds until the next tick."""
         while not self.stopping.is_set():
             now = datetime.now(UTC)
             due = self._schedules.due(now)
             self._compare_clocks(due.time)
             if not due.names:
-                self._waits("")
-                return self._rest(due.following)
+                self._set_problem("")
+                return self._idle(due.following)
             firings, broken, count = [], [], 0
             for entry in self._schedules.read(due.names):
                 if entry.schedule is None:
-                    self._switch_off(entry.name, entry.problem)
+                    self._report_quarantine(entry.name, entry.problem)
                     broken.append(replace(entry, score=QUARANTINED))
                     continue
-                wanted = plan(entry.schedule, entry.position.watermark, now)
-                firings.append(Firing(entry=entry, schedule=entry.schedule, plan=wanted))
-                count += len(wanted.fire)
+                firing_plan = plan(entry.schedule, entry.position.watermark, now)
+                firings.append(Firing(entry=entry, schedule=entry.schedule, plan=firing_plan))
+                count += len(firing_plan.fire)
                 if count >= CHUNK:
-                    # What is left is still due at the next look.
+                    # The remaining entries are still due in the next round.
                     break
             self._schedules.write(broken)
             self._fire(firings, now)
@@ -218,71 +219,74 @@ class Scheduler(RedBeatScheduler):
         return _INTERVAL
 
     def _fire(self, firings: Sequence[Firing], now: datetime) -> None:
-        """Raises ``Unavailable`` and ``Unconfirmed`` when all that was confirmed is noted."""
-        if self._uses is not self.settings:
+        """Publishes the firings and advances their entries. Raises ``Unavailable`` or
+        ``Unconfirmed``, but only after the confirmed ones were advanced."""
+        if self._client_settings is not self.settings:
             self._client.close()
             self._client = CountedClient(self.settings, self._metrics)
-            self._uses = self.settings
-        away: NotifyError | None = None
+            self._client_settings = self.settings
+        outage: NotifyError | None = None
         try:
             publish(firings, self._client, Templates(self.settings.templates))
         except (Unavailable, Unconfirmed) as error:
-            away = error
+            outage = error
         except Exception as error:
             if len(firings) > 1:
-                # One of them is to blame, and stops no other. Repeats have the same ids.
+                # Fire them one by one, so that the culprit stops no other. Repeats have the same
+                # ids.
                 for firing in firings:
                     firing.done.clear()
                     self._fire([firing], now)
                 return
-            firings[0].refuse(error)
-        over = [each for each in firings if each.is_over]
-        advanced = [each.advanced(each.entry, now) for each in over]
+            firings[0].fail(error)
+        complete = [each for each in firings if each.is_complete]
+        advanced = [each.advanced(each.entry, now) for each in complete]
         written = self._schedules.write(advanced)
-        for firing, entry, done in zip(over, advanced, written, strict=True):
+        for firing, entry, done in zip(complete, advanced, written, strict=True):
             if done:
-                self._tell(firing, entry)
+                self._report(firing, entry)
                 self._batches.run(entry.name, entry.position.running)
-        if away is not None:
-            raise away
+        if outage is not None:
+            raise outage
 
-    def _tell(self, firing: Firing, advanced: Entry) -> None:
-        """Logs and counts what came of it."""
+    def _report(self, firing: Firing, advanced: Entry) -> None:
+        """Logs and counts the result of a firing."""
         name, before = firing.entry.name, firing.entry.position
         for planned, occurrence in firing.done.items():
             late = (occurrence.at or planned) - firing.schedule.due(planned)
             self._metrics.lag_seconds.observe(max(0.0, late.total_seconds()))
             self._metrics.occurrences.labels("fired").inc()
             if log.isEnabledFor(logging.INFO):
-                facts = event(schedule=name, planned=planned.isoformat(), id=occurrence.id)
-                log.info("schedule fired", extra=facts)
+                fields = event(schedule=name, planned=planned.isoformat(), id=occurrence.id)
+                log.info("schedule fired", extra=fields)
         given_up = {*before.running} - {*advanced.position.running}
-        for what, count in (
+        for result, count in (
             ("failed" if before.error else "missed", firing.plan.missed),
             ("skipped", firing.plan.skipped),
             ("failed", len(given_up)),
         ):
             if count:
-                self._metrics.occurrences.labels(what).inc(count)
-                level = logging.INFO if what == "skipped" else logging.WARNING
-                reason = before.error if what == "failed" else None
-                facts = event(schedule=name, count=count, why=reason)
-                log.log(level, "schedule %s", what, extra=facts)
+                self._metrics.occurrences.labels(result).inc(count)
+                level = logging.INFO if result == "skipped" else logging.WARNING
+                reason = before.error if result == "failed" else None
+                fields = event(schedule=name, count=count, why=reason)
+                log.log(level, "schedule %s", result, extra=fields)
         if firing.invalid:
-            self._switch_off(name, firing.error)
+            self._report_quarantine(name, firing.error)
         elif firing.error and firing.error != before.error:
             log.warning(
                 "schedule not fired, will try again", extra=event(schedule=name, why=firing.error)
             )
 
-    def _switch_off(self, name: str, why: str) -> None:
+    def _report_quarantine(self, name: str, reason: str) -> None:
         self._metrics.quarantined.inc()
-        log.error("schedule in quarantine", extra=event(schedule=name, why=why))
+        log.error("schedule in quarantine", extra=event(schedule=name, why=reason))
 
-    def _rest(self, following: float | None) -> float:
+    def _idle(self, following: float | None) -> float:
+        """Updates the gauges and systemd's status; returns the seconds until the next tick."""
         if time.monotonic() >= self._count_at:
             self._count_at = time.monotonic() + _COUNT_EVERY
-            counts = self._schedules.counts() | {"lost": lost(self._schedules)}
+            counts = self._schedules.counts() | {"lost": count_lost(self._schedules)}
             self._stored = counts["stored"]
             for state, count in counts.items():
                 self._metrics.schedules.labels(state).set(count)
@@ -291,16 +295,17 @@ class Scheduler(RedBeatScheduler):
         self._reporter.status(f"leading, {self._stored} schedules, {ahead}")
         return _INTERVAL if seconds is None else min(_INTERVAL, seconds)
 
-    def _compare_clocks(self, there: float) -> None:
+    def _compare_clocks(self, redis_time: float) -> None:
         """Planned instants are read from this machine's clock, leases from that of Redis."""
-        skew = time.time() - there
+        skew = time.time() - redis_time
         self._metrics.clock_skew_seconds.set(skew)
         if (abs(skew) > _TOLERATED_SKEW) != self._skewed:
             self._skewed = not self._skewed
             if self._skewed:
                 log.warning("clock differs from that of Redis", extra=event(by_s=round(skew, 1)))
 
-    def _waits(self, problem: str) -> None:
+    def _set_problem(self, problem: str) -> None:
+        """Logs a problem once, and once more when it is gone (``problem`` is empty)."""
         if problem and problem != self._problem:
             log.warning("schedules wait", extra=event(why=problem))
         elif self._problem and not problem:
@@ -311,7 +316,7 @@ class Scheduler(RedBeatScheduler):
 
 
 class CountedClient(OwnClient):
-    """Counts what is published by RabbitMQ's answer; what is invalid is never given to it."""
+    """Counts publishes by RabbitMQ's answer. Invalid notifications never reach RabbitMQ."""
 
     def __init__(self, settings: Settings, metrics: ProcessMetrics) -> None:
         super().__init__(settings)
@@ -326,9 +331,8 @@ class CountedClient(OwnClient):
             yield sent
 
 
-class _Batches:
-    """Firings for many, each an ordinary batch in a process of its own, which also notes its
-    end."""
+class _BatchProcesses:
+    """Runs the batch of each firing in a process of its own, which records the batch's end."""
 
     def __init__(self, settings: Settings) -> None:
         config = str(settings.templates.parent)
@@ -336,23 +340,23 @@ class _Batches:
         self._processes: dict[tuple[str, datetime], tuple[float, subprocess.Popen[bytes]]] = {}
 
     def run(self, name: str, instants: Sequence[datetime]) -> None:
-        """Sees to it that they run, or are begun again."""
+        """Starts a process for each of these firings that has none."""
         now = time.monotonic()
         for key, (began, process) in [*self._processes.items()]:
-            if process.poll() is not None and now - began > _BEGIN_AGAIN:
+            if process.poll() is not None and now - began > _RESTART_AFTER:
                 del self._processes[key]
         for planned in instants:
-            if (name, planned) not in self._processes and len(self._processes) < _MOST_BATCHES:
+            if (name, planned) not in self._processes and len(self._processes) < _MAX_BATCHES:
                 command = [*self._command, name, "--planned", planned.isoformat()]
                 process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
                 self._processes[name, planned] = now, process
 
     def close(self) -> None:
-        """Each stops where it can be gone on from."""
+        """Stops the processes; each saves its progress first."""
         for _, process in self._processes.values():
             if process.poll() is None:
                 process.send_signal(signal.SIGTERM)
-        deadline = time.monotonic() + _PATIENCE
+        deadline = time.monotonic() + _STOP_TIMEOUT
         for _, process in self._processes.values():
             try:
                 process.wait(max(0.0, deadline - time.monotonic()))

@@ -1,14 +1,14 @@
-"""Cron expressions, and the instants at which they fire in a zone. Pure.
+"""Cron expressions, and the instants at which they fire in a time zone. Pure.
 
-cronsim says which local times an expression means; which instants those are is decided here. (Its
-own handling of zones loses half hours, and may answer with an instant of the past.) Where the clock
-changes, it depends on the fields what happens:
+cronsim supplies the local times of an expression, and this module converts them to instants.
+(cronsim's own handling of zones loses half hours, and may return an instant in the past.) What
+happens at a clock change depends on the fields:
 
-- every hour (``0 * * * *``, ``*/15 * * * *``): every real interval, and nothing is made up for;
-- fixed times (``30 2 * * *``, ``0 */6 * * *``): what is skipped fires once, at the first instant
-  after; what comes twice fires the first time;
-- minutes with ``*`` within certain hours (``*/5 1-3 * * *``): both times that it comes, and what is
-  skipped fires once, at the first instant after.
+- Every hour (``0 * * * *``, ``*/15 * * * *``): fires at each real interval, and makes up nothing.
+- Fixed times (``30 2 * * *``, ``0 */6 * * *``): a skipped time fires once, right after the change;
+  a repeated time fires the first time only.
+- Minutes with ``*`` in certain hours (``*/5 1-3 * * *``): a repeated time fires both times; skipped
+  times fire once, right after the change.
 """
 
 import re
@@ -41,29 +41,29 @@ _NO_DAY: Final = "fires on no day that there is"
 
 # Many schedules have the same expression, and are asked about the same instant.
 @lru_cache(maxsize=8192)
-def next_after(expression: str, instant: datetime, where: tzinfo) -> datetime | None:
-    """The first one after ``instant``, in UTC."""
-    times, hourly, repeats = _times(expression)
-    local = _to_local(instant, where)
-    found = []
+def next_after(expression: str, instant: datetime, tz: tzinfo) -> datetime | None:
+    """The first instant after ``instant`` at which the expression fires, in UTC."""
+    times, hourly, repeats = _analyse(expression)
+    local = _to_local(instant, tz)
+    candidates = []
     if not hourly:
-        # Later local times are never shown for the first time earlier: the first that fits is it.
-        firsts = (first_shown(each, where) for each in _locals(times, local))
-        found.append(next((each for each in firsts if each > instant), None))
+        # First occurrences are in the order of their local times, so the first match is right.
+        firsts = (first_instant(each, tz) for each in _local_times(times, local))
+        candidates.append(next((each for each in firsts if each > instant), None))
     if repeats:
-        starts, repeated = [local], _repeated_from(local, where)
+        starts, repeated = [local], _repeated_from(local, tz)
         if repeated and not local.fold:
-            # What the clock shows again begins with that.
+            # The clock is about to go back: search the repeated times from their start, too.
             starts.append(repeated - _SECOND)
         for start in starts:
-            shown = (each for meant in _locals(times, start) for each in instants(meant, where))
-            found.append(next((each for each in shown if each > instant), None))
-    return min(filter(None, found), default=None)
+            shown = (each for match in _local_times(times, start) for each in instants(match, tz))
+            candidates.append(next((each for each in shown if each > instant), None))
+    return min(filter(None, candidates), default=None)
 
 
 @lru_cache(maxsize=4096)
 def smallest_gap(expression: str) -> float:
-    """Seconds between two of its instants at least, clock changes aside."""
+    """The shortest time between two firings in seconds, ignoring clock changes."""
     sim = CronSim(cron_text(expression), NAIVE)
     times = [60 * hour + minute for hour in sorted(sim.hours) for minute in sorted(sim.minutes)]
     following = [*times[1:], times[0] + 24 * 60]
@@ -89,22 +89,22 @@ def cron_text(expression: str) -> str:
     if len(fields) != 5:
         raise ValueError("must have five fields: minute hour day month weekday")
     given = [*fields]
-    fields[3] = _in_order(fields[3], _MONTHS, 1, 12)
+    fields[3] = _unwrap_ranges(fields[3], _MONTHS, 1, 12)
     fields[4] = _LAST_NAMED.sub(lambda match: f"{WEEKDAYS.index(match[1])}L", fields[4])
     # Sunday is the last day of a week, though its number is 0.
-    fields[4] = _in_order(fields[4], WEEKDAYS, 0, 7)
+    fields[4] = _unwrap_ranges(fields[4], WEEKDAYS, 0, 7)
     text = " ".join(fields)
     try:
         found = next(CronSim(text, NAIVE), None)
     except CronSimError as error:
-        # It names the field, and calls a day that its months do not have a bad one.
+        # cronsim names the bad field, and blames the day if the given months lack it.
         name = str(error).removeprefix("Bad ")
-        place = ("minute", "hour", "day-of-month", "month", "day-of-week").index(name)
+        index = ("minute", "hour", "day-of-month", "month", "day-of-week").index(name)
         days = re.split("[-,/]", given[2])
-        if place == 2 and all(day.isdecimal() and 1 <= int(day) <= 31 for day in days):
+        if index == 2 and all(day.isdecimal() and 1 <= int(day) <= 31 for day in days):
             problem = f"{given[2]!r} in the third field: {_NO_DAY} in those months"
         else:
-            problem = f"{given[place]!r} is no {name.replace('-of-', ' of ')}"
+            problem = f"{given[index]!r} is no {name.replace('-of-', ' of ')}"
         raise ValueError(problem) from None
     if found is None:
         raise ValueError(_NO_DAY)
@@ -112,9 +112,9 @@ def cron_text(expression: str) -> str:
 
 
 @lru_cache(maxsize=4096)
-def _times(expression: str) -> tuple[str, bool, bool]:
-    """With every hour that is meant written out; whether that is each, and whether what comes twice
-    fires twice."""
+def _analyse(expression: str) -> tuple[str, bool, bool]:
+    """Returns the expression with its hours written out, whether it fires in every hour, and
+    whether a repeated local time fires twice."""
     text = cron_text(expression)
     minute, _, *days = text.split()
     hours = sorted(CronSim(text, NAIVE).hours)
@@ -123,15 +123,15 @@ def _times(expression: str) -> tuple[str, bool, bool]:
     return written, hourly, hourly or minute.startswith("*")
 
 
-def _in_order(field: str, names: tuple[str, ...], first: int, last: int) -> str:
-    """A span of names that ends before it begins as numbers, which cronsim takes in order only."""
+def _unwrap_ranges(field: str, names: tuple[str, ...], first: int, last: int) -> str:
+    """Rewrites a range of names that wraps around, like FRI-MON, as ascending numeric ranges."""
     parts = []
     for part in field.split(","):
         span, slash, step = part.partition("/")
         begin, _, end = span.partition("-")
         if begin in names and end in names and names.index(begin) > names.index(end):
             start, stop = names.index(begin) + first, names.index(end) + first
-            # With a step it would have to go on counting.
+            # A range with a step cannot be split: the count would have to carry over.
             if stop == 0 or not slash:
                 part = f"{start}-{last}{slash}{step}"
                 part += {0: "", 1: ",1"}.get(stop, f",1-{stop}")
@@ -139,51 +139,51 @@ def _in_order(field: str, names: tuple[str, ...], first: int, last: int) -> str:
     return ",".join(parts)
 
 
-def _locals(times: str, after: datetime) -> Iterator[datetime]:
-    """Local times that are meant, from the nearest on; none where the calendar ends."""
+def _local_times(times: str, after: datetime) -> Iterator[datetime]:
+    """Yields the matching local times after ``after``, up to the end of the calendar."""
     with suppress(OverflowError, ValueError):
         # cronsim counts from whole seconds.
         yield from CronSim(times, after.replace(microsecond=0, fold=0))
 
 
-def instants(local: datetime, where: tzinfo) -> tuple[datetime, ...]:
+def instants(local: datetime, tz: tzinfo) -> tuple[datetime, ...]:
     """When the clock shows a local time, in UTC: never, once or twice."""
-    early, late = _readings(local, where)
+    early, late = both_offsets(local, tz)
     if early == late:
         return (early,)
     return (early, late) if early < late else ()
 
 
-def first_shown(local: datetime, where: tzinfo) -> datetime:
+def first_instant(local: datetime, tz: tzinfo) -> datetime:
     """When the clock shows a local time for the first time, or skips it."""
-    early, late = _readings(local, where)
-    return early if early <= late else _change(late, early, where)
+    early, late = both_offsets(local, tz)
+    return early if early <= late else _clock_change(late, early, tz)
 
 
-def _repeated_from(local: datetime, where: tzinfo) -> datetime | None:
+def _repeated_from(local: datetime, tz: tzinfo) -> datetime | None:
     """The first of the local times that the clock shows twice, where ``local`` is one of them."""
-    early, late = _readings(local, where)
+    early, late = both_offsets(local, tz)
     if early >= late:
         return None
-    return _to_local(_change(early, late, where), where).replace(fold=0)
+    return _to_local(_clock_change(early, late, tz), tz).replace(fold=0)
 
 
-def _to_local(instant: datetime, where: tzinfo) -> datetime:
-    return instant.astimezone(where).replace(tzinfo=None)
+def _to_local(instant: datetime, tz: tzinfo) -> datetime:
+    return instant.astimezone(tz).replace(tzinfo=None)
 
 
-def _readings(local: datetime, where: tzinfo) -> tuple[datetime, datetime]:
-    """By the offset before a change of the clock, and by the one after it."""
-    early, late = (local.replace(tzinfo=where, fold=fold).astimezone(UTC) for fold in (0, 1))
+def both_offsets(local: datetime, tz: tzinfo) -> tuple[datetime, datetime]:
+    """A local time in UTC, by the offset before a clock change and by the offset after it."""
+    early, late = (local.replace(tzinfo=tz, fold=fold).astimezone(UTC) for fold in (0, 1))
     return early, late
 
 
-def _change(low: datetime, high: datetime, where: tzinfo) -> datetime:
-    """The one change of the clock after ``low``, until ``high``; in whole seconds."""
-    before = low.astimezone(where).utcoffset()
+def _clock_change(low: datetime, high: datetime, tz: tzinfo) -> datetime:
+    """Finds the one clock change between ``low`` and ``high`` by bisection, to the second."""
+    before = low.astimezone(tz).utcoffset()
     while high - low > _SECOND:
         middle = low + (high - low) // 2 // _SECOND * _SECOND
-        if middle.astimezone(where).utcoffset() == before:
+        if middle.astimezone(tz).utcoffset() == before:
             low = middle
         else:
             high = middle

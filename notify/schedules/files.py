@@ -1,8 +1,9 @@
-"""Schedules in files: what ``config/schedules/*.toml`` wants, and the copy that outlives Redis.
+"""Schedules in files: those of ``config/schedules/*.toml``, and the copy that outlives Redis.
 
-The copy has a line of JSON for each schedule with its meta, so that what is brought back goes on
-where it was. Redis knows the stamp of the last copy of each place: where it does not, it was
-emptied, or is an older one, and what the copy has beyond it is lost.
+The copy has a line of JSON for each schedule and its position, so that a restored schedule
+continues where it was. Redis stores the stamp of the last copy for each host and path. If it does
+not know a copy's stamp, it was emptied or restored from an older state, and schedules that only the
+copy has count as lost.
 """
 
 import json
@@ -24,13 +25,13 @@ from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Entry, Position, Schedules, chunks, new_entry
 from notify.templates import Templates
 
-# Files are checked as they are, whenever that is: what is over is no mistake.
-_EVER: Final = datetime(1970, 1, 1, tzinfo=UTC)
+# Files are checked as of this instant, so that a schedule that has ended is no error.
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Difference:
-    """A schedule that is stored otherwise than its file has it: ``old`` is to become ``new``."""
+    """A stored schedule (``old``) that differs from the one in the files (``new``)."""
 
     name: str
     old: Entry | None = None
@@ -47,10 +48,12 @@ def folder(settings: Settings) -> Path:
 
 
 def read_folder(settings: Settings, templates: Templates) -> tuple[dict[str, Schedule], list[str]]:
-    """The schedules of the configuration, by name, and what is wrong there. ``paused`` is among the
-    fields that are set where the file says it."""
-    found: dict[str, Schedule] = {}
-    places: dict[str, Path] = {}
+    """Returns the configuration's schedules by name, and all problems in their files.
+
+    ``paused`` is in a schedule's ``model_fields_set`` only if the file states it.
+    """
+    schedules: dict[str, Schedule] = {}
+    defined_in: dict[str, Path] = {}
     problems: list[str] = []
     for path in sorted(folder(settings).glob("*.toml")):
         try:
@@ -65,25 +68,28 @@ def read_folder(settings: Settings, templates: Templates) -> tuple[dict[str, Sch
             problems.append(f"{path}: is nested too deeply")
             continue
         for name, values in tables.items():
-            place = f"{path}: {name}"
-            if name in places:
-                problems.append(f"{place}: is in {places[name]} already")
+            location = f"{path}: {name}"
+            if name in defined_in:
+                problems.append(f"{location}: is in {defined_in[name]} already")
                 continue
-            places[name] = path
+            defined_in[name] = path
             try:
-                made = read_schedule(settings, templates, name, values, origin="file", now=_EVER)
-                said = {"paused": made.paused} if "paused" in values else {}
-                found[name] = made.evolve(**said)
+                schedule = read_schedule(
+                    settings, templates, name, values, origin="file", now=_EPOCH
+                )
+                explicit = {"paused": schedule.paused} if "paused" in values else {}
+                schedules[name] = schedule.evolve(**explicit)
             except NotifyError as error:
-                problems += [f"{place}: {line}" for line in str(error).split("\n")]
-    return found, problems
+                problems += [f"{location}: {line}" for line in str(error).split("\n")]
+    return schedules, problems
 
 
 def compare(schedules: Schedules) -> tuple[list[Difference], list[str]]:
-    """What is to be done so that what came from files is as the files have it; and the names there
-    that are left alone, because a command or a program has stored them.
+    """Compares the stored schedules with the files. Returns the differences, and the names in the
+    files that are left alone because a command or a program stored them.
 
-    Raises ``ConfigError`` with every mistake, and ``UsageError`` where there is no file any more.
+    Raises ``ConfigError`` with all problems, and ``UsageError`` if the files have no schedules
+    left.
     """
     settings, now = schedules.settings, datetime.now(UTC)
     wanted, problems = read_folder(settings, schedules.templates)
@@ -104,29 +110,30 @@ def compare(schedules: Schedules) -> tuple[list[Difference], list[str]]:
         elif old is not None:
             differences.append(Difference(name=entry.name, old=entry))
     if differences and not wanted:
-        # The wrong directory, more likely than a wish.
+        # A wrong directory is more likely than the wish to remove them all.
         raise UsageError(
             f"{folder(settings)}: there are no schedules; would all {len(differences)} from there"
             " be removed? notify schedule remove does that"
         )
     for name, new in wanted.items():
-        # What is over has been fired, and is gone.
+        # A schedule with no future instant has been fired and removed: do not add it again.
         if name not in known and (new.paused or new.next_after(now)):
             differences.append(Difference(name=name, new=new))
     return sorted(differences, key=lambda each: each.name), others
 
 
 def apply(schedules: Schedules, differences: Sequence[Difference]) -> list[str]:
-    """Makes them so; the names of those that somebody changed meanwhile, which are left."""
-    left = []
+    """Applies the differences; returns the names that were skipped because they changed
+    meanwhile."""
+    skipped = []
     for each in differences:
         if each.new is None:
             schedules.remove(each.name)
         elif not (
             schedules.replace(each.old, each.new) if each.old else schedules.put([each.new])[0]
         ):
-            left.append(each.name)
-    return left
+            skipped.append(each.name)
+    return skipped
 
 
 def copy_path(settings: Settings) -> Path:
@@ -134,8 +141,8 @@ def copy_path(settings: Settings) -> Path:
 
 
 def write_copy(schedules: Schedules, path: Path) -> tuple[int, list[str]]:
-    """A copy of all schedules for ``bring_back``; how many, and the names of those that cannot be
-    read. Only its owner may read it, and it is complete or as it was before."""
+    """Exports all schedules to a private file, atomically. Returns their number, and the names of
+    those that cannot be read."""
     stamp, count, unreadable = uuid.uuid4().hex, 0, []
     try:
         path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
@@ -152,26 +159,25 @@ def write_copy(schedules: Schedules, path: Path) -> tuple[int, list[str]]:
     except OSError as error:
         raise InvalidInput(f"{path}: cannot be written: {error.strerror}") from error
     with translated(schedules.redis):
-        schedules.redis.hset(_copies(schedules), _place(path), stamp)
+        schedules.redis.hset(_stamps_key(schedules), _stamp_field(path), stamp)
     return count, unreadable
 
 
 def missing(schedules: Schedules, path: Path) -> Iterator[Entry]:
-    """What a copy has and Redis has not, to be written as it was. Raises ``InvalidInput``."""
-    for some in chunks(_read_copy(path)):
-        found = schedules.read([name for name, _, _ in some])
-        for entry, (name, values, meta) in zip(found, some, strict=True):
+    """Yields the copy's entries that Redis lacks, ready to be written. Raises ``InvalidInput``."""
+    for chunk in chunks(_read_copy(path)):
+        stored = schedules.read([name for name, _, _ in chunk])
+        for entry, (name, values, meta) in zip(stored, chunk, strict=True):
             if entry.score is None:
                 try:
-                    lost = new_entry(Schedule.model_validate(values), Position.decode(meta))
+                    restored = new_entry(Schedule.model_validate(values), Position.decode(meta))
                 except (ValueError, TypeError, KeyError, AttributeError):
                     raise InvalidInput(f"{path}: {name}: is no schedule that can be read") from None
-                yield lost
+                yield restored
 
 
-def lost(schedules: Schedules, path: Path | None = None) -> int:
-    """How many schedules Redis has lost since this host's last copy; 0 where it knows that copy, or
-    where there is none."""
+def count_lost(schedules: Schedules, path: Path | None = None) -> int:
+    """Counts the schedules that Redis has lost since this host's last copy; 0 without a copy."""
     path = path or copy_path(schedules.settings)
     try:
         with path.open(encoding="utf-8") as file:
@@ -179,13 +185,13 @@ def lost(schedules: Schedules, path: Path | None = None) -> int:
     except (OSError, ValueError, KeyError, TypeError):
         return 0
     with translated(schedules.redis):
-        if schedules.redis.hget(_copies(schedules), _place(path)) == stamp:
+        if schedules.redis.hget(_stamps_key(schedules), _stamp_field(path)) == stamp:
             return 0
     return sum(1 for _ in missing(schedules, path))
 
 
 def _read_copy(path: Path) -> Iterator[tuple[str, Mapping[str, Any], str]]:
-    """Name, schedule and meta of each."""
+    """Yields the name, the values and the meta of each schedule in the copy."""
     try:
         with path.open(encoding="utf-8") as lines:
             for number, line in enumerate(lines, 1):
@@ -200,9 +206,9 @@ def _read_copy(path: Path) -> Iterator[tuple[str, Mapping[str, Any], str]]:
         raise InvalidInput(f"{path}: cannot be read: {error.strerror}") from error
 
 
-def _copies(schedules: Schedules) -> str:
+def _stamps_key(schedules: Schedules) -> str:
     return f"{schedules.prefix}:copies"
 
 
-def _place(path: Path) -> str:
+def _stamp_field(path: Path) -> str:
     return f"{socket.gethostname()}:{path.absolute()}"

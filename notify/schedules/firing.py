@@ -1,9 +1,8 @@
-"""Fires planned instants, for the beat and by hand: publishes, waits for the confirm, then
-advances.
+"""Fires planned instants, for the beat and by hand: publish, await the confirm, then advance.
 
-Killed in between, it leaves what was published and not noted; that is published again under the
-same id, and delivered once. What is for many only begins here: its instant is noted as running, and
-``notify schedule fire`` brings its batch to an end in a process of its own.
+If the process is killed before it advances, the instant is published again under the same id and
+delivered once. A firing with many recipients only begins here: its instant is marked as running,
+and ``notify schedule fire`` runs the batch in a process of its own.
 """
 
 import logging
@@ -33,16 +32,19 @@ from notify.templates import Templates
 log = logging.getLogger(__name__)
 
 _RETRY_AFTER: Final = 5.0
-# So far ahead a clock may be that calls for a firing.
-_EARLY: Final = timedelta(seconds=60)
-# What may be put right without a change to the schedule: a file that is not there yet.
-_MENDABLE: Final = ("template", "attachments", "expires_at")
+# The clock of whoever asks for a firing may be this far ahead.
+_CLOCK_TOLERANCE: Final = timedelta(seconds=60)
+# Errors in these fields can pass without an edit, such as a file that is not there yet.
+_RECOVERABLE: Final = ("template", "attachments", "expires_at")
 
 
 @dataclass(kw_only=True, slots=True)
 class Firing:
-    """What a schedule has to fire, and what came of it: ``done`` by planned instant, or an
-    ``error``. ``invalid``: it never will be otherwise."""
+    """The instants that one schedule has to fire now, and the result.
+
+    ``done`` has the confirmed ones by planned instant. ``error`` says why the others failed, and
+    ``invalid`` that trying again cannot help.
+    """
 
     entry: Entry
     schedule: Schedule
@@ -52,31 +54,33 @@ class Firing:
     invalid: bool = False
 
     @property
-    def is_over(self) -> bool:
+    def is_complete(self) -> bool:
         return bool(self.error) or len(self.done) == len(self.plan.fire)
 
-    def refuse(self, error: Exception) -> None:
-        """Over this one only; the others go on."""
+    def fail(self, error: Exception) -> None:
+        """Marks this firing as failed; other schedules are not affected."""
         if isinstance(error, NotifyError):
             # Of a template with many problems the first will do.
             self.error = str(error).partition("\n")[0]
             if isinstance(error, InvalidNotification):
-                self.invalid = not error.field.startswith(_MENDABLE)
+                self.invalid = not error.field.startswith(_RECOVERABLE)
         else:
             log.error("cannot be fired", extra=event(error=safe_traceback(error)))
             self.error, self.invalid = f"cannot be fired: {type(error).__name__}", True
 
     def advanced(self, entry: Entry, now: datetime) -> Entry:
-        """Where its entry goes on: behind what was fired, and what was passed over. What could not
-        be fired is tried again in some seconds, for as long as the misfire policy allows; what is
-        invalid is switched off. What fires once is gone when it was fired."""
+        """Returns the entry moved past the instants that were fired or passed over.
+
+        An instant that failed is retried in a few seconds, for as long as the misfire policy
+        allows. An invalid schedule is quarantined. A one-off schedule is removed once it has fired.
+        """
         schedule, position, plan = entry.schedule or self.schedule, entry.position, self.plan
         fired = [*takewhile(self.done.__contains__, plan.fire)]
         history = [self.done[planned] for planned in reversed(fired)]
         if plan.passed is not None:
             counts = ((plan.missed, "missed"), (plan.skipped, "skipped"))
-            words = ", ".join(f"{count} {word}" for count, word in counts if count)
-            error = f"{words}: {position.error}" if position.error else words
+            summary = ", ".join(f"{count} {word}" for count, word in counts if count)
+            error = f"{summary}: {position.error}" if position.error else summary
             history.append(Occurrence(planned=plan.passed, error=error))
         watermark, all_fired = plan.watermark, len(fired) == len(plan.fire)
         if not all_fired:
@@ -95,7 +99,7 @@ class Firing:
                 position,
                 watermark=max(watermark, position.watermark),
                 runs=position.runs + len(fired),
-                # While a batch runs, what it said last stays.
+                # A mere check on a running batch keeps the batch's last error.
                 error=self.error if plan.fire or plan.passed else position.error,
                 running=(*running, *(fired if schedule.for_many else ())),
                 history=(*history, *position.history),
@@ -105,25 +109,25 @@ class Firing:
             return replace(new, score=QUARANTINED)
         if not all_fired:
             return replace(new, score=now.timestamp() + _RETRY_AFTER)
-        return _gone_once_over(new) if fired else new
+        return _remove_if_spent(new) if fired else new
 
 
-def _gone_once_over(entry: Entry) -> Entry:
-    """Without a score, and so removed, where it fires once and has done so."""
+def _remove_if_spent(entry: Entry) -> Entry:
+    """Drops the score of a one-off schedule that has ended, so that writing removes it."""
     once = entry.schedule is not None and entry.schedule.at is not None
     return replace(entry, score=None) if once and entry.score == ENDED else entry
 
 
 def publish(firings: Sequence[Firing], client: Client, templates: Templates) -> None:
-    """Publishes what each has to fire, with a window of unconfirmed ones, and notes in it what came
-    of that. Raises ``Unavailable`` or ``Unconfirmed`` where RabbitMQ does not answer."""
+    """Publishes the notifications of all firings, and records the result in each firing. Raises
+    ``Unavailable`` or ``Unconfirmed`` if RabbitMQ does not answer."""
     waiting: dict[str, tuple[Firing, datetime]] = {}
-    away: list[NotifyError] = []
+    outages: list[NotifyError] = []
 
     def notifications() -> Iterator[Notification]:
         for firing in firings:
             for planned in firing.plan.fire:
-                if away:
+                if outages:
                     # All the others would wait as long for the same answer.
                     return
                 if firing.schedule.for_many:
@@ -131,12 +135,12 @@ def publish(firings: Sequence[Firing], client: Client, templates: Templates) -> 
                     firing.done[planned] = Occurrence(planned=planned, at=now, id=id)
                     continue
                 try:
-                    made = notification(firing.schedule, planned, templates)
+                    built = notification(firing.schedule, planned, templates)
                 except Exception as error:
-                    firing.refuse(error)
+                    firing.fail(error)
                     break
-                waiting[made.id] = firing, planned
-                yield made
+                waiting[built.id] = firing, planned
+                yield built
 
     for sent in client.send_many(notifications()):
         firing, planned = waiting.pop(sent.id)
@@ -144,11 +148,11 @@ def publish(firings: Sequence[Firing], client: Client, templates: Templates) -> 
             now = datetime.now(UTC)
             firing.done[planned] = Occurrence(planned=planned, at=now, id=sent.id)
         elif isinstance(sent.error, (Unavailable, Unconfirmed)):
-            away.append(sent.error)
+            outages.append(sent.error)
         else:
-            firing.refuse(sent.error)
-    if away:
-        raise away[0]
+            firing.fail(sent.error)
+    if outages:
+        raise outages[0]
 
 
 def fire_now(
@@ -159,11 +163,11 @@ def fire_now(
     *,
     early: bool = False,
 ) -> tuple[Schedule, Occurrence, bool]:
-    """Fires a planned instant in place of the beat, or without one once more, beside the plan;
-    whether it was fired before. What is for many is then noted as running.
+    """Fires a ``planned`` instant in place of the beat or, without one, an extra occurrence now.
 
-    A beat may do the same: both publish one id. Raises ``NotFound`` for an instant that is over,
-    ``UsageError`` for one that is not planned, and what publishing raises.
+    Returns the schedule, the occurrence, and whether it had been fired before. If a beat fires the
+    same instant, both publish one id. A batch is only marked as running. Raises ``NotFound`` for an
+    instant that is over, ``UsageError`` for one that is not planned, and what publishing raises.
     """
     entry, now = schedules.get(name), datetime.now(UTC)
     schedule, position = entry.schedule, entry.position
@@ -175,10 +179,20 @@ def fire_now(
             before.append(Occurrence(planned=planned, id=batch_name(name, planned)))
         if before:
             return schedule, before[0], True
-        _check_planned(entry, schedule, planned, early=early, now=now)
+        following = schedule.next_after(planned - TICK)
+        if following != planned:
+            nearest = filter(None, (schedule.last_before(planned), following))
+            shown = " and ".join(f"{each:%Y-%m-%dT%H:%M:%SZ}" for each in nearest)
+            raise UsageError(f"--planned: {name} plans nothing then; it plans {shown}")
+        if schedule.paused:
+            raise NotFound(f"{name}: is paused")
+        if planned <= position.watermark:
+            raise NotFound(f"{name}: {planned:%Y-%m-%dT%H:%M:%SZ} is over, fired or passed over")
+        if planned > now + _CLOCK_TOLERANCE and not early:
+            raise NotFound(f"{name}: that instant is yet to come; --early fires it now")
     elif schedule.origin == "once":
         raise UsageError(f"{name}: is sent once only; --planned and --early send it now")
-    # Beside the plan: never a planned instant, which are whole seconds.
+    # An extra occurrence must not take the id of a planned one, which is at a whole second.
     instant = planned or (now if now.microsecond else now + TICK)
     plan = FiringPlan(fire=(instant,), watermark=planned or position.watermark, next_due=None)
     firing = Firing(entry=entry, schedule=schedule, plan=plan)
@@ -187,33 +201,17 @@ def fire_now(
         raise UsageError(f"{name}: {firing.error}")
 
     def advance(entry: Entry) -> Entry | None:
-        """Unless a beat came first, or somebody has removed it."""
-        over = planned is not None and entry.position.watermark >= planned
-        return None if over or entry.schedule is None else firing.advanced(entry, now)
+        """Leaves the entry alone if a beat came first, or if the schedule was removed."""
+        passed = planned is not None and entry.position.watermark >= planned
+        return None if passed or entry.schedule is None else firing.advanced(entry, now)
 
     schedules.update(name, advance)
     return schedule, firing.done[instant], False
 
 
-def _check_planned(
-    entry: Entry, schedule: Schedule, planned: datetime, *, early: bool, now: datetime
-) -> None:
-    following = schedule.next_after(planned - TICK)
-    if following != planned:
-        near = [each for each in (schedule.last_before(planned), following) if each]
-        shown = " and ".join(f"{each:%Y-%m-%dT%H:%M:%SZ}" for each in near)
-        raise UsageError(f"--planned: {entry.name} plans nothing then; it plans {shown}")
-    if schedule.paused:
-        raise NotFound(f"{entry.name}: is paused")
-    if planned <= entry.position.watermark:
-        raise NotFound(f"{entry.name}: {planned:%Y-%m-%dT%H:%M:%SZ} is over, fired or passed over")
-    if planned > now + _EARLY and not early:
-        raise NotFound(f"{entry.name}: that instant is yet to come; --early fires it now")
-
-
 def end_batch(schedules: Schedules, name: str, planned: datetime, error: str = "") -> None:
-    """The batch of that instant is over, or rests. With ``error`` it could not begin: then the beat
-    tries it again, for as long as the misfire policy allows."""
+    """Records that a firing's batch has ended or is paused. With ``error`` the batch could not
+    start, and the beat retries it for as long as the misfire policy allows."""
 
     def change(entry: Entry) -> Entry | None:
         schedule, position = entry.schedule, entry.position
@@ -225,6 +223,6 @@ def end_batch(schedules: Schedules, name: str, planned: datetime, error: str = "
             for each in position.history
         )
         position = replace(position, error=error, running=running, history=history)
-        return _gone_once_over(entry.evolve(schedule, position))
+        return _remove_if_spent(entry.evolve(schedule, position))
 
     schedules.update(name, change)

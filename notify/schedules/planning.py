@@ -1,8 +1,8 @@
-"""What a schedule has to fire at a given moment, what it has missed, and what comes next. Pure.
+"""Decides what a schedule has to fire now, what it has missed, and what comes next. Pure.
 
-A watermark stands at a planned instant: everything up to it is over, fired or not. It moves
-forwards only, so that nothing is planned twice. Planning takes no longer after a year of silence
-than after an hour.
+The watermark is a planned instant up to which everything is dealt with, fired or not. It only moves
+forwards, so nothing is planned twice. Planning takes no longer after a year's outage than after an
+hour's.
 """
 
 from collections.abc import Iterator
@@ -14,35 +14,37 @@ from typing import Final
 from notify.schedules.recurrence import TICK
 from notify.schedules.schedule import ON_TIME, Schedule
 
-# Looked at one by one, newest first: more than the largest cap. And counted one by one.
-_MOST_LOOKED_AT: Final = 1500
+# Limits on the work of one plan. More instants are examined than the largest misfire cap allows.
+_MAX_EXAMINED: Final = 1500
 MOST_COUNTED: Final = 100
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FiringPlan:
-    """``fire`` are the planned instants to be fired now, oldest first; then ``watermark`` holds.
-
-    Passed over, ``passed`` being the last of them, were ``missed`` ones, for which it is too late,
-    and ``skipped`` ones, which the misfire policy or quiet hours leave out; ``MOST_COUNTED``
-    together stands for more. Nothing is to be done before ``next_due``; None where nothing follows.
-    """
+    """What to do with a schedule now. ``missed`` and ``skipped`` stop at ``MOST_COUNTED`` in
+    all."""
 
     fire: tuple[datetime, ...] = ()
+    """The instants to fire, oldest first."""
     passed: datetime | None = None
+    """The last instant that is passed over."""
     missed: int = 0
+    """Instants passed over because it is too late for them."""
     skipped: int = 0
+    """Instants passed over because of the misfire policy or quiet hours."""
     watermark: datetime
+    """The watermark once all instants are fired."""
     next_due: datetime | None
+    """When there is something to do again; None if the schedule has ended."""
 
 
 def plan(schedule: Schedule, watermark: datetime, now: datetime) -> FiringPlan:
-    """What to do at ``now``.
+    """Plans the instants between the watermark and ``now``.
 
-    What is on time is fired, whatever else there is. Of what is late, or waited for the end of
-    quiet hours, the misfire policy leaves the newest: one, or with "run-all" so many as its cap
-    says. Lateness counts from when something was due. Nothing late is fired within quiet hours: it
-    waits for their end, or is skipped, as they say.
+    An instant that is on time always fires. Of those that are late, or were deferred by quiet
+    hours, the misfire policy keeps the newest: one, or with "run-all" up to its cap. Lateness
+    counts from when an instant was due. A late instant never fires in quiet hours: the quiet policy
+    defers or skips it.
     """
     following = schedule.next_after(watermark)
     if following is None or following > now:
@@ -57,34 +59,34 @@ def plan(schedule: Schedule, watermark: datetime, now: datetime) -> FiringPlan:
 
     fire: list[datetime] = []
     passed: datetime | None = None
-    prompt_only = True
-    others = 0
-    # What is planned within the present quiet hours waits for their end, however much it is.
+    all_on_time = True
+    catch_ups = 0
+    # All instants in the current quiet hours wait for their end, and are not examined.
     newest = quiet[0] if quiet else now + TICK
-    for planned in islice(schedule.backwards(newest, watermark), _MOST_LOOKED_AT):
+    for planned in islice(schedule.backwards(newest, watermark), _MAX_EXAMINED):
         late, deferred = now - schedule.due(planned), schedule.quiet_hours(planned) is not None
         if late < timedelta() and not fire:
-            # It waits for its turn, and takes that of what was missed before.
-            others += deferred
+            # Not due yet. A deferred instant uses up the slot of an older one that was missed.
+            catch_ups += deferred
             continue
         if deferred or late.total_seconds() > ON_TIME:
             left_out = quiet is not None and schedule.quiet_policy == "skip"
             if schedule.misfire.policy == "run-all":
-                room = others < schedule.misfire.cap
+                allowed = catch_ups < schedule.misfire.cap
             else:
-                room = not others and not fire
-            if too_late(planned) or left_out or not room:
+                allowed = not catch_ups and not fire
+            if too_late(planned) or left_out or not allowed:
                 passed = planned
                 break
-            others, prompt_only = others + 1, False
+            catch_ups, all_on_time = catch_ups + 1, False
         fire.append(planned)
     missed = skipped = 0
     if passed is not None:
         watermark, before = passed, schedule.backwards(passed, watermark)
         for planned in islice(chain([passed], before), MOST_COUNTED):
-            late_one = too_late(planned)
-            missed, skipped = missed + late_one, skipped + (not late_one)
-    if quiet is not None and not prompt_only:
+            is_missed = too_late(planned)
+            missed, skipped = missed + is_missed, skipped + (not is_missed)
+    if quiet is not None and not all_on_time:
         return FiringPlan(
             passed=passed,
             missed=missed,
@@ -107,8 +109,7 @@ def plan(schedule: Schedule, watermark: datetime, now: datetime) -> FiringPlan:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PreviewLine:
-    """One line of a preview; ``due`` is None for what is skipped, of which only the first is
-    shown."""
+    """``due`` is None for a skipped instant. Of several in a row, only the first gets a line."""
 
     planned: datetime
     due: datetime | None
@@ -116,31 +117,31 @@ class PreviewLine:
 
 
 def preview(schedule: Schedule, after: datetime, count: int) -> Iterator[PreviewLine]:
-    """What is planned next, and what is unusual about it."""
-    before, found = after, schedule.rule_after(after)
-    while found is not None and count > 0:
-        closed = schedule.closed(found)
-        due = None if closed else schedule.due(found)
-        note = "; ".join(_notes(schedule, before, found, due))
-        yield PreviewLine(planned=found, due=due, note=note)
-        before, count = found, count - 1
-        found = schedule.rule_after(closed[1] - TICK if closed else found)
+    """Yields the next planned instants, with a note on anything unusual."""
+    before, planned = after, schedule.rule_after(after)
+    while planned is not None and count > 0:
+        blackout = schedule.blackout(planned)
+        due = None if blackout else schedule.due(planned)
+        note = "; ".join(_notes(schedule, before, planned, due))
+        yield PreviewLine(planned=planned, due=due, note=note)
+        before, count = planned, count - 1
+        planned = schedule.rule_after(blackout[1] - TICK if blackout else planned)
 
 
 def _notes(
     schedule: Schedule, before: datetime, planned: datetime, due: datetime | None
 ) -> Iterator[str]:
-    local = planned.astimezone(schedule.where)
+    local = planned.astimezone(schedule.tz)
     first, second = (local.replace(fold=fold).utcoffset() or timedelta() for fold in (0, 1))
-    offset = before.astimezone(schedule.where).utcoffset() or timedelta()
+    offset = before.astimezone(schedule.tz).utcoffset() or timedelta()
     change = (local.utcoffset() or timedelta()) - offset
     if first > second:
         yield f"clock goes back: {'second' if local.fold else 'first'} {local:%H:%M} of two"
     elif change:
-        way = "forward" if change > timedelta() else "back"
-        yield f"clock went {way} by {abs(change) // timedelta(minutes=1)} min"
+        direction = "forward" if change > timedelta() else "back"
+        yield f"clock went {direction} by {abs(change) // timedelta(minutes=1)} min"
     if due is None:
         yield f"skipped: {'excluded' if local.date() in schedule.exclude else 'quiet hours'}"
     elif due != planned:
-        why = "quiet hours" if schedule.quiet_hours(planned) else "jitter"
-        yield f"{why}: at {due.astimezone(schedule.where).isoformat(sep=' ', timespec='seconds')}"
+        reason = "quiet hours" if schedule.quiet_hours(planned) else "jitter"
+        yield f"{reason}: at {due.astimezone(schedule.tz).isoformat(sep=' ', timespec='seconds')}"

@@ -1,4 +1,4 @@
-"""Files with recipients and content: copies of schedules and of their audiences."""
+"""Writes files that hold personal data: the copies of schedules and of their audiences."""
 
 import os
 from collections.abc import Iterator
@@ -9,17 +9,14 @@ from typing import BinaryIO
 
 @contextmanager
 def private_file(path: Path) -> Iterator[BinaryIO]:
-    """Writes a file that only its owner may read; it is complete, or as it was before."""
+    """Replaces a file atomically with one that only its owner may read."""
     partial = path.with_name(f"{path.name}.{os.getpid()}")
     try:
-        with open(partial, "wb", opener=_private) as file:
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
+        with os.fdopen(os.open(partial, flags, 0o600), "wb") as file:
             yield file
             file.flush()
             os.fsync(file.fileno())
         partial.replace(path)
     finally:
         partial.unlink(missing_ok=True)
-
-
-def _private(path: str, flags: int) -> int:
-    return os.open(path, flags | os.O_NOFOLLOW, 0o600)

@@ -24,27 +24,28 @@ _DAY: Final = timedelta(days=1)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _EARLIEST: Final = datetime(1000, 1, 1, tzinfo=UTC)
 _UNITS: Final = ((86400, "day"), (3600, "hour"), (60, "minute"), (1, "second"))
-# Days that are closed may follow one another; a rule that meets nothing else is given up.
-_MOST_CLOSED: Final = 2000
-_MOST_DATES: Final = 1000
+# Blackouts may follow one another. A rule that meets this many in a row counts as ended.
+_MAX_BLACKOUTS: Final = 2000
+_MAX_DATES: Final = 1000
 
 _TIME: Final = r"([01]?[0-9]|2[0-4]):([0-5][0-9])"
 _SPAN: Final = re.compile(rf"(?:([A-Z, -]+?) +)?{_TIME} ?[-–] ?{_TIME}")
 _SPAN_FORM: Final = 'must be like "22:00-07:00" or "SAT,SUN 00:00-24:00"'
+_NO_ZONE: Final = "has no UTC offset, so zone must be given: like Europe/Berlin, or UTC"
 _WEEK: Final = 7 * 24 * 60
 
 
-def _known_zone(name: str) -> str:
+def _check_zone(name: str) -> str:
     zone(name)
     return name
 
 
-def _known_cron(text: str) -> str:
+def _check_cron(text: str) -> str:
     cron.cron_text(text)
     return " ".join(text.split())
 
 
-def _interval(value: Any) -> int:
+def _parse_interval(value: Any) -> int:
     seconds = parse_duration(value)
     if not 1 <= seconds <= 366 * 86400:
         raise ValueError("must be at least one second and at most a year")
@@ -53,7 +54,7 @@ def _interval(value: Any) -> int:
     return int(seconds)
 
 
-def _spans(value: Any) -> tuple[str, ...]:
+def _parse_quiet_hours(value: Any) -> tuple[str, ...]:
     texts = [value] if isinstance(value, str) else value
     if not isinstance(texts, list | tuple) or not all(isinstance(text, str) for text in texts):
         raise ValueError(f"{_SPAN_FORM}, or a list of these")
@@ -63,35 +64,35 @@ def _spans(value: Any) -> tuple[str, ...]:
     return spans
 
 
-def _dates(value: Any) -> tuple[date, ...]:
-    if not isinstance(value, list | tuple | set | frozenset) or len(value) > _MOST_DATES:
-        raise ValueError(f"must be a list of at most {_MOST_DATES} dates like 2027-12-24")
-    days = [_day(each) for each in value]
+def _parse_dates(value: Any) -> tuple[date, ...]:
+    if not isinstance(value, list | tuple | set | frozenset) or len(value) > _MAX_DATES:
+        raise ValueError(f"must be a list of at most {_MAX_DATES} dates like 2027-12-24")
+    days = [_parse_date(each) for each in value]
     if None in days:
         raise ValueError(f"number {days.index(None) + 1} must be a date like 2027-12-24")
     return tuple(sorted({day for day in days if day is not None}))
 
 
 class Recurrence(Strict):
-    """Exactly one of ``cron``, ``every`` so many seconds, and ``at`` an instant.
+    """A rule with exactly one of ``cron``, ``every`` (seconds) and ``at`` (a single instant).
 
-    Cron expressions, dates and quiet hours are in ``zone`` (UTC without one). Nothing is planned
-    before ``start``, after ``end``, or on the dates to ``exclude``. ``every`` counts real seconds
-    from ``start``, or from 1970-01-01T00:00Z, so that nothing drifts. What is planned within
-    ``quiet`` hours is not planned at all (``quiet_policy`` "skip"), or due when they are over.
+    Cron expressions, dates and quiet hours are in ``zone``, by default UTC. Nothing is planned
+    before ``start``, after ``end``, or on the dates in ``exclude``. ``every`` counts real seconds
+    from ``start``, or from 1970-01-01T00:00Z, so it never drifts. An instant in ``quiet`` hours is
+    due when they end or, with the ``quiet_policy`` "skip", is not planned at all.
 
-    Instants are in UTC. Those given without an offset are on the clock of ``zone``, and ``start``
-    and ``end`` may be days there, the last one included.
+    Instants are stored in UTC; one given without an offset is read in ``zone``. ``start`` and
+    ``end`` may also be dates, both inclusive.
     """
 
-    zone: Annotated[str, AfterValidator(_known_zone)] | None = None
-    cron: Annotated[str, AfterValidator(_known_cron)] | None = None
-    every: Annotated[int, BeforeValidator(_interval)] | None = None
+    zone: Annotated[str, AfterValidator(_check_zone)] | None = None
+    cron: Annotated[str, AfterValidator(_check_cron)] | None = None
+    every: Annotated[int, BeforeValidator(_parse_interval)] | None = None
     at: datetime | None = None
     start: datetime | None = None
     end: datetime | None = None
-    exclude: Annotated[tuple[date, ...], BeforeValidator(_dates)] = ()
-    quiet: Annotated[tuple[str, ...], BeforeValidator(_spans)] = ()
+    exclude: Annotated[tuple[date, ...], BeforeValidator(_parse_dates)] = ()
+    quiet: Annotated[tuple[str, ...], BeforeValidator(_parse_quiet_hours)] = ()
     quiet_policy: Literal["defer", "skip"] = "defer"
 
     @field_validator("at", "start", "end", mode="before")
@@ -99,23 +100,23 @@ class Recurrence(Strict):
     def _resolve(cls, value: Any, info: ValidationInfo) -> datetime | None:
         if value is None:
             return None
-        name, day = info.data.get("zone"), _day(value)
-        where = zone(name or "UTC")
+        name, day = info.data.get("zone"), _parse_date(value)
+        tz = zone(name or "UTC")
         if day is not None and info.field_name != "at":
             if name is None:
                 raise ValueError(_NO_ZONE)
             last = info.field_name == "end"
-            found = _midnight(day + _DAY * last, where) - timedelta(seconds=last)
+            instant = _midnight(day + _DAY * last, tz) - timedelta(seconds=last)
         else:
-            found = _instant(value, name, where)
-        if not 1000 <= found.year < 9000:
+            instant = _parse_instant(value, name, tz)
+        if not 1000 <= instant.year < 9000:
             raise ValueError("must be between the years 1000 and 9000")
-        if found.microsecond and info.field_name != "at":
+        if instant.microsecond and info.field_name != "at":
             raise ValueError("must be a whole second")
-        return found
+        return instant
 
     @model_validator(mode="after")
-    def _fits_together(self) -> Self:
+    def _check_combination(self) -> Self:
         if (self.cron, self.every, self.at).count(None) != 2:
             raise ValueError("cron, every, at: exactly one of them must be given")
         if self.at is not None and (self.start or self.end or self.exclude):
@@ -125,34 +126,34 @@ class Recurrence(Strict):
         return self
 
     @property
-    def where(self) -> tzinfo:
+    def tz(self) -> tzinfo:
         return zone(self.zone or "UTC")
 
     @property
     def smallest_gap(self) -> float | None:
-        """Seconds between two planned instants at least, clock changes aside; None for one."""
+        """The least seconds between two instants, ignoring clock changes; None with ``at``."""
         return self.every if self.cron is None else cron.smallest_gap(self.cron)
 
     def next_after(self, instant: datetime) -> datetime | None:
         """The first planned instant after this one, in UTC; None where nothing follows."""
-        for _ in range(_MOST_CLOSED):
-            found = self.rule_after(instant)
-            closed = None if found is None else self.closed(found)
-            if closed is None:
-                return found
-            instant = closed[1] - TICK
+        for _ in range(_MAX_BLACKOUTS):
+            planned = self.rule_after(instant)
+            blackout = None if planned is None else self.blackout(planned)
+            if blackout is None:
+                return planned
+            instant = blackout[1] - TICK
         return None
 
     def between(self, after: datetime, until: datetime) -> Iterator[datetime]:
-        """What is planned after the one and until the other."""
-        found = self.next_after(after)
-        while found is not None and found <= until:
-            yield found
-            found = self.next_after(found)
+        """Yields the planned instants after ``after``, up to and including ``until``."""
+        planned = self.next_after(after)
+        while planned is not None and planned <= until:
+            yield planned
+            planned = self.next_after(planned)
 
     def backwards(self, before: datetime, after: datetime = _EARLIEST) -> Iterator[datetime]:
-        """What is planned before the one and after the other, the newest first."""
-        # Rules are asked for what follows only: within a short span, then within longer ones.
+        """Yields the planned instants strictly between ``after`` and ``before``, newest first."""
+        # Rules can only be searched forwards, so step back in spans that double in length.
         span, until = timedelta(seconds=self.smallest_gap or 1), before - TICK
         while until > after:
             since = until - span if until - after > span else after
@@ -164,27 +165,28 @@ class Recurrence(Strict):
         return next(self.backwards(instant), None)
 
     def quiet_hours(self, instant: datetime) -> tuple[datetime, datetime] | None:
-        """From and until when it is quiet at an instant; None where it is not."""
+        """The start and end of the quiet hours around an instant; None outside quiet hours."""
         if not self.quiet:
             return None
-        local = instant.astimezone(self.where).replace(tzinfo=None, second=0, microsecond=0)
+        local = instant.astimezone(self.tz).replace(tzinfo=None, second=0, microsecond=0)
         minute = 60 * (24 * local.weekday() + local.hour) + local.minute
         since, until = _quiet_around(self.quiet, minute)
         if not until:
             return None
-        ends = _shown(local + timedelta(minutes=until), self.where)
-        starts = _shown(local - timedelta(minutes=since), self.where)
+        ends = _to_utc(local + timedelta(minutes=until), self.tz)
+        starts = _to_utc(local - timedelta(minutes=since), self.tz)
         return (
             next((start for start in reversed(starts) if start <= instant), instant),
             next((end for end in ends if end > instant), ends[-1]),
         )
 
-    def closed(self, instant: datetime) -> tuple[datetime, datetime] | None:
-        """From and until when nothing is planned: an excluded day, or skipped quiet hours."""
+    def blackout(self, instant: datetime) -> tuple[datetime, datetime] | None:
+        """The start and end of the excluded day or skipped quiet hours around an instant, if
+        any."""
         if self.exclude:
-            day = instant.astimezone(self.where).date()
+            day = instant.astimezone(self.tz).date()
             if day in self.exclude:
-                return _midnight(day, self.where), _midnight(day + _DAY, self.where)
+                return _midnight(day, self.tz), _midnight(day + _DAY, self.tz)
         return self.quiet_hours(instant) if self.quiet_policy == "skip" else None
 
     def problems(self, now: datetime) -> Iterator[str]:
@@ -203,7 +205,7 @@ class Recurrence(Strict):
         """In words, like "at 09:00 every day, in Europe/Berlin"."""
         parts = []
         if self.at is not None:
-            parts.append(f"once at {self.at.astimezone(self.where).isoformat(sep=' ')}")
+            parts.append(f"once at {self.at.astimezone(self.tz).isoformat(sep=' ')}")
         elif self.cron is not None:
             words = CronSim(cron.cron_text(self.cron), cron.NAIVE).explain()
             parts.append(words[:1].lower() + words[1:])
@@ -216,16 +218,16 @@ class Recurrence(Strict):
             parts.append(f"in {self.zone or 'UTC'}")
         for word, instant in (("from", self.start), ("until", self.end)):
             if instant is not None:
-                parts.append(f"{word} {instant.astimezone(self.where).isoformat(sep=' ')}")
+                parts.append(f"{word} {instant.astimezone(self.tz).isoformat(sep=' ')}")
         if self.exclude:
             parts.append(f"not on {len(self.exclude)} date{'s' * (len(self.exclude) != 1)}")
         if self.quiet:
-            what = "deferred" if self.quiet_policy == "defer" else "skipped"
-            parts.append(f"{what} in quiet hours ({', '.join(self.quiet)})")
+            policy = "deferred" if self.quiet_policy == "defer" else "skipped"
+            parts.append(f"{policy} in quiet hours ({', '.join(self.quiet)})")
         return ", ".join(parts)
 
     def remarks(self) -> Iterator[str]:
-        """What somebody may not expect of it."""
+        """Yields warnings about behaviour that may surprise the schedule's author."""
         if self.cron is not None:
             text = cron.cron_text(self.cron)
             days = {day for day in CronSim(text, cron.NAIVE).days if day > 0}
@@ -243,25 +245,25 @@ class Recurrence(Strict):
             yield about_zone
 
     def rule_after(self, instant: datetime) -> datetime | None:
-        """The same as ``next_after``, whatever is closed."""
+        """Like ``next_after``, but ignores blackouts."""
         if self.at is not None:
             return self.at if self.at > instant else None
         instant = max(instant, self.start - TICK) if self.start else instant
         try:
             if self.cron is not None:
-                found = cron.next_after(self.cron, instant.astimezone(UTC), self.where)
+                planned = cron.next_after(self.cron, instant.astimezone(UTC), self.tz)
             else:
                 anchor, step = self.start or _EPOCH, timedelta(seconds=self.every or 1)
-                found = anchor + ((instant - anchor) // step + 1) * step
+                planned = anchor + ((instant - anchor) // step + 1) * step
         except OverflowError:
             return None
-        return None if found is None or (self.end and found > self.end) else found
+        return None if planned is None or (self.end and planned > self.end) else planned
 
 
 @lru_cache(maxsize=1024)
 def quiet_minutes(spans: tuple[str, ...]) -> frozenset[int]:
     """The minutes of the week, from Monday on, that spans cover. Raises ``ValueError``."""
-    found: set[int] = set()
+    minutes: set[int] = set()
     for text in spans:
         match = _SPAN.fullmatch(text)
         if match is None:
@@ -270,15 +272,15 @@ def quiet_minutes(spans: tuple[str, ...]) -> frozenset[int]:
         start, end = (60 * int(hour) + int(minute) for hour, minute in (times[:2], times[2:]))
         if start >= 1440 or end > 1440 or start == end:
             raise ValueError(_SPAN_FORM)
-        for day in _weekdays(days or "MON-SUN"):
+        for day in _parse_weekdays(days or "MON-SUN"):
             first = 1440 * day + start
             length = end - start if end > start else end - start + 1440
-            found.update(minute % _WEEK for minute in range(first, first + length))
-    return frozenset(found)
+            minutes.update(minute % _WEEK for minute in range(first, first + length))
+    return frozenset(minutes)
 
 
-def _weekdays(text: str) -> Iterator[int]:
-    """Monday is 0."""
+def _parse_weekdays(text: str) -> Iterator[int]:
+    """Parses a list like "MON-WED,SAT" into numbers; Monday is 0."""
     names = (*cron.WEEKDAYS[1:], cron.WEEKDAYS[0])
     for part in text.replace(" ", "").split(","):
         first, _, last = part.partition("-")
@@ -290,7 +292,7 @@ def _weekdays(text: str) -> Iterator[int]:
 
 @lru_cache(maxsize=16384)
 def _quiet_around(spans: tuple[str, ...], minute: int) -> tuple[int, int]:
-    """For how many minutes it has been quiet at one of the week, and for how many more."""
+    """At a minute of the week: the minutes since quiet hours began, and until they end."""
     covered = quiet_minutes(spans)
     if minute not in covered:
         return 0, 0
@@ -298,13 +300,11 @@ def _quiet_around(spans: tuple[str, ...], minute: int) -> tuple[int, int]:
     return since, next(n for n in range(1, _WEEK) if (minute + n) % _WEEK not in covered)
 
 
-_NO_ZONE: Final = "has no UTC offset, so zone must be given: like Europe/Berlin, or UTC"
-
-
-def _instant(value: Any, name: str | None, where: tzinfo) -> datetime:
+def _parse_instant(value: Any, name: str | None, tz: tzinfo) -> datetime:
+    """Parses an instant. Refuses a local time that is ambiguous or does not exist."""
     try:
         # A day alone is no instant, and Python would take its midnight.
-        text = value if _day(value) is None else ""
+        text = value if _parse_date(value) is None else ""
         given = value if isinstance(value, datetime) else datetime.fromisoformat(text)
     except (TypeError, ValueError):
         raise ValueError("must be a date and time like 2027-03-01T09:00:00+01:00") from None
@@ -313,18 +313,18 @@ def _instant(value: Any, name: str | None, where: tzinfo) -> datetime:
             return given.astimezone(UTC)
         if name is None:
             raise ValueError(_NO_ZONE)
-        found = _shown(given, where)
+        instants = _to_utc(given, tz)
     except OverflowError:
         raise ValueError("must be between the years 1000 and 9000") from None
-    if len(found) == 2:
-        offsets = " or ".join(f"{each.astimezone(where):%H:%M:%S%z}" for each in found)
+    if len(instants) == 2:
+        offsets = " or ".join(f"{each.astimezone(tz):%H:%M:%S%z}" for each in instants)
         raise ValueError(f"happens twice in {name}; say which by an offset: {offsets}")
-    if found[0].astimezone(where).replace(tzinfo=None) != given:
+    if instants[0].astimezone(tz).replace(tzinfo=None) != given:
         raise ValueError(f"does not exist in {name}, where the clock goes forward past it")
-    return found[0]
+    return instants[0]
 
 
-def _day(value: Any) -> date | None:
+def _parse_date(value: Any) -> date | None:
     if isinstance(value, date):
         return None if isinstance(value, datetime) else value
     try:
@@ -333,13 +333,12 @@ def _day(value: Any) -> date | None:
         return None
 
 
-def _midnight(day: date, where: tzinfo) -> datetime:
+def _midnight(day: date, tz: tzinfo) -> datetime:
     """The first instant of a day there."""
-    return cron.first_shown(datetime.combine(day, time()), where)
+    return cron.first_instant(datetime.combine(day, time()), tz)
 
 
-def _shown(local: datetime, where: tzinfo) -> tuple[datetime, ...]:
-    """When the clock shows a local time, in UTC: once or twice. One that it skips counts from the
-    offset before."""
-    early, late = (local.replace(tzinfo=where, fold=fold).astimezone(UTC) for fold in (0, 1))
+def _to_utc(local: datetime, tz: tzinfo) -> tuple[datetime, ...]:
+    """The one or two instants of a local time. A skipped time is read with the earlier offset."""
+    early, late = cron.both_offsets(local, tz)
     return (early, late) if early < late else (early,)

@@ -24,22 +24,22 @@ from notify.telemetry.logs import mask
 from notify.templates import Templates
 
 ON_TIME: Final = 30.0
-"""Seconds: a beat takes over from another within these, so that less is never a misfire."""
+"""Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""
 AUDIENCE: Final = ("recipient", "file", "python")
 CONTENT: Final = ("subject", "body", "html", "data", "unsubscribe")
 _LABELS: Final = ("schedule", "planned")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
-_PLACE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
+_KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 _FUNCTION: Final = r"[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_]*"
 
 Delay = Annotated[float, BeforeValidator(parse_duration), Field(ge=0, le=86400)]
 
 
 class Misfire(Strict):
-    """What becomes of a firing that is late; what is later than ``grace`` seconds never runs.
+    """The policy for late firings. One that is more than ``grace`` seconds late never runs.
 
-    "run-latest" runs the last one that was missed, unless one on time makes up for it; "run-all"
-    runs the last ``cap`` of them, oldest first; "skip" is "run-latest" with a grace of ``ON_TIME``.
+    "run-latest" runs the last missed firing, unless one that is on time replaces it. "run-all" runs
+    the last ``cap`` of them, oldest first. "skip" is "run-latest" with a grace of ``ON_TIME``.
     """
 
     policy: Literal["skip", "run-latest", "run-all"] = "run-latest"
@@ -55,7 +55,7 @@ class Misfire(Strict):
 
     @model_validator(mode="before")
     @classmethod
-    def _named(cls, value: Any) -> Any:
+    def _expand_shorthand(cls, value: Any) -> Any:
         values = {"policy": value} if isinstance(value, str) else value
         if not isinstance(values, Mapping):
             return values
@@ -65,13 +65,13 @@ class Misfire(Strict):
 
 
 class Schedule(Recurrence):
-    """Made by ``read_schedule``, which checks everything; changed by copy.
+    """Built by ``read_schedule``, which checks everything; changed by copy.
 
-    To exactly one of a ``recipient``, the rows of a ``file`` in some ``encoding``, and those that a
-    ``python`` function (package.module:function) returns for a planned instant. By up to ``jitter``
-    seconds each firing is put off, always by as much for the same one; over ``spread`` seconds the
-    rows are distributed. What is sent expires ``expires_after`` seconds after its planned instant.
-    With ``origin`` "once" it is one notification to be sent once, whose id is the name.
+    The audience is exactly one of a ``recipient``, the rows of a ``file``, and the rows that a
+    ``python`` function (package.module:function) returns for a planned instant. Each firing is
+    delayed by up to ``jitter`` seconds, deterministically, and its rows are distributed over
+    ``spread`` seconds. Notifications expire ``expires_after`` seconds after the planned instant. A
+    schedule with the ``origin`` "once" is a single notification, whose id is the name.
     """
 
     v: Literal[1] = 1
@@ -111,7 +111,7 @@ class Schedule(Recurrence):
 
     @property
     def audience(self) -> str:
-        """Who gets it, without saying who that is."""
+        """Describes the audience without personal data."""
         if self.recipient is not None:
             return mask(self.recipient)
         return f"file {self.file}" if self.file is not None else f"python {self.python}"
@@ -121,9 +121,11 @@ class Schedule(Recurrence):
         return self.model_copy(update=changes)
 
     def due(self, planned: datetime) -> datetime:
-        """When a firing may be sent: after quiet hours, and after its jitter, which is the same for
-        all that wait for the same end of quiet hours, never overtakes the next one, and leads into
-        no quiet hours."""
+        """When a planned instant may be sent: after quiet hours, plus the jitter.
+
+        Instants that wait for the same quiet hours get the same jitter. The jitter never passes the
+        next planned instant, and never leads into quiet hours.
+        """
         quiet = self.quiet_hours(planned)
         earliest = quiet[1] if quiet else planned
         if not self.jitter:
@@ -140,12 +142,13 @@ class Schedule(Recurrence):
         return None if seconds is None else planned + timedelta(seconds=seconds)
 
     def times(self) -> dict[str, Any]:
-        """What says when: another schedule with the same is due at the same instants."""
+        """The fields of the recurrence: schedules in which they are equal plan the same
+        instants."""
         return {name: getattr(self, name) for name in Recurrence.model_fields}
 
     def to_dict(self, *, reveal: bool = True) -> dict[str, Any]:
-        """The JSON form without what is not given; otherwise with the recipient masked, and of
-        texts only how long they are."""
+        """The JSON form, without defaults. Without ``reveal`` the recipient is masked, and content
+        is reduced to its length."""
         values = self.model_dump(mode="json", exclude_defaults=True)
         if reveal:
             return values
@@ -159,17 +162,17 @@ class Schedule(Recurrence):
 
 
 def occurrence_id(name: str, planned: datetime) -> str:
-    """The id of the notification that a firing is: the same whoever fires it, and when."""
+    """The id of a firing's notification: the same whoever fires it, and whenever."""
     return f"schedule:{name}:{stamp(planned)}"
 
 
 def batch_name(name: str, planned: datetime) -> str:
-    """The batch that a firing for many is."""
+    """The name of the batch of a firing with many recipients."""
     return f"schedule-{name}-{stamp(planned).replace('_', '')}"
 
 
 def stamp(planned: datetime) -> str:
-    """A planned instant as it stands in ids; one that is no whole second has its microseconds."""
+    """Formats a planned instant for ids, with microseconds only if it has any."""
     instant = planned.astimezone(UTC)
     fraction = f"_{instant.microsecond:06}" if instant.microsecond else ""
     return f"{instant:%Y%m%dT%H%M%S}{fraction}Z"
@@ -203,14 +206,14 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
 def firing_labels(
     schedule: Schedule, planned: datetime, own: Mapping[str, str] | None = None
 ) -> dict[str, str]:
-    """The schedule's, a row's ``own``, and those by which all that a firing has sent is found."""
+    """Merges the schedule's labels, a row's ``own``, and those that identify the firing."""
     firing = {"schedule": schedule.name, "planned": planned.astimezone(UTC).isoformat()}
     return {**schedule.labels, **(own or {}), **firing}
 
 
 def template_texts(schedule: Schedule, planned: datetime, templates: Templates) -> dict[str, str]:
-    """The variables of its template as texts, which that reads as it declares them."""
-    local = planned.astimezone(schedule.where)
+    """The template's variables as text; the template parses them by their declared types."""
+    local = planned.astimezone(schedule.tz)
     facts = {
         "occurrence_planned": local.isoformat(),
         "occurrence_date": local.date().isoformat(),
@@ -233,11 +236,10 @@ def read_schedule(
     origin: str = "command",
     now: datetime | None = None,
 ) -> Schedule:
-    """A schedule from what a person wrote, or from its JSON form: whatever can be known to be wrong
-    is refused here. ``values`` are those of a table in ``config/schedules/*.toml``.
+    """Builds and fully checks a schedule. ``values`` is a table of ``config/schedules/*.toml``, or
+    the JSON form.
 
-    Raises ``InvalidInput`` with a line for each problem, which names the key and quotes nothing
-    that is for the recipient.
+    Raises ``InvalidInput`` with a line for each problem, which names the key and quotes no content.
     """
     now = now or datetime.now(UTC)
     if not isinstance(values, Mapping):
@@ -245,21 +247,23 @@ def read_schedule(
     given = {key: value for key, value in values.items() if value is not None}
     given = {"origin": origin} | given | {"name": name}
     try:
-        # The JSON form is what is kept: dates in the data of a webhook are texts from here on.
-        made = Schedule.model_validate(given)
-        made = Schedule.model_validate_json(made.model_dump_json(exclude_defaults=True))
-        if made.recipient is not None and made.channel is not None:
-            made = made.evolve(recipient=recipient(made.channel, made.recipient, settings))
-        problems = [*made.problems(now)] or [*_problems(made, settings, templates, now)]
+        # Check the JSON form, which is what gets stored: dates in a webhook's data become text.
+        schedule = Schedule.model_validate(given)
+        schedule = Schedule.model_validate_json(schedule.model_dump_json(exclude_defaults=True))
+        if schedule.recipient is not None and schedule.channel is not None:
+            schedule = schedule.evolve(
+                recipient=recipient(schedule.channel, schedule.recipient, settings)
+            )
+        problems = [*schedule.problems(now)] or [*_problems(schedule, settings, templates, now)]
     except ValidationError as error:
-        problems = [*describe(error)]
+        problems = [*validation_problems(error)]
     except PydanticSerializationError:
         problems = [f"{key}: must be a JSON value" for key in given if not _is_json(given[key])]
     except (InvalidNotification, ConfigError) as error:
         problems = [str(error)]
     if problems:
         raise InvalidInput("\n".join(problems))
-    return made
+    return schedule
 
 
 def _is_json(value: Any) -> bool:
@@ -269,49 +273,53 @@ def _is_json(value: Any) -> bool:
         return False
 
 
-def describe(error: ValidationError) -> Iterator[str]:
+def validation_problems(error: ValidationError) -> Iterator[str]:
     """A line for each problem, without the values."""
     for item in error.errors(include_url=False, include_input=False):
         text = item["msg"].removeprefix("Value error, ").replace("Input should", "must")
         if item["type"] == "extra_forbidden":
             text = "unknown key"
-        place = ".".join(map(str, item["loc"]))
-        if place and not _PLACE.fullmatch(place):
-            # Somebody's number or address, more likely than a key.
-            place = "(of another name)"
-        yield f"{place}: {text[:1].lower()}{text[1:]}" if place else text
+        key = ".".join(map(str, item["loc"]))
+        if key and not _KEY.fullmatch(key):
+            # This is more likely somebody's number or address than a key.
+            key = "(of another name)"
+        yield f"{key}: {text[:1].lower()}{text[1:]}" if key else text
 
 
 def _problems(
-    made: Schedule, settings: Settings, templates: Templates, now: datetime
+    schedule: Schedule, settings: Settings, templates: Templates, now: datetime
 ) -> Iterator[str]:
-    # Otherwise the name is the id of what is sent, which is checked with that.
-    if made.origin != "once" and not _NAME.fullmatch(made.name):
+    # The name of a one-off schedule is its notification's id, and is checked as that below.
+    """Yields the problems that involve several fields, the settings or a template."""
+    if schedule.origin != "once" and not _NAME.fullmatch(schedule.name):
         yield "name: must be 1 to 64 lower-case letters, digits, '_' or '-'"
         return
     for name in _LABELS:
-        if name in made.labels:
+        if name in schedule.labels:
             yield f"labels: {name} is set by the firing itself"
-    gap = made.smallest_gap
-    if gap is not None and made.jitter + made.spread >= gap:
-        key = "spread" if made.spread else "jitter"
+    gap = schedule.smallest_gap
+    if gap is not None and schedule.jitter + schedule.spread >= gap:
+        key = "spread" if schedule.spread else "jitter"
         yield f"{key}: must be shorter than {gap:g} s, the next may follow"
-    planned = islice(made.between(now, datetime.max.replace(tzinfo=UTC)), 100)
-    waits = timedelta(seconds=made.jitter + made.spread)
-    waits += max((made.quiet_hours(each) or (each, each))[1] - each for each in planned)
-    if made.expires_after is not None and made.expires_after <= waits.total_seconds():
+    planned = islice(schedule.between(now, datetime.max.replace(tzinfo=UTC)), 100)
+    longest_delay = timedelta(seconds=schedule.jitter + schedule.spread)
+    longest_delay += max((schedule.quiet_hours(each) or (each, each))[1] - each for each in planned)
+    if (
+        schedule.expires_after is not None
+        and schedule.expires_after <= longest_delay.total_seconds()
+    ):
         yield "expires_after: must be longer than jitter, spread and quiet hours put it off"
-    if made.for_many:
-        if made.channel is not None and made.channel not in settings.channels:
-            yield f"channel: {made.channel} is not configured"
+    if schedule.for_many:
+        if schedule.channel is not None and schedule.channel not in settings.channels:
+            yield f"channel: {schedule.channel} is not configured"
         for key in ("data", "attachments"):
-            if getattr(made, key):
+            if getattr(schedule, key):
                 yield f"{key}: is not for many; their rows have their own"
-    elif made.channel is None:
+    elif schedule.channel is None:
         yield "channel: is required"
     else:
-        if made.spread:
+        if schedule.spread:
             yield "spread: is for many; one recipient may have a jitter"
-        # What would never be delivered is refused now.
-        ready = notification(made, now, templates).evolve(expires_at=None)
+        # Build the notification once, to refuse now what could never be delivered.
+        ready = notification(schedule, now, templates).evolve(expires_at=None)
         prepare(ready, settings, now)

@@ -1,16 +1,16 @@
-"""The schedules in Redis, in RedBeat's keys; ``Schedules`` is how programs and commands write them.
+"""The schedules in Redis, under RedBeat's keys. Programs and commands use ``Schedules``.
 
-Below the prefix (``notify:beat:``) there are
+Below the prefix (``notify:beat:``) there are:
 
-    NAME         hash of RedBeat: definition, in which the schedule is one JSON text, and meta
-    :schedule    sorted set of RedBeat: entries by the second they are due; below 0 they rest
-    :lock        of the beat that leads
-    :copies      stamps of the copies that ``notify schedule export`` has written, by where they are
+    NAME         RedBeat's hash: "definition", with the schedule as one JSON text, and "meta"
+    :schedule    RedBeat's sorted set: entries by the second they are due; inactive ones below 0
+    :lock        held by the leading beat
+    :copies      the stamps of the copies that ``notify schedule export`` wrote, by host and path
 
-Whatever changes an entry names what it was made from, and changes nothing where that is another by
-now: an edit and the beat meet there, and so do two beats. The watermark in the meta says up to
-where everything planned is over. What is new, resumed, or gets other times has it at that moment,
-and fires nothing of the past; with other content alone, what is due is fired with the new one.
+Every write is a compare-and-set against what was read, which keeps edits and beats from overwriting
+each other. The watermark in the meta says up to which instant the plan is dealt with. Adding or
+resuming a schedule, or changing its times, sets the watermark to now, so nothing of the past fires.
+If only the content changes, due instants fire with the new content.
 """
 
 import json
@@ -39,29 +39,35 @@ from notify.errors import (
 from notify.ledger.commands import Script, SharedRedis
 from notify.ledger.connection import translated
 from notify.ledger.persistence import appends
-from notify.schedules.schedule import AUDIENCE, CONTENT, Schedule, describe, read_schedule
+from notify.schedules.schedule import (
+    AUDIENCE,
+    CONTENT,
+    Schedule,
+    read_schedule,
+    validation_problems,
+)
 from notify.templates import Templates
 
-# Scores of what rests; RedBeat leaves alone all below zero.
+# Scores of inactive entries; RedBeat ignores all below zero.
 PAUSED: Final = -1.0
 ENDED: Final = -2.0
 QUARANTINED: Final = -3.0
 STATES: Final = {PAUSED: "paused", ENDED: "ended", QUARANTINED: "quarantined"}
 # Entries that are read and written together.
 CHUNK: Final = 500
-# While a batch of an entry runs, it is looked at so often.
-_LOOK_AGAIN: Final = timedelta(seconds=2)
+# The beat checks an entry this often while one of its batches runs.
+_BATCH_POLL: Final = timedelta(seconds=2)
 _HISTORY: Final = 20
 # By its defaults Redis writes to the disk once a second, and a second later where that is slow.
-_LONGEST: Final = 5.0
-# Further ahead, what is sent once is a mistake.
-_AHEAD: Final = timedelta(days=5 * 366)
+_DISK_TIMEOUT: Final = 5.0
+# A one-off notification further ahead than this is taken for a mistake.
+_MAX_AHEAD: Final = timedelta(days=5 * 366)
 _TIMES: Final = ("cron", "every", "at")
 _Item = TypeVar("_Item")
 
-# KEYS: the sorted set, then entries. ARGV, for each entry: the meta that it must have ("" for none)
-# and the definition ("" for any); its new definition, meta ("" leaves them alone) and score (""
-# removes it). 1 where that was done.
+# KEYS: the sorted set, then the entries. ARGV, five for each entry: the expected meta ("" for none)
+# and definition ("" for any); the new definition and meta ("" keeps them); the new score (""
+# removes the entry). Returns 1 for each entry that was written, otherwise 0.
 _WRITE: Final = Script("""
 local done = {}
 for n = 2, #KEYS do
@@ -86,8 +92,8 @@ return done
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Occurrence:
-    """What became of a planned instant: ``at`` is when RabbitMQ had ``id``, the notification, or
-    when the batch of that name began; ``error`` says what went wrong."""
+    """The result of a planned instant. ``id`` names the notification or the batch; ``at`` is when
+    RabbitMQ confirmed the notification, or when the batch began."""
 
     planned: datetime
     at: datetime | None = None
@@ -97,15 +103,16 @@ class Occurrence:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Position:
-    """How far a schedule is: RedBeat's last_run_at is the ``watermark``, its total_run_count
-    ``runs``. ``error`` says why it could not be fired when that was tried last. ``running`` are
-    planned instants whose batch is not over. ``history`` has the last occurrences, newest first."""
+    """A schedule's progress, stored as RedBeat's meta."""
 
     watermark: datetime
     runs: int = 0
     error: str = ""
+    """Why the last attempt to fire failed."""
     running: tuple[datetime, ...] = ()
+    """Planned instants whose batches have not ended."""
     history: tuple[Occurrence, ...] = ()
+    """The latest occurrences, newest first."""
 
     def encode(self) -> str:
         history = [
@@ -137,11 +144,11 @@ class Position:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Entry:
-    """A schedule as it is stored, or is to be stored in place of what was read.
+    """A schedule as it was read from Redis, or as it is to be written.
 
-    ``problem`` says why it cannot be read; then it has no ``schedule``. ``score`` is when it is to
-    be looked at, or one of ``STATES``; without one there is none. ``definition`` and ``meta`` are
-    the texts that were read: what is written replaces these and no others.
+    An unreadable entry has a ``problem`` and no ``schedule``. ``score`` is when the entry is due,
+    one of ``STATES``, or None if it does not exist. ``definition`` and ``meta`` are the texts that
+    were read, which a write compares with the stored ones.
     """
 
     name: str
@@ -164,30 +171,31 @@ class Entry:
 
     @property
     def next_at(self) -> datetime | None:
-        """The next planned instant of one that is active."""
+        """The next planned instant; None unless the schedule is active."""
         if self.schedule is None or self.state != "active":
             return None
         return self.schedule.next_after(self.position.watermark)
 
     def evolve(self, schedule: Schedule, position: Position) -> Self:
-        """What is to be stored in its place, to be looked at when that is due."""
+        """Returns the entry with this schedule and position, and the score that follows from
+        them."""
         score = PAUSED
         if not schedule.paused:
             following = schedule.next_after(position.watermark)
-            looks = [schedule.due(following)] if following else []
-            looks += [datetime.now(UTC) + _LOOK_AGAIN] if position.running else []
-            score = min(looks).timestamp() if looks else ENDED
+            due_times = [schedule.due(following)] if following else []
+            due_times += [datetime.now(UTC) + _BATCH_POLL] if position.running else []
+            score = min(due_times).timestamp() if due_times else ENDED
         return replace(self, schedule=schedule, position=position, score=score, problem="")
 
 
 def new_entry(schedule: Schedule, position: Position) -> Entry:
-    """For a name that is free."""
+    """An entry that can be written only if its name is free."""
     return Entry(name=schedule.name, position=position).evolve(schedule, position)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Due:
-    """``names`` that are due, the score that follows, and what time Redis has."""
+class DueEntries:
+    """The ``names`` that are due, the score of the ``following`` entry, and Redis's ``time``."""
 
     names: Sequence[str]
     following: float | None
@@ -213,7 +221,7 @@ class Schedules:
             settings.redis.url, settings.redis.timeout, errors="surrogateescape"
         )
         self.redis: Any = self._shared.client
-        self._due = f"{self.prefix}:schedule"
+        self._due_key = f"{self.prefix}:schedule"
 
     def close(self) -> None:
         self.redis.close()
@@ -225,7 +233,7 @@ class Schedules:
         self.close()
 
     def add(self, name: str, values: Mapping[str, Any]) -> Schedule:
-        """``values`` are those of a table in ``config/schedules/*.toml``."""
+        """Stores a new schedule. ``values`` is like a table in ``config/schedules/*.toml``."""
         schedule = read_schedule(self.settings, self.templates, name, values)
         self._check_audience(schedule)
         if not all(self.put([schedule])):
@@ -233,11 +241,11 @@ class Schedules:
         return schedule
 
     def send_at(self, notification: Notification, at: datetime) -> str:
-        """Sends it then, and returns its id when it is on Redis's disk.
+        """Schedules one notification, and returns its id once it is on Redis's disk.
 
-        The same id for the same time and content again changes nothing; for others it raises
-        ``InvalidInput``. Refused are an instant without an offset, one in the past, and
-        attachments.
+        Repeating the call with the same id, time and content changes nothing; another time or
+        content raises ``InvalidInput``. An instant without an offset or in the past is refused, and
+        so are attachments.
         """
         if notification.attachments:
             raise InvalidNotification("attachments", "cannot be sent at an instant")
@@ -249,17 +257,17 @@ class Schedules:
     def add_once(
         self, id: str, values: Mapping[str, Any], expires_at: datetime | None = None
     ) -> Schedule:
-        """The same for a schedule's ``values``, ``at`` among them, perhaps with a template."""
+        """Like ``send_at``, from a schedule's ``values``, which may name a template."""
         try:
             check_id(id)
         except InvalidNotification as error:
             raise InvalidInput(str(error)) from None
-        # Whatever is ahead now is sent, should its moment pass while it is being stored.
+        # One ``now`` serves throughout, so an instant that passes during this call still fires.
         now, read = datetime.now(UTC), partial(read_schedule, self.settings, self.templates, id)
         schedule = read(values, origin="once", now=now)
         if schedule.at is None:
             raise InvalidInput("at: is missing")
-        if schedule.at > now + _AHEAD:
+        if schedule.at > now + _MAX_AHEAD:
             raise InvalidInput("at: is more than five years ahead")
         if expires_at is not None:
             seconds = (expires_at - schedule.at).total_seconds()
@@ -270,16 +278,15 @@ class Schedules:
             if appends(self.redis) is False:
                 raise LedgerUnavailable("at: nothing would keep it: Redis has no append-only file")
         if not all(self.put([schedule], now=now)):
-            found = self.get(id).schedule
-            if found is None or found.evolve(paused=False) != schedule:
+            stored = self.get(id).schedule
+            if stored is None or stored.evolve(paused=False) != schedule:
                 raise InvalidInput("id: is in use, for another time or with other content")
         self._wait_for_disk()
         return schedule
 
     def scheduled(self, id: str) -> dict[str, Any] | None:
-        """What is known of a notification that ``send_at`` is to send, or could not; None once it
-        is published, and for others. ``state`` is "scheduled", "paused", "quarantined" or
-        "missed"."""
+        """The status of a notification of ``send_at``; None once it is published, or if there is
+        none. ``state`` is "scheduled", "paused", "quarantined" or "missed"."""
         entry = self.read([id])[0]
         schedule, history = entry.schedule, entry.position.history
         if schedule is None or schedule.origin != "once":
@@ -289,70 +296,69 @@ class Schedules:
         return {"state": state, "at": schedule.at, "problem": problem}
 
     def cancel(self, id: str) -> None:
-        """What ``send_at`` was to send is not sent."""
-        found = self.get(id).schedule
-        if found is not None and found.origin != "once":
+        """Cancels a notification of ``send_at``."""
+        stored = self.get(id).schedule
+        if stored is not None and stored.origin != "once":
             raise NotFound(f"{id}: is no notification that is sent at an instant")
         self.remove(id)
 
     def edit(
         self, name: str, changes: Mapping[str, Any], clear: Iterable[str] = ()
     ) -> tuple[Schedule, Schedule]:
-        """Changes these keys, takes others away, and nothing else; it as it was, and as it is.
-
-        With the same times as before, what is due already is fired with the new content.
-        """
+        """Sets the keys in ``changes`` and removes those in ``clear``; returns the old and the new
+        schedule. If the times stay the same, due instants fire with the new content."""
 
         def change(old: Schedule) -> Schedule:
             values = old.to_dict()
-            for either in (_TIMES, AUDIENCE):
-                if not changes.keys().isdisjoint(either):
-                    values = {key: value for key, value in values.items() if key not in either}
+            for alternatives in (_TIMES, AUDIENCE):
+                if not changes.keys().isdisjoint(alternatives):
+                    values = {
+                        key: value for key, value in values.items() if key not in alternatives
+                    }
             for key in clear:
                 if values.pop(key, None) is None:
                     raise UsageError(f"there is no {key} to be taken away")
             new, misfire = dict(changes), changes.get("misfire")
             if isinstance(misfire, Mapping) and "policy" not in misfire:
                 new["misfire"] = values.get("misfire", {}) | misfire
-            made = read_schedule(self.settings, self.templates, name, values | new)
-            if made.audience != old.audience:
-                self._check_audience(made)
-            return made
+            edited = read_schedule(self.settings, self.templates, name, values | new)
+            if edited.audience != old.audience:
+                self._check_audience(edited)
+            return edited
 
         return self._edit(name, change)
 
     def pause(self, name: str) -> None:
-        """It fires nothing, be it due already."""
+        """Stops a schedule from firing, even if it is already due."""
         self._edit(name, lambda old: old.evolve(paused=True))
 
     def resume(self, name: str) -> None:
-        """It fires from its next planned instant on, and nothing of what was planned meanwhile;
-        also one that is in quarantine."""
+        """Reactivates a paused or quarantined schedule. Instants planned meanwhile do not fire."""
         self._edit(name, lambda old: old.evolve(paused=False), anew=True)
 
     def remove(self, name: str) -> None:
         key = self.prefix + name
         with translated(self.redis), self.redis.pipeline() as pipe:
             pipe.delete(key)
-            pipe.zrem(self._due, key)
+            pipe.zrem(self._due_key, key)
             if not any(pipe.execute()):
-                raise _unknown(name)
+                raise _not_found(name)
 
     def get(self, name: str) -> Entry:
-        found = self.read([name])[0]
-        if found.score is None and not found.meta:
-            raise _unknown(name)
-        return found
+        entry = self.read([name])[0]
+        if entry.score is None and not entry.meta:
+            raise _not_found(name)
+        return entry
 
     def put(self, schedules: Iterable[Schedule], now: datetime | None = None) -> list[bool]:
-        """Stores new ones, which fire for nothing planned until ``now``; whether each name was
+        """Stores new schedules, which fire only after ``now``; returns whether each name was
         free."""
         position = Position(watermark=now or datetime.now(UTC))
         return self.write(new_entry(each, position) for each in schedules)
 
     def replace(self, entry: Entry, new: Schedule, *, anew: bool = False) -> bool:
-        """Puts another one in the place of what was read; False where that was changed meanwhile.
-        ``anew``: from now on, whatever was due before."""
+        """Replaces an entry's schedule; returns False if the entry has changed since it was read.
+        ``anew`` drops the instants that are already due."""
         old, position = entry.schedule, replace(entry.position, error="")
         same = old is not None and old.times() == new.times() and old.paused == new.paused
         if anew or not same:
@@ -360,88 +366,88 @@ class Schedules:
         return self.write([entry.evolve(new, position)])[0]
 
     def update(self, name: str, change: Callable[[Entry], Entry | None]) -> None:
-        """Changes an entry, or leaves it where ``change`` returns None. Beats and edits move
-        entries at any time: then it is read and changed again."""
+        """Applies ``change`` to an entry, unless it returns None. Starts over if a beat or an edit
+        has written the entry in between."""
         while True:
             new = change(self.read([name])[0])
             if new is None or self.write([new])[0]:
                 return
 
     def write(self, entries: Iterable[Entry]) -> list[bool]:
-        """Stores each, unless what it was made from is another one by now; whether it did. One
-        without a score is removed."""
+        """Writes each entry unless it has changed since it was read; returns whether each was
+        written. An entry without a score is removed."""
         done: list[bool] = []
-        for some in chunks(entries):
-            words: list[str] = []
-            for each in some:
+        for chunk in chunks(entries):
+            arguments: list[str] = []
+            for each in chunk:
                 definition, meta = "", ""
                 if each.schedule is not None:
                     definition, meta = _definition(each.schedule), each.position.encode()
                 edited = definition != each.definition
-                # Who only moves it on does not mind another text.
+                # Merely advancing an entry does not conflict with an edit of its content.
                 moved = not edited and each.score is not None
-                words += [each.meta, "" if moved else each.definition]
-                words += [definition if edited else "", meta]
-                words.append("" if each.score is None else repr(each.score))
-            keys = [self._due, *(self.prefix + each.name for each in some)]
-            done += map(bool, self._shared.run(_WRITE, keys, words))
+                arguments += [each.meta, "" if moved else each.definition]
+                arguments += [definition if edited else "", meta]
+                arguments.append("" if each.score is None else repr(each.score))
+            keys = [self._due_key, *(self.prefix + each.name for each in chunk)]
+            done += map(bool, self._shared.run(_WRITE, keys, arguments))
         return done
 
-    def due(self, now: datetime, limit: int = CHUNK) -> Due:
-        """What is due, soonest first."""
+    def due(self, now: datetime, limit: int = CHUNK) -> DueEntries:
+        """Lists the due entries, soonest first."""
         at = now.timestamp()
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
-            pipe.zrangebyscore(self._due, 0, at, start=0, num=limit)
-            pipe.zrangebyscore(self._due, f"({at!r}", "+inf", start=0, num=1, withscores=True)
+            pipe.zrangebyscore(self._due_key, 0, at, start=0, num=limit)
+            pipe.zrangebyscore(self._due_key, f"({at!r}", "+inf", start=0, num=1, withscores=True)
             pipe.time()
             due, following, (seconds, micros) = pipe.execute()
-        return Due(
+        return DueEntries(
             names=[self._name(key) for key in due],
             following=following[0][1] if following else None,
             time=seconds + micros / 1e6,
         )
 
     def read(self, names: Sequence[str]) -> list[Entry]:
-        """These entries; one without a score and a text is not there."""
+        """Reads entries in one round trip. One that does not exist has no score and no texts."""
         if not names:
             return []
         keys = [self.prefix + name for name in names]
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
-            pipe.zmscore(self._due, keys)
+            pipe.zmscore(self._due_key, keys)
             for key in keys:
                 pipe.hmget(key, "definition", "meta")
-            # What is no hash at all is an error of that one.
+            # A key of the wrong type is an error of that entry only.
             scores, *rows = pipe.execute(raise_on_error=False)
             if isinstance(scores, Exception):
                 raise scores
-        return [_read(*each) for each in zip(names, rows, scores, strict=True)]
+        return [_parse_entry(*each) for each in zip(names, rows, scores, strict=True)]
 
     def names(self) -> list[str]:
-        """All there are, sorted."""
+        """The names of all schedules, sorted."""
         with translated(self.redis):
             return sorted(
-                {self._name(key) for key, _ in self.redis.zscan_iter(self._due, count=1000)}
+                {self._name(key) for key, _ in self.redis.zscan_iter(self._due_key, count=1000)}
             )
 
     def entries(self) -> Iterator[Entry]:
-        """All there are: the soonest first, then what rests."""
+        """Yields all entries: the active ones, soonest first, then the inactive ones."""
         for low, high in ((0, "+inf"), ("-inf", "(0")):
             with translated(self.redis):
-                keys = self.redis.zrangebyscore(self._due, low, high)
-            for some in chunks(map(self._name, keys)):
-                yield from (each for each in self.read(some) if each.score is not None)
+                keys = self.redis.zrangebyscore(self._due_key, low, high)
+            for chunk in chunks(map(self._name, keys)):
+                yield from (each for each in self.read(chunk) if each.score is not None)
 
     def counts(self) -> dict[str, int]:
-        """How many there are: ``stored``, and of these ``paused`` and ``quarantined``."""
+        """Counts the ``stored`` schedules, and among them the ``paused`` and ``quarantined``."""
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
-            pipe.zcard(self._due)
-            for rests in (PAUSED, QUARANTINED):
-                pipe.zcount(self._due, rests, rests)
+            pipe.zcard(self._due_key)
+            for score in (PAUSED, QUARANTINED):
+                pipe.zcount(self._due_key, score, score)
             return dict(zip(("stored", "paused", "quarantined"), pipe.execute(), strict=True))
 
     def _check_audience(self, schedule: Schedule) -> None:
         if schedule.for_many:
-            # With the batch engine comes the archive's database, which no beat needs.
+            # Imported late: batches bring in the archive's database, which a beat does not need.
             from notify.schedules.audience import check_audience
 
             check_audience(schedule, self.settings)
@@ -460,11 +466,12 @@ class Schedules:
                 return entry.schedule, new
 
     def _wait_for_disk(self) -> None:
-        """Redis writes its file in the order of commands: a later one will do."""
-        wait, give_up = int(self.settings.redis.timeout * 500), time.monotonic() + _LONGEST
+        """Waits until earlier writes are on disk. WAITAOF covers only its own connection, so this
+        writes a marker there: Redis appends commands to its file in order."""
+        wait, deadline = int(self.settings.redis.timeout * 500), time.monotonic() + _DISK_TIMEOUT
         with translated(self.redis), self.redis.client() as connection:
             connection.set(f"{self.prefix}:durable", 1, ex=60)
-            while time.monotonic() < give_up:
+            while time.monotonic() < deadline:
                 try:
                     written, _ = connection.execute_command("WAITAOF", 1, 0, wait)
                 except ResponseError:
@@ -479,15 +486,15 @@ class Schedules:
 
 
 def chunks(items: Iterable[_Item]) -> Iterator[list[_Item]]:
-    """Some at a time."""
-    left = iter(items)
-    while some := [*islice(left, CHUNK)]:
-        yield some
+    """Splits items into lists of ``CHUNK``."""
+    remaining = iter(items)
+    while chunk := [*islice(remaining, CHUNK)]:
+        yield chunk
 
 
 def _definition(schedule: Schedule) -> str:
-    """RedBeat's; the schedule is text in it, because RedBeat makes objects of what looks like
-    one."""
+    """RedBeat's definition. The schedule is nested as text, because RedBeat's decoder would turn
+    parts of it into objects."""
     values = {
         "name": schedule.name,
         "task": TASK,
@@ -500,7 +507,7 @@ def _definition(schedule: Schedule) -> str:
     return json.dumps(values, ensure_ascii=False, separators=(",", ":"))
 
 
-def _read(name: str, row: Any, score: float | None) -> Entry:
+def _parse_entry(name: str, row: Any, score: float | None) -> Entry:
     """Parses Redis's answer for one entry. A broken entry keeps its raw texts, so that they can
     be searched when a person is erased."""
     definition, meta = (text or "" for text in row) if isinstance(row, list) else ("", "")
@@ -512,7 +519,7 @@ def _read(name: str, row: Any, score: float | None) -> Entry:
             raise ValueError("has another name than the one it is stored under")
         return entry(schedule=schedule, position=position)
     except ValidationError as error:
-        problem = next(describe(error))
+        problem = next(validation_problems(error))
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         # A decoder's message quotes its input, which may be personal data.
         own = type(error) is ValueError and definition and meta
@@ -520,5 +527,5 @@ def _read(name: str, row: Any, score: float | None) -> Entry:
     return entry(position=Position(watermark=datetime.fromtimestamp(0, UTC)), problem=problem)
 
 
-def _unknown(name: str) -> NotFound:
+def _not_found(name: str) -> NotFound:
     return NotFound(f"there is no schedule {name!r}")

@@ -208,10 +208,10 @@ def test_what_redis_has_lost_is_said_and_brought_back(
     before = {each.name: each.meta for each in schedules.entries()}
     ok(shell, "schedule remove standup --yes")
     # What somebody has removed is not lost.
-    assert files.lost(schedules) == 0
+    assert files.count_lost(schedules) == 0
     for key in schedules.redis.scan_iter(f"{schedules.prefix}*"):
         schedules.redis.delete(key)
-    assert files.lost(schedules) == 2
+    assert files.count_lost(schedules) == 2
     doctor = shell("doctor --all")
     assert "notify schedule apply --copy --yes" in doctor.out
     refused = shell("schedule export")
@@ -220,7 +220,7 @@ def test_what_redis_has_lost_is_said_and_brought_back(
     assert names(shell) == []
     ok(shell, "schedule apply --copy --yes")
     assert {each.name: each.meta for each in schedules.entries()} == before
-    assert files.lost(schedules) == 0
+    assert files.count_lost(schedules) == 0
     ok(shell, "schedule export")
     copy.write_text("nonsense\n")
     assert (

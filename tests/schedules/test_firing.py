@@ -30,7 +30,7 @@ PHONE = "+491701234567"
 HOUR = timedelta(hours=1)
 
 
-class Wire(Client):
+class FakeClient(Client):
     """What a client gave to the broker; ``answer`` says what the broker makes of each."""
 
     def __init__(self, settings: Settings) -> None:
@@ -60,7 +60,7 @@ class Rig:
 
     def __init__(self, schedules: Schedules) -> None:
         self.schedules = schedules
-        self.wire = Wire(schedules.settings)
+        self.client = FakeClient(schedules.settings)
         self.scheduler = self.another()
 
     def another(self) -> Scheduler:
@@ -70,7 +70,7 @@ class Rig:
             reporter=Reporter(),
             max_interval=1.0,
         )
-        made._client = self.wire  # type: ignore[assignment]
+        made._client = self.client  # type: ignore[assignment]
         return made
 
     def put(self, name: str, *, since: timedelta = HOUR, **values: Any) -> datetime:
@@ -89,9 +89,9 @@ class Rig:
 
     def tick(self) -> list[str]:
         """The ids that it published."""
-        before = len(self.wire.taken)
+        before = len(self.client.taken)
         self.scheduler.tick()
-        return [each.id for each in self.wire.taken[before:]]
+        return [each.id for each in self.client.taken[before:]]
 
     def due(self, name: str) -> None:
         """It need not be waited for."""
@@ -135,25 +135,25 @@ def test_a_broker_that_is_away_is_waited_for(rig: Rig) -> None:
     """What was confirmed before goes on; the rest is fired under the same ids when it is back."""
     first = id_of("a", rig.put("a", since=2 * HOUR))
     wanted = {first, id_of("b", rig.put("b")), id_of("c", rig.put("c"))}
-    rig.wire.answer = lambda n: None if n.id == first else BrokerUnavailable()
+    rig.client.answer = lambda n: None if n.id == first else BrokerUnavailable()
     rig.schedules.redis.zadd(
         f"{rig.schedules.prefix}:schedule", {f"{rig.schedules.prefix}a": 0}, xx=True
     )
     published = rig.tick()
     assert len(published) <= 1
-    rig.wire.answer = lambda _: None
+    rig.client.answer = lambda _: None
     assert {*published, *rig.tick()} >= wanted - {first}
     assert rig.tick() == []
 
 
 def test_a_queue_that_is_full_holds_up_its_own_schedules_only(rig: Rig) -> None:
     full, free = rig.put("full"), rig.put("free")
-    rig.wire.answer = lambda n: QueueFull() if "full" in n.id else None
+    rig.client.answer = lambda n: QueueFull() if "full" in n.id else None
     assert rig.tick() == [id_of("free", free)]
     entry = rig.schedules.get("full")
     assert (entry.state, entry.error) == ("active", str(QueueFull()))
     assert rig.tick() == []
-    rig.wire.answer = lambda _: None
+    rig.client.answer = lambda _: None
     rig.due("full")
     assert rig.tick() == [id_of("full", full)]
     assert rig.schedules.get("full").error == ""
@@ -212,7 +212,7 @@ def test_a_bug_in_one_stops_nobody(rig: Rig, monkeypatch: pytest.MonkeyPatch) ->
         if ":b:" in notification.id:
             raise ZeroDivisionError
 
-    rig.wire.answer = answer
+    rig.client.answer = answer
     assert set(rig.tick()) == set(good)
     assert rig.schedules.get("b").error == "cannot be fired: ZeroDivisionError"
 
@@ -229,7 +229,7 @@ def test_a_template_that_is_not_there_yet_is_waited_for(rig: Rig) -> None:
     (folder / "away").rename(folder / "sms.txt")
     rig.due("news")
     assert rig.tick() == [id_of("news", planned)]
-    assert rig.wire.taken[-1].body == "News"
+    assert rig.client.taken[-1].body == "News"
 
 
 def test_edits_while_it_is_fired(rig: Rig) -> None:
@@ -247,9 +247,9 @@ def test_edits_while_it_is_fired(rig: Rig) -> None:
         else:
             rig.schedules.edit(name, {"body": "Another"})
 
-    rig.wire.answer = meanwhile
+    rig.client.answer = meanwhile
     assert len(rig.tick()) == 3
-    rig.wire.answer = lambda _: None
+    rig.client.answer = lambda _: None
     assert rig.tick() == []
     assert rig.schedules.names() == ["text", "times"]
     found = rig.schedules.get("text").schedule
@@ -265,7 +265,7 @@ def test_an_edit_keeps_what_is_due_and_fires_nothing_of_the_past(rig: Rig) -> No
     rig.schedules.edit("times", {"every": 1800})
     rig.schedules.pause("paused")
     assert rig.tick() == [id_of("text", planned)]
-    assert rig.wire.taken[0].body == "New"
+    assert rig.client.taken[0].body == "New"
     rig.schedules.resume("paused")
     assert rig.tick() == []
     assert rig.schedules.get("paused").state == "active"
@@ -286,10 +286,10 @@ def test_only_one_leads_and_the_next_has_the_lock_at_once(
     other = rig.another()
     planned = rig.put("standup")
     other.tick()
-    assert rig.wire.taken == []
+    assert rig.client.taken == []
     rig.scheduler.close()
     other.tick()
-    assert [each.id for each in rig.wire.taken] == [id_of("standup", planned)]
+    assert [each.id for each in rig.client.taken] == [id_of("standup", planned)]
     rig.scheduler = other
 
 
@@ -326,21 +326,21 @@ def test_a_batch_is_begun_for_many_until_its_end_is_noted(
 def test_by_hand_a_planned_instant_is_fired_once(rig: Rig) -> None:
     planned = rig.put("a", since=5 * HOUR)
     third = planned + 2 * HOUR
-    schedules, wire = rig.schedules, rig.wire
-    _, fired, before = fire_now(schedules, wire, "a", third)
+    schedules, client = rig.schedules, rig.client
+    _, fired, before = fire_now(schedules, client, "a", third)
     assert (fired.id, before) == (id_of("a", third), False)
-    assert fire_now(schedules, wire, "a", third)[2]
-    assert [each.id for each in wire.taken] == [id_of("a", third)]
+    assert fire_now(schedules, client, "a", third)[2]
+    assert [each.id for each in client.taken] == [id_of("a", third)]
     for instant, kind, problem in (
         (planned, NotFound, "is over"),
         (third + timedelta(minutes=1), UsageError, "plans nothing then; it plans"),
         (planned + 99 * HOUR, NotFound, "yet to come"),
     ):
         with pytest.raises(kind, match=problem):
-            fire_now(schedules, wire, "a", instant)
-    extra = {fire_now(schedules, wire, "a")[1].id for _ in range(3)}
+            fire_now(schedules, client, "a", instant)
+    extra = {fire_now(schedules, client, "a")[1].id for _ in range(3)}
     assert len(extra) == 3
     assert schedules.get("a").position.watermark == third
     ahead = planned + 99 * HOUR
-    fire_now(schedules, wire, "a", ahead, early=True)
+    fire_now(schedules, client, "a", ahead, early=True)
     assert schedules.get("a").next_at == ahead + HOUR

@@ -287,7 +287,7 @@ def shown(after: str, count: int, **values: Any) -> list[tuple[str, str]]:
         {"name": "x", "recipient": PHONE, "zone": "Europe/Berlin"} | values
     )
     found = preview(made, datetime.fromisoformat(after).replace(tzinfo=UTC), count)
-    return [(f"{each.planned.astimezone(made.where):%d %H:%M}", each.note) for each in found]
+    return [(f"{each.planned.astimezone(made.tz):%d %H:%M}", each.note) for each in found]
 
 
 def test_a_preview_says_what_the_clock_does_and_what_is_skipped_or_waits() -> None:

@@ -25,7 +25,7 @@ from notify.operations.doctor.checks import (
     unless_fine,
     warning,
 )
-from notify.schedules.files import lost
+from notify.schedules.files import count_lost
 from notify.schedules.store import Schedules
 
 _OLDEST: Final = (6, 2)
@@ -233,7 +233,7 @@ def gather_schedules(settings: Settings) -> ScheduleFacts:
             quarantined=counts["quarantined"],
             leader=str(holder).partition(":")[0],
             behind=bool(behind),
-            lost=lost(schedules),
+            lost=count_lost(schedules),
         )
 
 

@@ -27,16 +27,16 @@ from notify.cli.context import (
     FAILED,
     PARTLY,
     Context,
+    echo,
     json_option,
     limit_option,
     pass_context,
-    say,
     show,
     user,
     utc,
 )
+from notify.cli.dead import plan_or_run, resume_replay
 from notify.cli.progress import duration, progress, run_watched
-from notify.cli.replay import plan_or_run, resume_replay
 from notify.cli.tables import csv_cell, show_fields, show_rows
 from notify.client import Client
 from notify.config import Settings
@@ -44,173 +44,6 @@ from notify.errors import InvalidInput, LedgerUnavailable, UsageError
 from notify.schedules.audience import firing_of, open_audience, run_audience
 
 _COLUMNS = ("name", "state", "rows", "published", "rejected", "not_published", "created_at")
-
-
-def send_file(
-    context: Context,
-    form: FileFormat,
-    *,
-    name: str,
-    rate: float,
-    skip: bool,
-    rejects: Path | None,
-    yes: bool,
-    as_json: bool,
-) -> int:
-    """``notify send --file``: checks all rows before it publishes the first; the exit code.
-
-    Rows that are wrong are listed in ``rejects``, and end it unless they are to be skipped. Without
-    a ``name`` the content names the batch, so that the same file goes on where it was.
-    """
-    if name:
-        check_name(name)
-    if skip and rejects is None:
-        if form.path == STDIN:
-            raise UsageError("--on-error skip of standard input needs --rejects")
-        rejects = Path(f"{form.path}.rejects.csv")
-    settings = context.settings
-    with (
-        open_recipient_file(form, sys.stdin.buffer, settings, context.templates) as file,
-        open_batches(settings) as batches,
-    ):
-        name = name or f"file-{file.fingerprint[:16]}"
-        batch = batches.find(name)
-        if batch is None:
-            found = _check_rows(file, name, settings, skip, rejects)
-            if sys.stdout.isatty() and not as_json:
-                say("\n".join(_preview_lines(found, settings, rate)))
-            # A person is asked; a program that calls this has decided.
-            asked = not yes and sys.stdin.isatty() and sys.stdout.isatty()
-            if asked and not click.confirm("Publish?", default=False):
-                say("nothing was published")
-                return FAILED
-            path = form.path if form.path == STDIN else str(Path(form.path).absolute())
-            batch = Batch(
-                name=name,
-                source=replace(form, path=path).to_dict(),
-                fingerprint=file.fingerprint,
-                rate=rate,
-                total=found.rows,
-                actor=user(),
-            )
-            batches.add(batch)
-        elif batch.fingerprint != file.fingerprint:
-            raise InvalidInput(
-                f"batch {name} exists with another file, other options or another version of"
-                " the template; take another --name"
-            )
-        elif batch.state == CANCELLED:
-            raise UsageError(f"batch {name} was cancelled; --name gives it another name")
-        elif batch.state == PAUSED:
-            raise UsageError(f"batch {name} is paused: notify batch resume {name}")
-        return _publish_file(settings, batches, batch, file, as_json=as_json)
-
-
-def _check_rows(
-    file: RecipientFile, name: str, settings: Settings, skip: bool, rejects: Path | None
-) -> BatchPreview:
-    """Raises ``InvalidInput`` for rows that are wrong, unless they are to be left out."""
-    with _listed(rejects) as rejected, progress(f"checking {file.name}", None) as tell:
-
-        def watch(found: BatchPreview) -> None:
-            tell(found.rows, f"{found.rejected} wrong" if found.rejected else "")
-
-        found = preview(file.rows(name), settings, rejected=rejected, watch=watch)
-    if found.first_rejected is None:
-        return found
-    listed = f"; all are in {rejects}" if rejects is not None else "; --rejects FILE lists all"
-    if not skip:
-        more = found.rejected - 1
-        error = found.first_rejected.error(file.name)
-        raise InvalidInput(f"{error} (and {more} more rows{listed})" if more else str(error))
-    say(f"{found.rejected} of {found.rows} rows are wrong{listed}", err=True)
-    return found
-
-
-@contextmanager
-def _listed(path: Path | None) -> Iterator[Callable[[Row], None]]:
-    """Writes rows that are wrong to a file, once there are any: where and why, nothing else."""
-    with ExitStack() as stack:
-        writer: Any = None
-
-        def add(row: Row) -> None:
-            nonlocal writer
-            if path is None:
-                return
-            try:
-                if writer is None:
-                    file = stack.enter_context(path.open("w", encoding="utf-8", newline=""))
-                    writer = csv.writer(file)
-                    writer.writerow(("line", "column", "reason"))
-                writer.writerow(map(csv_cell, (row.number, row.column, row.problem)))
-            except OSError as error:
-                raise InvalidInput(f"{path}: cannot be written: {error.strerror}") from error
-
-        yield add
-
-
-def _preview_lines(found: BatchPreview, settings: Settings, rate: float) -> Iterator[str]:
-    """What would be sent, and how long it takes at least."""
-    times = estimate(found.loads, settings)
-    for channel, load in sorted(found.loads.items()):
-        segments = f", {load.segments} segments" if channel == "sms" else ""
-        time = times[channel]
-        at_limits = "no limit is configured" if time is None else f"about {duration(time)}"
-        yield f"{channel}: {load.messages} notifications{segments}; {at_limits}"
-    if found.normalised:
-        yield f"{found.normalised} phone numbers were read like this, the most changed first:"
-    for _, line, written, number in sorted(found.most_changed, reverse=True):
-        shown = "".join(filter(str.isprintable, " ".join(written.split())))
-        yield f"  line {-line}: {shown} is {number}"
-    if found.repeated:
-        yield f"{found.repeated} rows name a recipient that an earlier row names: each is sent"
-    if found.same_id:
-        yield f"{found.same_id} rows have the id of an earlier row: they are sent once"
-    if found.rejected:
-        yield f"{found.rejected} rows are wrong and left out"
-    if rate:
-        good = found.rows - found.rejected
-        yield f"publishing at {rate:g} rows a second: about {duration(good / rate)}"
-
-
-def _publish_file(
-    settings: Settings, batches: BatchStore, batch: Batch, file: RecipientFile, *, as_json: bool
-) -> int:
-    """Publishes what is left of it, and says what came of that; the exit code."""
-    if batch.is_published and not batch.failed:
-        say(f"batch {batch.name} was published before", err=True)
-    rows = partial(file.rows, batch.name)
-    with Client(settings) as client:
-        send = publish_with(client, batch.name)
-        batch = run_watched(batch, partial(run, batches, batch.name, rows, send))
-    return report(batches, batch, as_json=as_json)
-
-
-def report(batches: BatchStore, batch: Batch, *, as_json: bool) -> int:
-    """Says what RabbitMQ has of it; the exit code."""
-    errors = batches.errors(batch.name)
-    facts = {
-        "batch": batch.name,
-        "state": batch.state,
-        "rows": batch.total,
-        "published": batch.sent,
-        "rejected": batch.rejected,
-        "errors": errors,
-        "repeats_at_most": batch.repeats,
-    }
-    left = batch.failed or not batch.is_published
-    lines = [f"{batch.sent} of {batch.total} published"]
-    if batch.rejected:
-        lines.append(f"  {batch.rejected} rejected")
-    for error, number in errors.items():
-        lines.append(f"  {number} not published: {error}")
-    if batch.repeats:
-        lines.append(f"  at most {batch.repeats} were published again after a kill; their ids tell")
-    if left:
-        state = "is published but for these" if batch.is_published else f"is {batch.state}"
-        lines.append(f"  batch {batch.name} {state}; to go on: notify batch resume {batch.name}")
-    show(facts, "\n".join(lines), as_json=as_json)
-    return PARTLY if batch.rejected or left else 0
 
 
 @click.group()
@@ -229,27 +62,27 @@ def list_(context: Context, limit: int, as_json: bool) -> None:
     show_rows(found, _COLUMNS, as_json=as_json)
 
 
-def _facts(found: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]:
+def _facts(batch: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]:
     """``counts`` are the published rows by what became of them."""
-    of_a_schedule = ("schedule", "planned")
+    schedule_keys = ("schedule", "planned")
     return {
-        "name": found.name,
-        "state": found.status,
-        "running": found.running,
-        "rows": found.total,
-        "published": found.sent,
+        "name": batch.name,
+        "state": batch.status,
+        "running": batch.running,
+        "rows": batch.total,
+        "published": batch.sent,
         **(counts or {}),
-        "rejected": found.rejected,
-        "not_published": found.failed,
-        "channels": dict(found.published),
-        "repeats_at_most": found.repeats,
-        "cursor": found.cursor,
-        "rate": found.rate or None,
-        "source": "replay" if found.is_replay else found.source.get("path", ""),
-        **{key: found.source[key] for key in of_a_schedule if key in found.source},
-        "actor": found.actor,
-        "created_at": utc(found.created_at) if found.created_at else "",
-        "changed_at": utc(found.changed_at) if found.changed_at else "",
+        "rejected": batch.rejected,
+        "not_published": batch.failed,
+        "channels": dict(batch.published),
+        "repeats_at_most": batch.repeats,
+        "cursor": batch.cursor,
+        "rate": batch.rate or None,
+        "source": "replay" if batch.is_replay else batch.source.get("path", ""),
+        **{key: batch.source[key] for key in schedule_keys if key in batch.source},
+        "actor": batch.actor,
+        "created_at": utc(batch.created_at) if batch.created_at else "",
+        "changed_at": utc(batch.changed_at) if batch.changed_at else "",
     }
 
 
@@ -280,21 +113,21 @@ def show_batch(
     Exit code 5 with --outcomes where rows were published of which nothing is known.
     """
     with open_batches(context.settings) as batches, context.ledger() as ledger:
-        found = batches.get(name)
+        batch = batches.get(name)
         counts = {"delivered": 0, "waiting": 0, "dead": 0}
         try:
-            counts |= count_outcomes(found, batches, ledger, context.settings)
+            counts |= count_outcomes(batch, batches, ledger, context.settings)
         except LedgerUnavailable as error:
-            say(f"what became of its rows is not known: {error}", err=True)
+            echo(f"what became of its rows is not known: {error}", err=True)
             counts = {}
         facts = _facts(batches.get(name), counts) | {"errors": batches.errors(name)}
         complete = True
         if outcomes is not None:
-            with _rows(context, found, path) as rows, _listing(outcomes) as each:
-                known = reconcile(found, rows, batches, ledger, context.settings, each)
-            unaccounted = [{"row": each.number, "id": each.id} for each in known.missing]
-            complete = known.rows == found.total and not unaccounted
-            facts |= {"outcomes": dict(known.counts.most_common()), "unaccounted": unaccounted}
+            with _reopen_rows(context, batch, path) as rows, _outcomes_writer(outcomes) as write:
+                reconciled = reconcile(batch, rows, batches, ledger, context.settings, write)
+            unaccounted = [{"row": each.number, "id": each.id} for each in reconciled.missing]
+            complete = reconciled.rows == batch.total and not unaccounted
+            facts |= {"outcomes": dict(reconciled.counts.most_common()), "unaccounted": unaccounted}
             facts["reconciled"] = complete
     if as_json or outcomes != "-":
         show_fields(facts, as_json=as_json)
@@ -302,7 +135,7 @@ def show_batch(
 
 
 @contextmanager
-def _listing(target: str) -> Iterator[Callable[[RowOutcome], None]]:
+def _outcomes_writer(target: str) -> Iterator[Callable[[RowOutcome], None]]:
     """Writes outcomes as CSV: to a file, or for "-" to standard output."""
     if not target:
         yield lambda _: None
@@ -318,34 +151,34 @@ def _listing(target: str) -> Iterator[Callable[[RowOutcome], None]]:
 
 
 @contextmanager
-def _rows(context: Context, found: Batch, path: str | None) -> Iterator[Iterator[Row]]:
-    """The rows of a batch, which must be the same. Raises ``InvalidInput`` and ``UsageError``."""
-    if "schedule" in found.source:
-        _refuse_file(found, path)
-        with open_audience(context.settings, found) as audience:
-            yield audience.rows(found.name)
+def _reopen_rows(context: Context, batch: Batch, path: str | None) -> Iterator[Iterator[Row]]:
+    """Reopens a batch's source. Raises ``InvalidInput`` if it has changed, and ``UsageError``."""
+    if "schedule" in batch.source:
+        _refuse_file(batch, path)
+        with open_audience(context.settings, batch) as audience:
+            yield audience.rows(batch.name)
     else:
-        with _file(context, found, path) as file:
-            yield file.rows(found.name)
+        with _reopen_file(context, batch, path) as file:
+            yield file.rows(batch.name)
 
 
-def _refuse_file(found: Batch, path: str | None) -> None:
+def _refuse_file(batch: Batch, path: str | None) -> None:
     if path is not None:
-        raise UsageError(f"--file: {found.name} has the file of its schedule")
+        raise UsageError(f"--file: {batch.name} has the file of its schedule")
 
 
 @contextmanager
-def _file(context: Context, found: Batch, path: str | None) -> Iterator[RecipientFile]:
-    if found.is_replay:
-        raise UsageError(f"{found.name} is a replay: notify dead replays show {found.name}")
-    if not found.source:
-        raise UsageError(f"batch {found.name} is from a program, which can run it again")
-    form = FileFormat(**{**found.source, "path": path or found.source["path"]})
-    if form.path == STDIN and path is None:
-        raise UsageError(f"batch {found.name} came through a pipe: give --file")
+def _reopen_file(context: Context, batch: Batch, path: str | None) -> Iterator[RecipientFile]:
+    if batch.is_replay:
+        raise UsageError(f"{batch.name} is a replay: notify dead replays show {batch.name}")
+    if not batch.source:
+        raise UsageError(f"batch {batch.name} is from a program, which can run it again")
+    file_format = FileFormat(**{**batch.source, "path": path or batch.source["path"]})
+    if file_format.path == STDIN and path is None:
+        raise UsageError(f"batch {batch.name} came through a pipe: give --file")
     stdin = sys.stdin.buffer
-    with open_recipient_file(form, stdin, context.settings, context.templates) as file:
-        file.check_same(found)
+    with open_recipient_file(file_format, stdin, context.settings, context.templates) as file:
+        file.check_same(batch)
         yield file
 
 
@@ -357,7 +190,7 @@ def pause(context: Context, name: str) -> None:
     with open_batches(context.settings) as batches:
         if not batches.set_state(name, PAUSED, (RUNNING,)):
             raise UsageError(f"batch {name} is {batches.get(name).state}")
-    say(f"{name}: paused")
+    echo(f"{name}: paused")
 
 
 @batch.command()
@@ -370,9 +203,9 @@ def cancel(context: Context, name: str) -> None:
     """
     with open_replays(context.settings) as replays:
         running = cancel_batch(replays, name)
-    say(f"{name}: cancelled")
+    echo(f"{name}: cancelled")
     if running:
-        say(f"it runs still {running}: if that is gone, repeat this in a minute")
+        echo(f"it runs still {running}: if that is gone, repeat this in a minute")
 
 
 @batch.command()
@@ -390,18 +223,18 @@ def resume(
     One that is published publishes the rows that could not be published.
     """
     with open_batches(context.settings) as batches:
-        found = batches.get(name)
-        if found.state in (CANCELLED, FINISHED):
-            raise UsageError(f"batch {name} is {found.state}")
-        if found.is_replay:
+        batch = batches.get(name)
+        if batch.state in (CANCELLED, FINISHED):
+            raise UsageError(f"batch {name} is {batch.state}")
+        if batch.is_replay:
             with open_replays(context.settings) as replays:
                 command.exit(resume_replay(replays, name, as_json=as_json))
-        if "schedule" in found.source:
-            _refuse_file(found, path)
-            go_on = partial(run_audience, context.settings, *firing_of(found), resume=True)
-            command.exit(report(batches, run_watched(found, go_on), as_json=as_json))
-        with _file(context, found, path) as file:
-            command.exit(_publish_file(context.settings, batches, found, file, as_json=as_json))
+        if "schedule" in batch.source:
+            _refuse_file(batch, path)
+            run_rest = partial(run_audience, context.settings, *firing_of(batch), resume=True)
+            command.exit(report(batches, run_watched(batch, run_rest), as_json=as_json))
+        with _reopen_file(context, batch, path) as file:
+            command.exit(_publish_file(context.settings, batches, batch, file, as_json=as_json))
 
 
 @batch.command("retry-failed")
@@ -440,3 +273,176 @@ def retry_failed(
             wanted=wanted, actor=user(), priority=OWN, rate=rate or 0.0, unknown=unknown
         )
         command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
+
+
+def send_file(
+    context: Context,
+    file_format: FileFormat,
+    *,
+    name: str,
+    rate: float,
+    skip: bool,
+    rejects: Path | None,
+    yes: bool,
+    as_json: bool,
+) -> int:
+    """``notify send --file``: checks all rows, then publishes them; returns the exit code.
+
+    Invalid rows are listed in ``rejects``; without ``skip`` nothing is published if there are any.
+    Without a ``name`` the batch is named after the content, so the same file resumes the same
+    batch.
+    """
+    if name:
+        check_name(name)
+    if skip and rejects is None:
+        if file_format.path == STDIN:
+            raise UsageError("--on-error skip of standard input needs --rejects")
+        rejects = Path(f"{file_format.path}.rejects.csv")
+    settings = context.settings
+    with (
+        open_recipient_file(file_format, sys.stdin.buffer, settings, context.templates) as file,
+        open_batches(settings) as batches,
+    ):
+        name = name or f"file-{file.fingerprint[:16]}"
+        batch = batches.find(name)
+        if batch is None:
+            summary = _check_rows(file, name, settings, skip, rejects)
+            if sys.stdout.isatty() and not as_json:
+                echo("\n".join(_preview_lines(summary, settings, rate)))
+            # A person is asked; a program that calls this has decided.
+            asked = not yes and sys.stdin.isatty() and sys.stdout.isatty()
+            if asked and not click.confirm("Publish?", default=False):
+                echo("nothing was published")
+                return FAILED
+            path = (
+                file_format.path
+                if file_format.path == STDIN
+                else str(Path(file_format.path).absolute())
+            )
+            batch = Batch(
+                name=name,
+                source=replace(file_format, path=path).to_dict(),
+                fingerprint=file.fingerprint,
+                rate=rate,
+                total=summary.rows,
+                actor=user(),
+            )
+            batches.add(batch)
+        elif batch.fingerprint != file.fingerprint:
+            raise InvalidInput(
+                f"batch {name} exists with another file, other options or another version of"
+                " the template; take another --name"
+            )
+        elif batch.state == CANCELLED:
+            raise UsageError(f"batch {name} was cancelled; --name gives it another name")
+        elif batch.state == PAUSED:
+            raise UsageError(f"batch {name} is paused: notify batch resume {name}")
+        return _publish_file(settings, batches, batch, file, as_json=as_json)
+
+
+def _check_rows(
+    file: RecipientFile, name: str, settings: Settings, skip: bool, rejects: Path | None
+) -> BatchPreview:
+    """Previews the file. Raises ``InvalidInput`` for invalid rows, unless they are skipped."""
+    with _rejects_writer(rejects) as rejected, progress(f"checking {file.name}", None) as update:
+
+        def watch(summary: BatchPreview) -> None:
+            update(summary.rows, f"{summary.rejected} wrong" if summary.rejected else "")
+
+        summary = preview(file.rows(name), settings, rejected=rejected, watch=watch)
+    if summary.first_rejected is None:
+        return summary
+    listed = f"; all are in {rejects}" if rejects is not None else "; --rejects FILE lists all"
+    if not skip:
+        more = summary.rejected - 1
+        error = summary.first_rejected.error(file.name)
+        raise InvalidInput(f"{error} (and {more} more rows{listed})" if more else str(error))
+    echo(f"{summary.rejected} of {summary.rows} rows are wrong{listed}", err=True)
+    return summary
+
+
+@contextmanager
+def _rejects_writer(path: Path | None) -> Iterator[Callable[[Row], None]]:
+    """Yields a function that writes an invalid row's line, column and reason, never its content.
+    The file is created at the first such row."""
+    with ExitStack() as stack:
+        writer: Any = None
+
+        def add(row: Row) -> None:
+            nonlocal writer
+            if path is None:
+                return
+            try:
+                if writer is None:
+                    file = stack.enter_context(path.open("w", encoding="utf-8", newline=""))
+                    writer = csv.writer(file)
+                    writer.writerow(("line", "column", "reason"))
+                writer.writerow(map(csv_cell, (row.number, row.column, row.problem)))
+            except OSError as error:
+                raise InvalidInput(f"{path}: cannot be written: {error.strerror}") from error
+
+        yield add
+
+
+def _preview_lines(summary: BatchPreview, settings: Settings, rate: float) -> Iterator[str]:
+    """What would be sent, and how long it takes at least."""
+    times = estimate(summary.loads, settings)
+    for channel, load in sorted(summary.loads.items()):
+        segments = f", {load.segments} segments" if channel == "sms" else ""
+        time = times[channel]
+        at_limits = "no limit is configured" if time is None else f"about {duration(time)}"
+        yield f"{channel}: {load.messages} notifications{segments}; {at_limits}"
+    if summary.normalised:
+        yield f"{summary.normalised} phone numbers were read like this, the most changed first:"
+    for _, line, written, number in sorted(summary.most_changed, reverse=True):
+        shown = "".join(filter(str.isprintable, " ".join(written.split())))
+        yield f"  line {-line}: {shown} is {number}"
+    if summary.repeated:
+        yield f"{summary.repeated} rows name a recipient that an earlier row names: each is sent"
+    if summary.same_id:
+        yield f"{summary.same_id} rows have the id of an earlier row: they are sent once"
+    if summary.rejected:
+        yield f"{summary.rejected} rows are wrong and left out"
+    if rate:
+        good = summary.rows - summary.rejected
+        yield f"publishing at {rate:g} rows a second: about {duration(good / rate)}"
+
+
+def _publish_file(
+    settings: Settings, batches: BatchStore, batch: Batch, file: RecipientFile, *, as_json: bool
+) -> int:
+    """Publishes the remaining rows and prints the result; returns the exit code."""
+    if batch.is_published and not batch.failed:
+        echo(f"batch {batch.name} was published before", err=True)
+    rows = partial(file.rows, batch.name)
+    with Client(settings) as client:
+        send = publish_with(client, batch.name)
+        batch = run_watched(batch, partial(run, batches, batch.name, rows, send))
+    return report(batches, batch, as_json=as_json)
+
+
+def report(batches: BatchStore, batch: Batch, *, as_json: bool) -> int:
+    """Prints how many rows were published; returns the exit code."""
+    errors = batches.errors(batch.name)
+    facts = {
+        "batch": batch.name,
+        "state": batch.state,
+        "rows": batch.total,
+        "published": batch.sent,
+        "rejected": batch.rejected,
+        "errors": errors,
+        "repeats_at_most": batch.repeats,
+    }
+    incomplete = batch.failed or not batch.is_published
+    lines = [f"{batch.sent} of {batch.total} published"]
+    if batch.rejected:
+        lines.append(f"  {batch.rejected} rejected")
+    for error, number in errors.items():
+        lines.append(f"  {number} not published: {error}")
+    if batch.repeats:
+        lines.append(f"  at most {batch.repeats} were published again after a kill; their ids tell")
+    if incomplete:
+        state = "is published but for these" if batch.is_published else f"is {batch.state}"
+        lines.append(f"  batch {batch.name} {state}; to go on: notify batch resume {batch.name}")
+    show(facts, "\n".join(lines), as_json=as_json)
+    return PARTLY if batch.rejected or incomplete else 0

@@ -1,8 +1,8 @@
-"""``notify config``."""
+"""``notify config``: checks the configuration, and documents its keys."""
 
 import click
 
-from notify.cli.context import Context, json_option, pass_context, say
+from notify.cli.context import Context, echo, json_option, pass_context
 from notify.cli.tables import show_rows
 from notify.config import load_settings
 from notify.delivery.provision import stop_problem
@@ -27,23 +27,24 @@ def check(context: Context) -> None:
         settings = load_settings(context.directory)
         problems.extend(settings.problems)
         if not problems:
-            schedules, wrong = read_folder(settings, context.templates)
-            problems.extend(wrong)
+            schedules, schedule_problems = read_folder(settings, context.templates)
+            problems.extend(schedule_problems)
     except ConfigError as error:
         problems.extend(error.problems)
     problems.extend(check_templates(context.templates_directory))
     if problems:
         raise ConfigError(problems)
     names = ", ".join(f"{channel}.{priority}" for channel, priority in settings.queues())
-    say(f"configuration is valid; queues: {names}")
+    echo(f"configuration is valid; queues: {names}")
     for channel in settings.channels:
-        # Only its own worker knows what its unit says, and refuses to start.
+        # Only a warning: the worker alone knows its unit's timeout, and refuses to start if need
+        # be.
         if problem := stop_problem(settings, channel):
-            say(f"warning: {problem}")
+            echo(f"warning: {problem}")
     if context.templates.names():
-        say(f"templates are valid: {', '.join(context.templates.names())}")
+        echo(f"templates are valid: {', '.join(context.templates.names())}")
     if schedules:
-        say(f"schedules are valid: {', '.join(schedules)}")
+        echo(f"schedules are valid: {', '.join(schedules)}")
 
 
 @config.command()
@@ -58,7 +59,7 @@ def reference(word: str, as_json: bool) -> None:
     or the name of a systemd credential or of a file in "secrets" of the configuration. What the
     keys of [[providers]] mean stands in channels/*.toml.
     """
-    # The models are read as source, which no other command needs.
+    # Imported late: it parses the models' source, which no other command needs.
     from notify.config.reference import reference as all_keys
 
     rows = [row for row in all_keys() if word in row["key"]]

@@ -46,10 +46,10 @@ _CODES: Final = (
 
 
 class Context:
-    """The configuration, read when a command first needs it, and what is built from it.
+    """The configuration, loaded on first use, and the stores that are opened from it.
 
-    What a command opens is imported then: a process that lives long, such as a worker, would
-    else hold the database, the templates and the rest of it in memory and never use it.
+    The imports are late on purpose: a long-lived process such as a worker would otherwise hold the
+    database and template libraries in memory without ever using them.
     """
 
     def __init__(self, directory: Path | None) -> None:
@@ -57,10 +57,10 @@ class Context:
 
     @cached_property
     def settings(self) -> Settings:
-        """Says what is wrong with a channel's file; whoever needs that channel gets an error."""
+        """Warns of errors in a channel's file. Only a command that needs that channel fails."""
         settings = load_settings(self.directory)
         for problem in settings.problems:
-            say(f"notify: warning: {problem}", err=True)
+            echo(f"notify: warning: {problem}", err=True)
         return settings
 
     @property
@@ -101,9 +101,9 @@ class Context:
 
 
 class PipedText(click.ParamType[str]):
-    """A text, or "-" for what standard input has: arguments are seen by every account of a host.
+    """A text, or "-" to read it from standard input, since every account of a host sees arguments.
 
-    With ``named`` it is that of NAME=VALUE. One final line break is not part of it.
+    With ``named``, this applies to the VALUE of NAME=VALUE. One final line break is dropped.
     """
 
     name = "text"
@@ -130,7 +130,7 @@ class PipedText(click.ParamType[str]):
 
 
 def takes_piped_text(command: click.Context) -> bool:
-    """Whether an option has had standard input."""
+    """Whether an option has already read standard input."""
     return _PIPED in command.meta
 
 
@@ -155,38 +155,37 @@ def options(*decorators: Decorator) -> Decorator:
 
 
 def user() -> str:
-    """Who runs this; nothing for a user without a name."""
+    """The name of the user who runs the command; empty if the account has none."""
     try:
         return getpass.getuser()
     except (OSError, KeyError):
         return ""
 
 
-def say(text: str, *, err: bool = False, nl: bool = True) -> None:
-    """Prints a text, or on standard error a remark. No part of it, which may be from anybody,
-    reaches the terminal as a command."""
+def echo(text: str, *, err: bool = False, nl: bool = True) -> None:
+    """Prints a text with its control characters escaped: foreign text cannot drive the terminal."""
     click.echo(legible(text), err=err, nl=nl)
 
 
 def print_json(value: Any) -> None:
-    say(json.dumps(value, ensure_ascii=False, indent=2, default=str))
+    echo(json.dumps(value, ensure_ascii=False, indent=2, default=str))
 
 
 def show(facts: Any, text: str, *, as_json: bool) -> None:
-    """Prints facts for programs, or the text that tells them to people."""
+    """Prints the facts as JSON, or the text."""
     if as_json:
         print_json(facts)
     else:
-        say(text)
+        echo(text)
 
 
 def utc(time: datetime) -> str:
-    """As all times are shown."""
+    """Formats a time the way all commands show it."""
     return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S}"
 
 
 def seconds(option: str, text: str | None) -> float | None:
-    """How long an option says. Raises ``UsageError``."""
+    """Parses the duration of an option. Raises ``UsageError``."""
     try:
         return None if text is None else parse_duration(text)
     except (ValueError, OverflowError):

@@ -1,41 +1,54 @@
-"""``notify dead``: the dead-letter archive. What sends letters again is in ``replay``."""
+"""``notify dead``: finds, explains, exports, purges and replays dead letters.
+
+The options that select letters come first, then the commands on the archive, then the replays.
+"""
 
 import csv
 import json
 import os
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TextIO
 from urllib.parse import urlsplit
 
 import click
 
-from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Purge, Store
 from notify.archive.copying import check_target, copy_archive, count_rows
+from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Filter, Purge, Store
 from notify.archive.retention import plans
-from notify.batches.replay import open_replays
+from notify.batches.batch import CANCELLED
+from notify.batches.replay import ReplayPlan, ReplayProgress, Replays, open_replays
+from notify.batches.replay_rules import OWN, LeftOut, ReplayEdits, ReplayRequest
+from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.cli.context import (
+    PARTLY,
     Context,
+    echo,
     json_option,
     limit_option,
+    options,
+    pairs,
     pass_context,
     print_json,
-    say,
     seconds,
     show,
     user,
     utc,
     yes_option,
 )
-from notify.cli.letter_selection import any_given, chosen, filter_options, letters_of
-from notify.cli.progress import progress
-from notify.cli.replay import replay, replays
-from notify.cli.tables import csv_cell, print_table, show_rows
+from notify.cli.progress import duration, progress, run_watched
+from notify.cli.tables import csv_cell, print_table, show_fields, show_rows
+from notify.client import text_messages
 from notify.config import archive_url
-from notify.errors import ConfigError, InvalidInput, UsageError
+from notify.config.types import parse_duration
+from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.outcomes import Reason
+from notify.core.recipients import channel_of
+from notify.errors import ConfigError, InvalidInput, InvalidNotification, NotFound, UsageError
 from notify.operations.dead_letters import (
     CSV_COLUMNS,
     csv_row,
@@ -45,11 +58,14 @@ from notify.operations.dead_letters import (
     list_facts,
 )
 
-# More are not counted for a list: people do not need to know, and a million takes a while.
-_COUNTED: Final = 10_000
-# Somebody may still want to send what is open.
+# A list counts no further: counting a million takes a while, and tells a person nothing more.
+_MAX_COUNTED: Final = 10_000
+# A purge spares open letters for this long, since somebody may want to replay them.
 _OPEN_DAYS: Final = 30
-_LISTED: Final = {
+_MAX_LINES: Final = 50
+# The key in click's ``meta`` for --since and --until as they were typed.
+_TYPED_TIMES: Final = "notify.times"
+_LIST_HEADINGS: Final = {
     "seq": "no.",
     "dead_at": "dead at (UTC)",
     "channel": "channel",
@@ -64,6 +80,84 @@ _LISTED: Final = {
 reveal_option = click.option(
     "--reveal", is_flag=True, help="Show recipients in full. Who did so is noted."
 )
+
+
+class _PastInstant(click.ParamType[datetime]):
+    """A date or time, by default in UTC, or a duration that means so long ago."""
+
+    name = "when"
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> datetime:
+        if isinstance(value, datetime):
+            return value
+        if ctx is not None:
+            ctx.meta.setdefault(_TYPED_TIMES, []).append(f"{param and param.name} {value}")
+        try:
+            return datetime.now(UTC) - timedelta(seconds=parse_duration(value))
+        except (ValueError, OverflowError):
+            pass
+        try:
+            time = datetime.fromisoformat(value)
+        except ValueError:
+            self.fail("must be like 2027-03-01, 2027-03-01T09:00, or 24h for a day ago", param, ctx)
+        return time if time.utcoffset() is not None else time.replace(tzinfo=UTC)
+
+
+def _read_recipient(
+    command: click.Context, _option: click.Parameter, written: str | None
+) -> str | None:
+    """Normalises a recipient. An invalid one is kept as typed: the archive has those, too."""
+    context = command.find_object(Context)
+    with suppress(InvalidNotification):
+        if written and context is not None:
+            return text_messages.recipient(channel_of(written), written, context.settings)
+    return written
+
+
+filter_options = options(
+    click.option("--id", help="Of the notification."),
+    click.option("--channel", type=click.Choice(CHANNELS)),
+    click.option("--provider", help="Of the last attempt."),
+    click.option("--reason", type=click.Choice([str(reason) for reason in Reason])),
+    click.option("--code", help="Of the last attempt, as the provider gave it."),
+    click.option("--label", multiple=True, metavar="NAME=VALUE", help="Several: with all of them."),
+    click.option("--schedule", help="Name of a schedule."),
+    click.option("--batch", help="Name of a batch, or the label batch."),
+    click.option("--template"),
+    click.option("--recipient", callback=_read_recipient, help="However it is written."),
+    click.option("--since", type=_PastInstant(), help="In UTC, or how long ago."),
+    click.option("--until", type=_PastInstant(), help="In UTC, or how long ago."),
+    click.option("--state", type=click.Choice(["open", "replayed", "erased"])),
+    click.option("--text", help="In subject, body, data or detail; looks at every letter."),
+)
+"""A command receives these as ``**filters``, and passes them to ``_to_filter``."""
+
+
+def _has_filter(filters: dict[str, Any]) -> bool:
+    """Whether any filter option was given."""
+    return any(value not in (None, ()) for value in filters.values())
+
+
+def _to_filter(filters: dict[str, Any], **others: Any) -> Filter:
+    """The filter that the options describe. Raises ``UsageError``."""
+    if filters["text"] == "":
+        # It would match every letter, and most likely comes from an unset shell variable.
+        raise UsageError("--text: must not be empty")
+    labels = tuple(pair for each in filters["label"] for pair in pairs([each], "--label").items())
+    given = {name: value for name, value in filters.items() if name != "label"}
+    return Filter(labels=labels, **given, **others)
+
+
+def _find_letters(archive: Store, key: str) -> list[ArchivedLetter]:
+    """Looks up dead letters by number or by id. Raises ``NotFound``."""
+    # An id may consist of digits too. More than 18 cannot be a letter's number.
+    is_number = key.isdecimal() and len(key) <= 18
+    rows = (archive.get(int(key)) if is_number else []) or archive.get(key)
+    if not rows:
+        raise NotFound(f"there is no dead letter {key!r}")
+    return rows
 
 
 @click.group()
@@ -89,33 +183,35 @@ def list_(
     after: int | None,
     reveal: bool,
     as_json: bool,
-    **wanted: Any,
+    **filters: Any,
 ) -> None:
     """Lists dead letters, newest first.
 
     --page counts from the start; --after goes on where a list ended, however long it is.
     """
     # One more than is shown tells whether there are more.
-    place = {"limit": limit + 1, "offset": (page - 1) * limit, "after": after}
-    meant = chosen(wanted, oldest=sort == "oldest", **place)
+    paging = {"limit": limit + 1, "offset": (page - 1) * limit, "after": after}
+    selection = _to_filter(filters, oldest=sort == "oldest", **paging)
     with context.store() as store:
-        found, total = store.find(meant), store.count(meant, _COUNTED + 1)
+        found, total = store.find(selection), store.count(selection, _MAX_COUNTED + 1)
         rows = found[:limit]
         if reveal:
             _note_reveal(store, "dead list", rows)
     facts = [list_facts(row, reveal) for row in rows]
     if as_json:
-        capped = {"total_is_a_minimum": True} if total > _COUNTED else {}
-        print_json({"total": min(total, _COUNTED), **capped, "dead_letters": facts})
+        capped = {"total_is_a_minimum": True} if total > _MAX_COUNTED else {}
+        print_json({"total": min(total, _MAX_COUNTED), **capped, "dead_letters": facts})
         return
-    print_table(list(_LISTED.values()), [[row[name] for name in _LISTED] for row in facts])
-    say(f"{len(rows)} of {f'more than {_COUNTED}' if total > _COUNTED else total}")
+    print_table(
+        list(_LIST_HEADINGS.values()), [[row[name] for name in _LIST_HEADINGS] for row in facts]
+    )
+    echo(f"{len(rows)} of {f'more than {_MAX_COUNTED}' if total > _MAX_COUNTED else total}")
     if len(found) > limit:
-        say(f"more: --after {rows[-1].seq}")
+        echo(f"more: --after {rows[-1].seq}")
 
 
 def _note_reveal(store: Store, command: str, rows: Sequence[ArchivedLetter]) -> None:
-    """Before personal data is shown, notes whose: by the letters' numbers."""
+    """Records in the audit log which letters are about to be shown with personal data."""
     numbers = ", ".join(str(row.seq) for row in rows[:10])
     more = f" and {len(rows) - 10} more" if len(rows) > 10 else ""
     store.note_reveal(user(), f"{command} {numbers}{more}".strip(), len(rows))
@@ -132,18 +228,18 @@ def _note_reveal(store: Store, command: str, rows: Sequence[ArchivedLetter]) -> 
 @filter_options
 @json_option
 @pass_context
-def count(context: Context, /, field: str, as_json: bool, **wanted: Any) -> None:
+def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> None:
     """Counts dead letters by what they have in common, the most first."""
     if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
         raise UsageError(f"--by: must be one of {', '.join((*COUNTABLE, *SPANS))}, {LABEL}NAME")
     with context.store() as store:
-        counts = store.counts_by(field, chosen(wanted))
+        counts = store.counts_by(field, _to_filter(filters))
     total = sum(counts.values())
     if as_json:
         print_json({"by": field, "total": total, "counts": counts})
         return
     print_table([field, "letters"], [[value or "(none)", n] for value, n in counts.items()])
-    say(f"{total} in all")
+    echo(f"{total} in all")
 
 
 @dead.command("show")
@@ -154,7 +250,7 @@ def count(context: Context, /, field: str, as_json: bool, **wanted: Any) -> None
 def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
     """Tells the story of a dead letter, by notification id or number."""
     with open_replays(context.settings) as opened:
-        rows = letters_of(opened.archive, key)
+        rows = _find_letters(opened.archive, key)
         if reveal:
             _note_reveal(opened.archive, "dead show", rows)
         facts = [letter_history(row, opened, reveal) for row in rows]
@@ -181,33 +277,33 @@ def reveals(context: Context, limit: int, as_json: bool) -> None:
 @click.option("--output", type=click.Path(path_type=Path, dir_okay=False), required=True)
 @reveal_option
 @pass_context
-def export(context: Context, /, style: str, output: Path, reveal: bool, **wanted: Any) -> None:
+def export(context: Context, /, style: str, output: Path, reveal: bool, **filters: Any) -> None:
     """Writes dead letters into a file, newest first: one JSON object a line, or CSV.
 
     The file takes its name when it is complete, and only its owner may read it. With --reveal
     it holds recipients and content.
     """
-    meant = chosen(wanted, limit=None)
+    selection = _to_filter(filters, limit=None)
     with context.store() as store:
         if reveal:
-            store.note_reveal(user(), f"dead export --format {style}", store.count(meant))
+            store.note_reveal(user(), f"dead export --format {style}", store.count(selection))
         written = 0
-        with _complete(output) as file:
+        with _atomic_file(output) as file:
             table = csv.writer(file) if style == "csv" else None
             if table:
                 table.writerow(CSV_COLUMNS)
-            for row in store.stream(meant):
+            for row in store.stream(selection):
                 written += 1
                 if table:
                     table.writerow(map(csv_cell, csv_row(row, reveal)))
                 else:
                     file.write(json.dumps(export_facts(row, reveal), default=str) + "\n")
-    say(f"{written} dead letters in {output}")
+    echo(f"{written} dead letters in {output}")
 
 
 @contextmanager
-def _complete(output: Path) -> Iterator[TextIO]:
-    """A file that is there as a whole or not at all."""
+def _atomic_file(output: Path) -> Iterator[TextIO]:
+    """Writes a private file that appears under its name only when it is complete."""
     try:
         handle, name = tempfile.mkstemp(prefix=f".{output.name}.", dir=output.absolute().parent)
         path = Path(name)
@@ -239,7 +335,7 @@ def purge(
     open_too: bool,
     yes: bool,
     as_json: bool,
-    **wanted: Any,
+    **filters: Any,
 ) -> None:
     """Deletes dead letters for good: those that are old, or beyond a number, or both.
 
@@ -249,18 +345,18 @@ def purge(
     """
     now, age = datetime.now(UTC), seconds("--older-than", older_than)
     if age is not None or keep is not None:
-        doomed = [
+        purges = [
             Purge(
-                wanted=chosen(wanted),
+                wanted=_to_filter(filters),
                 before=None if age is None else now - timedelta(days=min(age / 86400, 36500)),
                 keep=keep,
                 open_before=None if open_too else now - timedelta(days=_OPEN_DAYS),
             )
         ]
-    elif open_too or any_given(wanted):
+    elif open_too or _has_filter(filters):
         raise UsageError("say which: --older-than, --keep or both")
     elif context.settings.problems:
-        # What a channel remembers may be longer than what is deleted here.
+        # A channel whose file is broken may need its letters for longer than this would keep them.
         raise ConfigError(context.settings.problems)
     elif not context.settings.archive.limited:
         raise UsageError(
@@ -268,15 +364,15 @@ def purge(
             " not configured"
         )
     else:
-        doomed = plans(context.settings.archive, now)
+        purges = plans(context.settings.archive, now)
     with context.store() as store:
-        counts = store.count_purgeable(*doomed)
-        number = sum(map(store.purge, doomed)) if yes else sum(counts.values())
+        counts = store.count_purgeable(*purges)
+        number = sum(map(store.purge, purges)) if yes else sum(counts.values())
     if as_json:
         print_json({"done": yes, "letters": number, "by_reason": counts})
         return
     print_table(["reason", "letters"], list(counts.items()))
-    say(f"{number} deleted" if yes else f"{number} would be deleted; repeat with --yes")
+    echo(f"{number} deleted" if yes else f"{number} would be deleted; repeat with --yes")
 
 
 @dead.command()
@@ -306,36 +402,302 @@ def copy(
     with context.store() as source:
         rows = count_rows(source)
         file = target.removeprefix("sqlite:///")
-        # One of SQLite is not made only to find it empty.
+        # A dry run does not create an SQLite file just to find it empty.
         if yes or file == target or Path(file).exists():
             with closing(Store(url)) as opened:
                 check_target(opened)
                 if yes:
-                    rows = _copy(source, opened, sum(rows.values()))
+                    rows = _copy_with_progress(source, opened, sum(rows.values()))
     total = sum(rows.values())
     if as_json:
         print_json({"done": yes, "target": target, "total": total, "rows": rows})
         return
     print_table(("table", "rows"), list(rows.items()))
     if yes:
-        say(f"{total} rows were copied, and counted in the end")
-        say(f"now set archive.url for {target}")
+        echo(f"{total} rows were copied, and counted in the end")
+        echo(f"now set archive.url for {target}")
     else:
-        say(f"{total} rows would be copied to {target}")
-        say("nothing was changed; repeat with --yes")
+        echo(f"{total} rows would be copied to {target}")
+        echo("nothing was changed; repeat with --yes")
 
 
-def _copy(source: Store, target: Store, total: int) -> dict[str, int]:
+def _copy_with_progress(source: Store, target: Store, total: int) -> dict[str, int]:
     done = 0
-    with progress("rows", total) as tell_progress:
+    with progress("rows", total) as update:
 
         def copied(_: str, rows: int) -> None:
             nonlocal done
             done += rows
-            tell_progress(done)
+            update(done)
 
         return copy_archive(source, target, copied)
 
 
-dead.add_command(replay)
-dead.add_command(replays)
+@dead.command()
+@click.argument("keys", nargs=-1, metavar="[ID|NO. ...]")
+@filter_options
+@click.option("--all", "everything", is_flag=True, help="All open dead letters.")
+@click.option("--rate", type=click.FloatRange(0, min_open=True), help="Letters a second.")
+@click.option("--at-most", type=click.IntRange(1), help="So many, the oldest first.")
+@click.option("--most-times", type=click.IntRange(1), help="None that was sent again so often.")
+@click.option("--breaker-closed", is_flag=True, help="None whose provider's breaker is open.")
+@click.option("--unknown", is_flag=True, help="Also what may have arrived: it may come twice.")
+@click.option(
+    "--priority",
+    type=click.Choice([*PRIORITIES, OWN]),
+    default="normal",
+    show_default=True,
+    help=f"{OWN}: the one that each had.",
+)
+@click.option("--with-provider", "through", default="", help="Through this one first.")
+@click.option("--new-recipient", "to", help="Corrects the recipient of one letter.")
+@click.option("--new-subject", "subject", help="Corrects the subject of one letter.")
+@click.option("--new-body", "body", metavar="TEXT|@FILE", help="Corrects the body of one letter.")
+@click.option("--expires-in", metavar="TIME", help="For what expires: from its turn, as 2h.")
+@click.option("--name", default="", help="Of this replay (default: one is made up).")
+@yes_option
+@json_option
+@pass_context
+@click.pass_context
+def replay(
+    command: click.Context,
+    context: Context,
+    /,
+    keys: tuple[str, ...],
+    everything: bool,
+    rate: float | None,
+    at_most: int | None,
+    most_times: int | None,
+    breaker_closed: bool,
+    unknown: bool,
+    priority: str,
+    through: str,
+    to: str | None,
+    subject: str | None,
+    body: str | None,
+    expires_in: str | None,
+    name: str,
+    yes: bool,
+    as_json: bool,
+    **filters: Any,
+) -> None:
+    """Sends dead letters again, each once, under a new generation of its id.
+
+    Which ones: by id or number, or by the options of "dead list"; of the letters that these
+    match, the open ones, unless --state says otherwise. They are fixed when it begins. What was
+    delivered since, is on its way, may have arrived or was cancelled is left out, and said.
+
+    One that was interrupted goes on with the same command, or with "batch resume NAME".
+    """
+    if bool(keys) + _has_filter(filters) + everything != 1:
+        raise UsageError(
+            "say which dead letters: ids or numbers, or a filter such as --reason, or --all"
+        )
+    if body is not None and body.startswith("@"):
+        path = Path(body[1:])
+        try:
+            body = path.read_text(encoding="utf-8")
+        except OSError as error:
+            raise InvalidInput(f"{path}: cannot be read: {error.strerror}") from error
+        except UnicodeDecodeError as error:
+            raise InvalidInput(f"{path}: is not UTF-8") from error
+    edits = ReplayEdits(
+        provider=through,
+        recipient=to,
+        subject=subject,
+        body=body,
+        expires_in=seconds("--expires-in", expires_in),
+    )
+    letters: Filter | tuple[int, ...] = _to_filter(filters, limit=None)
+    with open_replays(context.settings) as replays:
+        if keys:
+            # An id stands for its latest letter.
+            found = [
+                max(
+                    _find_letters(replays.archive, key),
+                    key=lambda row: (row.letter.generation, row.seq),
+                )
+                for key in keys
+            ]
+            letters = tuple(dict.fromkeys(row.seq for row in found))
+        request = ReplayRequest(
+            wanted=letters,
+            actor=user(),
+            edits=edits,
+            unknown=unknown,
+            priority=priority,
+            rate=rate or 0.0,
+            at_most=at_most,
+            most_generations=most_times,
+            breaker_closed=breaker_closed,
+            name=name,
+            times=tuple(sorted(command.meta.get(_TYPED_TIMES, ()))),
+        )
+        selection = request.selection
+        if isinstance(selection, Filter) and not replays.archive.count(selection, 1):
+            raise NotFound(f"no {'open ' if selection.state == 'open' else ''}dead letter matches")
+        command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
+
+
+def plan_or_run(replays: Replays, request: ReplayRequest, *, yes: bool, as_json: bool) -> int:
+    """Prints the plan or, with ``yes``, runs the replay; returns the exit code."""
+    if not yes:
+        plan = replays.plan(request)
+        show(_plan_facts(plan, request), "\n".join(_plan_lines(plan, request)), as_json=as_json)
+        return PARTLY if plan.left_out else 0
+    name = replays.interrupted(request)
+    if name:
+        echo(f"going on with {name}", err=True)
+    named = request.wanted if isinstance(request.wanted, tuple) else ()
+    return resume_replay(replays, name or replays.begin(request), len(named), as_json=as_json)
+
+
+def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
+    results = [
+        {"seq": seq, "id": id, "note": note, "ok": left_out is None}
+        for seq, (id, left_out, note) in plan.verdicts.items()
+    ]
+    return {
+        "done": False,
+        "matching": plan.matching,
+        "ready": plan.ready,
+        "by_reason": dict(plan.reasons.most_common()),
+        "by_channel": dict(plan.channels.most_common()),
+        "left_out": {str(reason): n for reason, n in plan.left_out.most_common()},
+        "may_arrive_twice": plan.doubtful,
+        "renewed": plan.renewed,
+        "waiting_in_other_replays": dict(plan.others.most_common()),
+        "edits": dict(plan.edits),
+        "rate": request.rate or None,
+        "seconds": plan.seconds,
+        **({"results": results} if results else {}),
+    }
+
+
+def _plan_lines(plan: ReplayPlan, request: ReplayRequest) -> Iterator[str]:
+    for seq, (id, _, note) in list(plan.verdicts.items())[:_MAX_LINES]:
+        yield f"{seq} {id}: {note or 'would be replayed'}"
+    yield f"{plan.ready} of {plan.matching} dead letters would be sent again"
+    for name, counts in (("reason", plan.reasons), ("channel", plan.channels)):
+        for value, number in counts.most_common():
+            yield f"  {number} with {name} {value}"
+    yield from _left_out_lines(plan.left_out.most_common())
+    if plan.doubtful:
+        yield f"  {plan.doubtful} may have arrived already: their recipients may get a second copy"
+    if plan.renewed:
+        yield f"  {plan.renewed} get a new expires_at"
+    for name, change in plan.edits.items():
+        if isinstance(change, Mapping):
+            change = f"{change['old']} -> {change['new']}"
+        yield f"  changed: {name} {change}"
+    for other, number in plan.others.most_common():
+        yield f"  {number} wait for their turn in {other}: whichever comes first sends them"
+    if plan.seconds is not None and plan.ready:
+        pace = f"at {request.rate:g} a second" if request.rate else "at the configured limits"
+        yield f"  {pace}: about {duration(plan.seconds)}"
+    yield "nothing was sent; repeat with --yes"
+
+
+def _left_out_lines(counts: Iterable[tuple[str, int]]) -> list[str]:
+    explanations = {str(each): each.explanation for each in LeftOut}
+    return [f"  left out: {number}, {reason}: {explanations[reason]}" for reason, number in counts]
+
+
+def resume_replay(replays: Replays, name: str, named: int = 0, *, as_json: bool) -> int:
+    """Runs a replay to its end and prints the result; returns the exit code.
+
+    ``named`` is how many letters were selected by id or number: each gets a line of its own.
+    """
+    done = run_watched(replays.batches.get(name), partial(replays.resume, name))
+    letters = replays.batches.letters(name, limit=named) if named else []
+    facts, code = _replay_facts(done), 0 if set(done.results) <= {SENT} else PARTLY
+    if as_json:
+        results = {"results": [_letter_facts(each) for each in letters]} if named else {}
+        print_json({"done": True, **facts, **results})
+        return code
+    for each in letters[:_MAX_LINES]:
+        outcome = "replayed" if each.result == SENT else each.note or "not replayed yet"
+        echo(f"{each.dead_seq} {each.id or ''}: {outcome}")
+    echo(f"{name}: {done.sent} of {done.batch.total} sent again")
+    for line in _left_out_lines(done.left_out.items()):
+        echo(line)
+    for other, number in done.others.items():
+        echo(f"  {number} were taken by {other}")
+    if facts["failed"]:
+        echo(f"  {facts['failed']} could not be published: notify batch show {name}")
+    if facts["state"] == CANCELLED:
+        echo(f"  {name} was cancelled")
+    elif facts["waiting"]:
+        echo(f"  {facts['waiting']} wait; {name} is {facts['state']}: notify batch resume {name}")
+    return code
+
+
+def _replay_facts(done: ReplayProgress) -> dict[str, Any]:
+    batch = done.batch
+    replay = batch.source["replay"]
+    return {
+        "name": batch.name,
+        "at": batch.created_at and utc(batch.created_at),
+        "actor": batch.actor,
+        "state": batch.status,
+        "filter": replay["wanted"],
+        "edits": replay["edits"],
+        "rate": batch.rate or None,
+        "priority": replay["terms"]["priority"],
+        "unknown": replay["terms"]["unknown"],
+        "letters": batch.total,
+        "sent": done.sent,
+        "left_out": done.left_out,
+        "failed": done.results.get(FAILED, 0),
+        "waiting": done.results.get("", 0),
+        "taken_by_others": dict(done.others),
+    }
+
+
+def _letter_facts(letter: ReplayLetter) -> dict[str, Any]:
+    names = ("number", "id", "generation", "result", "note", "other", "at")
+    facts = {name: getattr(letter, name) for name in names}
+    return facts | {"seq": letter.dead_seq, "ok": letter.result == SENT}
+
+
+@dead.group(invoke_without_command=True)
+@limit_option
+@json_option
+@pass_context
+@click.pass_context
+def replays(command: click.Context, context: Context, limit: int, as_json: bool) -> None:
+    """Lists replays, newest first: who, when, which letters, and what came of them."""
+    if command.invoked_subcommand is not None:
+        return
+    with open_replays(context.settings) as opened:
+        found = opened.batches.latest(limit, replays=True)
+        rows = [_replay_facts(opened.result(each.name)) for each in found]
+    columns = ("name", "at", "actor", "state", "letters", "sent", "left_out", "failed", "filter")
+    show_rows(rows, columns, as_json=as_json)
+
+
+@replays.command("show")
+@click.argument("name")
+@click.option("--result", help="Only letters with this result, such as taken.")
+@click.option("--limit", type=click.IntRange(1), help="So many letters (default: all as JSON).")
+@json_option
+@pass_context
+def show_replay(
+    context: Context, name: str, result: str | None, limit: int | None, as_json: bool
+) -> None:
+    """Shows a replay, and what came of each of its letters."""
+    with open_replays(context.settings) as opened:
+        found = opened.batches.find(name)
+        if found is None or not found.is_replay:
+            raise NotFound(f"there is no replay {name}")
+        facts = _replay_facts(opened.result(name))
+        most = limit if limit is not None or as_json else _MAX_LINES
+        letters = [
+            _letter_facts(each) for each in opened.batches.letters(name, result=result, limit=most)
+        ]
+    if as_json:
+        print_json(facts | {"results": letters})
+        return
+    show_fields(facts, as_json=False)
+    columns = ("number", "seq", "id", "generation", "result", "note")
+    show_rows(letters, columns, as_json=False)

@@ -1,4 +1,4 @@
-"""``notify doctor``."""
+"""``notify doctor``: prints the findings, and exits by the worst of them."""
 
 from datetime import UTC, datetime
 

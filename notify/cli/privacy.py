@@ -25,14 +25,13 @@ from notify.core.notification import CHANNELS
 from notify.operations.person import Person, parse_person
 from notify.operations.privacy import (
     UNREACHABLE,
-    ErasureResult,
     PersonalData,
     PersonReport,
     schedule_remark,
 )
 from notify.telemetry.logs import mask
 
-_COUNTED: Final = {
+_COUNT_LABELS: Final = {
     "letters": "dead letters to them",
     "unreadable_messages": "dead letters without a valid recipient that name them",
     "mentions": "dead letters to others that name them",
@@ -68,13 +67,13 @@ def show_person(
     Reads the whole archive: a million letters take about a minute.
     """
     with PersonalData(context.settings) as data:
-        found = data.find(_person(context, recipient, channel))
+        report = data.find(_person(context, recipient, channel))
         if reveal:
             with context.store() as store:
-                store.note_reveal(user(), "privacy show", found.facts["letters"])
-            print_json(data.export(found))
+                store.note_reveal(user(), "privacy show", report.facts["letters"])
+            print_json(data.export(report))
             return
-    show(found.facts, "\n".join(_found_lines(found)), as_json=as_json)
+    show(report.facts, "\n".join(_report_lines(report)), as_json=as_json)
 
 
 @privacy.command()
@@ -102,55 +101,51 @@ def erase(
     waits meanwhile.
     """
     with PersonalData(context.settings) as data:
-        found = data.find(_person(context, recipient, channel))
-        done = data.erase(found, actor=user(), mentions=mentions) if yes else None
-    counts = done and {**done.counts, "left": done.left}
-    facts = {"done": yes, "found": found.facts, "erased": counts}
-    lines = [*_found_lines(found), "", *_erased_lines(done)]
+        report = data.find(_person(context, recipient, channel))
+        result = data.erase(report, actor=user(), mentions=mentions) if yes else None
+    counts = result and {**result.counts, "left": result.left}
+    facts = {"done": yes, "found": report.facts, "erased": counts}
+    lines = [*_report_lines(report), ""]
+    if result is None:
+        lines.append("nothing was erased; repeat with --yes")
+    else:
+        lines.append("erased for good:")
+        lines += [f"  {number:>7}  {name}" for name, number in result.counts.items() if number]
+        if not result.shredded:
+            lines.append(
+                "the database may keep old bytes for a while: see the runbook erase-a-person"
+            )
+        lines += [f"left to do: {each}" for each in result.left]
     show(facts, "\n".join(lines), as_json=as_json)
-    command.exit(PARTLY if done and done.left else 0)
+    command.exit(PARTLY if result and result.left else 0)
 
 
-def _found_lines(found: PersonReport) -> Iterator[str]:
-    facts = found.facts
-    yield f"{found.person.channel} {mask(found.person.recipient)}"
-    for name, words in _COUNTED.items():
+def _report_lines(report: PersonReport) -> Iterator[str]:
+    facts = report.facts
+    yield f"{report.person.channel} {mask(report.person.recipient)}"
+    for name, label in _COUNT_LABELS.items():
         number = facts[name]
-        yield f"  {number if isinstance(number, int) else len(number):>7}  {words}"
-    for table, number in found.texts.items():
+        yield f"  {number if isinstance(number, int) else len(number):>7}  {label}"
+    for table, number in report.texts.items():
         yield f"  {number:>7}  rows of {table} that name them"
-    for entry in found.schedules:
-        yield f"  schedule {entry.name} {schedule_remark(found.person, entry)}"
-    if suppression := found.suppression:
+    for entry in report.schedules:
+        yield f"  schedule {entry.name} {schedule_remark(report.person, entry)}"
+    if suppression := report.suppression:
         since = f"{suppression.since:%Y-%m-%d}"
         yield f"  suppressed since {since} ({suppression.reason}): stays so, by a digest alone"
-    for each in found.erasures:
+    for each in report.erasures:
         yield f"  erased before, at {utc(each.at)} UTC"
     yield "cannot be reached:"
     waiting = "RabbitMQ does not say how many messages wait"
-    if found.queues is not None:
-        numbers = ", ".join(f"{name} {number}" for name, number in found.queues.items())
+    if report.queues is not None:
+        numbers = ", ".join(f"{name} {number}" for name, number in report.queues.items())
         waiting = f"messages that wait, perhaps none of theirs: {numbers or 'none'}"
     yield f"  queues: {waiting}; erase again when they are through"
-    if found.files:
-        files = ", ".join(found.files)
+    if report.files:
+        files = ", ".join(report.files)
         yield f"  files: rows of batches and schedules: {files}, and files of rejects"
-    for place, why in UNREACHABLE.items():
-        yield f"  {place}: {why}"
-
-
-def _erased_lines(done: ErasureResult | None) -> Iterator[str]:
-    if done is None:
-        yield "nothing was erased; repeat with --yes"
-        return
-    yield "erased for good:"
-    for name, number in done.counts.items():
-        if number:
-            yield f"  {number:>7}  {name}"
-    if not done.shredded:
-        yield "the database may keep old bytes for a while: see the runbook erase-a-person"
-    for each in done.left:
-        yield f"left to do: {each}"
+    for location, reason in UNREACHABLE.items():
+        yield f"  {location}: {reason}"
 
 
 @privacy.command()
@@ -162,10 +157,10 @@ def erased(
     command: click.Context, context: Context, recipient: str, channel: str | None, as_json: bool
 ) -> None:
     """Tells whether somebody was erased, and when; exit code 1 where not."""
-    who = _person(context, recipient, channel)
+    person = _person(context, recipient, channel)
     with PersonalData(context.settings) as data:
-        rows = [_erasure(each) for each in data.archive.erasures(person=who.key)]
-    shown = mask(who.recipient)
+        rows = [_erasure(each) for each in data.archive.erasures(person=person.key)]
+    shown = mask(person.recipient)
     lines = [f"{shown} was erased at {row['at']} UTC" for row in rows]
     show({"erased": rows}, "\n".join(lines) or f"{shown}: no erasure is noted", as_json=as_json)
     command.exit(0 if rows else FAILED)
@@ -185,10 +180,10 @@ def log_(context: Context, limit: int, as_json: bool) -> None:
     print_table(("at (UTC)", "by", "letters"), [[r["at"], r["by"], r["letters"]] for r in rows])
 
 
-def _erasure(found: Erasure) -> dict[str, Any]:
+def _erasure(erasure: Erasure) -> dict[str, Any]:
     return {
-        "at": utc(found.at),
-        "by": found.actor,
-        "letters": found.letters,
-        "details": dict(found.details),
+        "at": utc(erasure.at),
+        "by": erasure.actor,
+        "letters": erasure.letters,
+        "details": dict(erasure.details),
     }

@@ -1,11 +1,13 @@
-"""What runs all the time: ``notify worker``, ``archiver``, ``beat`` and ``exporter``.
+"""The long-running commands: ``notify worker``, ``archiver``, ``beat``, ``exporter`` and ``up``.
 
-Each imports what it runs, and none of the others.
+Each imports its program when it is run, so that no process loads another's code.
 """
+
+from pathlib import Path
 
 import click
 
-from notify.cli.context import Context, pass_context
+from notify.cli.context import Context, echo, pass_context
 
 
 @click.command()
@@ -56,3 +58,15 @@ def exporter(command: click.Context, context: Context) -> None:
     from notify.operations.exporter import run_exporter
 
     command.exit(run_exporter(context.settings))
+
+
+@click.command()
+@click.option("--data", type=click.Path(path_type=Path), default=Path("var/up"), show_default=True)
+def up(data: Path) -> None:
+    """Runs everything in the foreground: brokers, sandbox, workers, archiver, beat.
+
+    A process that ends is started again.
+    """
+    from notify.testing.up import run_up
+
+    run_up(data, echo)

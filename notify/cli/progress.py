@@ -1,4 +1,4 @@
-"""How far something is: a bar on a terminal, elsewhere a line every ten seconds."""
+"""Progress of long commands: a bar on a terminal, otherwise a line every ten seconds."""
 
 import signal
 import sys
@@ -13,18 +13,20 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from notify.batches import Batch, Options
-from notify.cli.context import say
+from notify.cli.context import echo
 from notify.telemetry.logs import legible
 
 _T = TypeVar("_T")
-_EVERY: Final = 10.0
-_REDRAWN: Final = 0.2
+_LINE_INTERVAL: Final = 10.0
+_REDRAW_INTERVAL: Final = 0.2
 
 
 @contextmanager
 def progress(title: str, total: int | None, before: int = 0) -> Iterator[Callable[..., None]]:
-    """Gives a function that is called, as often as one likes, with how many are done and perhaps a
-    detail. ``total`` is None where nobody knows it; ``before`` were done already."""
+    """Yields ``update(done, detail="")``, which may be called at any rate.
+
+    ``total`` is None if it is not known. ``before`` items were done by an earlier run.
+    """
     terminal = sys.stderr.isatty()
     begun = shown = time.monotonic()
     bar = Progress(
@@ -40,10 +42,10 @@ def progress(title: str, total: int | None, before: int = 0) -> Iterator[Callabl
     )
     task = bar.add_task(legible(title), total=total, completed=before, rate=0.0, detail="")
 
-    def tell(done: int, detail: str = "") -> None:
+    def update(done: int, detail: str = "") -> None:
         nonlocal shown
         now = time.monotonic()
-        if now - shown < (_REDRAWN if terminal else _EVERY):
+        if now - shown < (_REDRAW_INTERVAL if terminal else _LINE_INTERVAL):
             return
         shown = now
         rate = (done - before) / (now - begun)
@@ -53,31 +55,32 @@ def progress(title: str, total: int | None, before: int = 0) -> Iterator[Callabl
         line = f"{title}: {done}{'' if total is None else f' of {total}'}, {rate:,.0f}/s"
         if total is not None and rate > 0:
             line += f", {duration((total - done) / rate)} remaining"
-        say(f"{line}; {detail}" if detail else line, err=True)
+        echo(f"{line}; {detail}" if detail else line, err=True)
 
     with bar:
-        yield tell
+        yield update
 
 
 def run_watched(before: Batch, run: Callable[[Options], _T]) -> _T:
-    """Runs a batch, which was so far ``before``; what ``run`` returns.
+    """Calls ``run`` with options that show the batch's progress, starting from ``before``.
 
-    The first SIGINT or SIGTERM lets the batch come to an end, which takes a moment; the second
-    ends all.
+    The first SIGINT or SIGTERM stops the batch cleanly, which takes a moment; the second aborts.
     """
     stop = threading.Event()
 
-    def end(number: int, _frame: FrameType | None) -> None:
+    def request_stop(number: int, _frame: FrameType | None) -> None:
         stop.set()
         signal.signal(number, signal.default_int_handler)
 
-    with progress(before.name, before.total, before.sent + before.rejected) as tell:
+    with progress(before.name, before.total, before.sent + before.rejected) as update:
 
         def watch(batch: Batch) -> None:
             published = ", ".join(f"{name} {n}" for name, n in batch.published.items())
-            tell(batch.sent + batch.rejected, published)
+            update(batch.sent + batch.rejected, published)
 
-        handlers = {each: signal.signal(each, end) for each in (signal.SIGINT, signal.SIGTERM)}
+        handlers = {
+            each: signal.signal(each, request_stop) for each in (signal.SIGINT, signal.SIGTERM)
+        }
         try:
             return run(Options(watch=watch, stop=stop))
         finally:
@@ -86,7 +89,7 @@ def run_watched(before: Batch, run: Callable[[Options], _T]) -> _T:
 
 
 def duration(seconds: float) -> str:
-    """In words as short as they are exact enough."""
+    """Formats a duration in the most readable unit."""
     whole = round(max(0.0, seconds))
     if whole < 120:
         return f"{whole} s"

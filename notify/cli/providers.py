@@ -1,4 +1,4 @@
-"""``notify providers``: how they are, which of them are used, and trying one out."""
+"""``notify providers``: their health, switching them on and off, and test sends."""
 
 import sys
 import time
@@ -10,10 +10,10 @@ from notify.cli.context import (
     FAILED,
     Context,
     PipedText,
+    echo,
     json_option,
     pass_context,
     read_data,
-    say,
     seconds,
     user,
 )
@@ -46,15 +46,15 @@ def providers(click_context: click.Context, as_json: bool) -> None:
     context: Context = click_context.obj
     with context.limits() as limits:
         rows = [
-            _row(channel, provider, states[provider.name])
-            for channel, own in context.settings.channels.items()
-            for states in [limits.states(channel, [each.name for each in own.providers])]
-            for provider in own.providers
+            _health_row(channel, provider, states[provider.name])
+            for channel, configured in context.settings.channels.items()
+            for states in [limits.states(channel, [each.name for each in configured.providers])]
+            for provider in configured.providers
         ]
     show_rows(rows, _COLUMNS, as_json=as_json)
 
 
-def _row(channel: str, provider: AnyProvider, state: State) -> dict[str, Any]:
+def _health_row(channel: str, provider: AnyProvider, state: State) -> dict[str, Any]:
     sends = state.ok + state.failed
     is_open = state.breaker == "open"
     until = state.until.isoformat() if state.until else None
@@ -66,15 +66,15 @@ def _row(channel: str, provider: AnyProvider, state: State) -> dict[str, Any]:
         notes.append(f"down since {opened_at}, tried in {state.retry_in:.0f} s")
     if state.slowed:
         notes.append(f"it asked for less: {state.factor:.0%} of the rate")
-    standing: str = state.mode
+    status: str = state.mode
     if state.mode == "enabled":
         usual = "slowed down" if state.slowed else "in use"
         by_breaker = {"closed": usual, "open": "breaker open", "half_open": "on trial"}
-        standing = by_breaker[state.breaker]
+        status = by_breaker[state.breaker]
     return {
         "channel": channel,
         "provider": provider.name,
-        "state": standing,
+        "state": status,
         "mode": state.mode,
         "by": state.by,
         "until": until,
@@ -96,7 +96,7 @@ def _row(channel: str, provider: AnyProvider, state: State) -> dict[str, Any]:
     }
 
 
-def _switch(name: str, mode: Mode, help: str) -> None:
+def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     """Adds a command that changes whether a provider is used, for good or for a while."""
 
     @providers.command(name, help=help)
@@ -106,16 +106,20 @@ def _switch(name: str, mode: Mode, help: str) -> None:
     @click.option("--by", default=user, help="Who and why, to be shown.")
     @pass_context
     def switch(context: Context, /, channel: str, provider: str, span: str | None, by: str) -> None:
-        _find(context, provider, channel)
+        _find_provider(context, provider, channel)
         account = Account(channel=channel, provider=provider)
         with context.limits() as limits:
             limits.set_mode(account, mode, by=by, until_seconds=seconds("--for", span))
-        say(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
+        echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
 
 
-_switch("disable", "disabled", "Gives it nothing more; a restart changes nothing of that.")
-_switch("drain", "draining", "Gives it only what it may have had already: repeats of those.")
-_switch("enable", "enabled", "Uses it again.")
+_add_mode_command(
+    "disable", "disabled", "Gives it nothing more; a restart changes nothing of that."
+)
+_add_mode_command(
+    "drain", "draining", "Gives it only what it may have had already: repeats of those."
+)
+_add_mode_command("enable", "enabled", "Uses it again.")
 
 
 @providers.command()
@@ -180,39 +184,48 @@ def test(
     name: str,
     channel: str | None,
     recipient: str,
+    subject: str | None,
+    body: str,
+    data: str | None,
     yes: bool,
-    **content: str | None,
 ) -> None:
     """Sends one real message, outside of queues and ledger.
 
     Shows request and answer without secrets, and what the answer means.
     """
-    channel, settings = _find(context, name, channel)
+    channel, settings = _find_provider(context, name, channel)
     recipient = text_messages.recipient(channel, recipient, context.settings)
-    notification = _notification(channel, recipient, **content)
+    content: dict[str, Any] = {"subject": subject, "body": body}
+    if data is not None:
+        content = {"subject": subject, "data": read_data(data)}
+    elif channel == "email":
+        content["subject"] = subject or "A test"
+    elif channel == "sms":
+        del content["subject"]
+    notification = Notification(channel=channel, recipient=recipient, **content)
     deadline = context.settings.channel(channel).send.deadline if yes else None
-    outcome = _try(settings, notification, deadline)
+    outcome = _test_send(settings, notification, deadline)
     if outcome is None:
-        say("That was a dry run: nothing was sent. With --yes it is.")
+        echo("That was a dry run: nothing was sent. With --yes it is.")
     elif isinstance(outcome, Receipt):
-        say(f"sent{f', as {outcome.provider_id}' if outcome.provider_id else ''}")
+        echo(f"sent{f', as {outcome.provider_id}' if outcome.provider_id else ''}")
     else:
         words = [f"{outcome.kind} failure, {outcome.reason}", outcome.detail, outcome.code]
-        say(": ".join(word for word in words if word))
+        echo(": ".join(word for word in words if word))
         if outcome.retry_after:
-            say(f"it asks for: patience for {outcome.retry_after:.0f} s")
+            echo(f"it asks for: patience for {outcome.retry_after:.0f} s")
         if outcome.slow_down:
-            say("it asks for: fewer messages")
+            echo("it asks for: fewer messages")
         if outcome.suppress:
-            say("it asks for: nothing more for this recipient")
+            echo("it asks for: nothing more for this recipient")
         command.exit(FAILED)
 
 
-def _find(context: Context, name: str, channel: str | None) -> tuple[str, AnyProvider]:
+def _find_provider(context: Context, name: str, channel: str | None) -> tuple[str, AnyProvider]:
     found = [
         (each, settings)
-        for each, own in context.settings.channels.items()
-        for settings in own.providers
+        for each, configured in context.settings.channels.items()
+        for settings in configured.providers
         if settings.name == name and channel in (None, each)
     ]
     if not found:
@@ -223,30 +236,17 @@ def _find(context: Context, name: str, channel: str | None) -> tuple[str, AnyPro
     return found[0]
 
 
-def _notification(
-    channel: str, recipient: str, *, subject: str | None, body: str | None, data: str | None
-) -> Notification:
-    content: dict[str, Any] = {"subject": subject, "body": body}
-    if data is not None:
-        content = {"subject": subject, "data": read_data(data)}
-    elif channel == "email":
-        content["subject"] = subject or "A test"
-    elif channel == "sms":
-        del content["subject"]
-    return Notification(channel=channel, recipient=recipient, **content)
-
-
-def _try(
+def _test_send(
     settings: AnyProvider, notification: Notification, deadline: float | None
 ) -> Outcome | None:
-    """Shows the request, and sends it where there is a deadline."""
+    """Prints the request, sends it, and prints the answer. Without a deadline it is a dry run."""
     # It loads libcurl, which the other commands here do not need.
     from notify.providers.http_provider import HttpProvider
 
     provider = build_provider(settings)
     try:
         if isinstance(provider, HttpProvider):
-            say(provider.preview(notification) + "\n")
+            echo(provider.preview(notification) + "\n")
         if deadline is None:
             return None
         if not isinstance(provider, HttpProvider):
@@ -254,11 +254,11 @@ def _try(
         reply = provider.attempt(notification, deadline=deadline)
     except DeliveryFailure as failure:
         if failure.answer:
-            say(failure.answer + "\n")
+            echo(failure.answer + "\n")
         return failure
-    say(f"HTTP {reply.response.status}")
+    echo(f"HTTP {reply.response.status}")
     if reply.excerpt:
-        say(reply.excerpt + "\n")
+        echo(reply.excerpt + "\n")
     return reply.outcome
 
 
@@ -291,5 +291,5 @@ def verify_webhook(
         raise InvalidInput(f"--secret-file: {error}") from None
     body = sys.stdin.buffer.read()
     found = rejection_reason(secret, **headers, body=body, now=time.time(), tolerance=tolerance)
-    say(found or "valid")
+    echo(found or "valid")
     command.exit(FAILED if found else 0)

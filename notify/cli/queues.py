@@ -4,7 +4,7 @@ from dataclasses import asdict
 
 import click
 
-from notify.cli.context import FAILED, Context, json_option, pass_context, print_json, say, show
+from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, show
 from notify.cli.tables import print_table
 from notify.delivery import provision
 from notify.operations.queues import ledger_alarms, queue_reports
@@ -38,7 +38,7 @@ def queues(command: click.Context, context: Context, as_json: bool) -> None:
     ]
     print_table(["queue", "ready", "unacked", "consumers", "oldest", ""], rows)
     for alarm in alarms:
-        say(f"alarm: {alarm}")
+        echo(f"alarm: {alarm}")
 
 
 @queues.command()
@@ -61,4 +61,4 @@ def declare(context: Context) -> None:
     """Declares what is missing and sets the policies; never changes a living queue."""
     provision.declare_all(context.settings)
     plan = provision.wanted(context.settings)
-    say(f"declared {len(plan.exchanges)} exchanges and {len(plan.queues)} queues")
+    echo(f"declared {len(plan.exchanges)} exchanges and {len(plan.queues)} queues")

@@ -14,13 +14,13 @@ from notify.cli.context import (
     PARTLY,
     Context,
     PipedText,
+    echo,
     json_option,
     options,
     pairs,
     pass_context,
     print_json,
     read_data,
-    say,
     user,
     utc,
     yes_option,
@@ -73,11 +73,11 @@ reveal_option = click.option(
 )
 
 
-def _given(written: Mapping[str, Any]) -> dict[str, Any]:
-    """What the options say, under the keys of a schedule."""
+def _schedule_values(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Converts the options that were given to the keys and values of a schedule."""
     values: dict[str, Any] = {
         key: list(value) if isinstance(value, tuple) else value
-        for key, value in written.items()
+        for key, value in given.items()
         if value is not False and value not in (None, (), "")
     }
     for key, option in (("variables", "--var"), ("labels", "--label")):
@@ -88,7 +88,7 @@ def _given(written: Mapping[str, Any]) -> dict[str, Any]:
     if "encoding" in values and "file" not in values:
         raise InvalidInput("--encoding: is that of --file")
     if "file" in values:
-        # As whoever types it means it; the beat runs elsewhere.
+        # The path is relative to this shell's directory; the beat runs in another.
         values["file"] = str(Path(values["file"]).absolute())
     misfire = {"policy": values.pop("misfire", None)}
     misfire |= {key: values.pop(key, None) for key in ("grace", "cap")}
@@ -123,27 +123,27 @@ def list_(
         found, counts = list(islice(wanted, limit)), schedules.counts()
     show_rows(found, ["name", "state", "when", "next", "channel", "to", "error"], as_json=as_json)
     if not as_json:
-        words = ", ".join(f"{count} {what}" for what, count in counts.items() if count)
-        say(f"{len(found)} of {words or 'none'}")
+        summary = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
+        echo(f"{len(found)} of {summary or 'none'}")
 
 
 def _facts(entry: Entry) -> dict[str, Any]:
-    """``next`` is on the clock of its zone."""
-    made, following = entry.schedule, entry.next_at
+    """A summary of an entry; ``next`` is in the schedule's time zone."""
+    schedule, following = entry.schedule, entry.next_at
     return {
         "name": entry.name,
         "state": entry.state,
-        "when": made and made.describe(),
-        "next": following and made and _local(following, made),
-        "channel": made and made.channel,
-        "to": made and made.audience,
-        "origin": made and made.origin,
+        "when": schedule and schedule.describe(),
+        "next": following and schedule and _local(following, schedule),
+        "channel": schedule and schedule.channel,
+        "to": schedule and schedule.audience,
+        "origin": schedule and schedule.origin,
         "error": entry.error,
     }
 
 
-def _local(instant: datetime, made: Schedule) -> str:
-    return instant.astimezone(made.tz).isoformat(sep=" ", timespec="seconds")
+def _local(instant: datetime, schedule: Schedule) -> str:
+    return instant.astimezone(schedule.tz).isoformat(sep=" ", timespec="seconds")
 
 
 @schedule.command()
@@ -158,8 +158,8 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
     if reveal:
         with context.store() as store:
             store.note_reveal(user(), f"schedule show {name}", 1)
-    facts, made = _facts(entry), entry.schedule
-    following = [] if made is None else _planned(made, entry.position.watermark, 3)
+    facts, schedule = _facts(entry), entry.schedule
+    following = [] if schedule is None else _preview_rows(schedule, entry.position.watermark, 3)
     history = [
         {
             "planned": firing.planned,
@@ -170,31 +170,31 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
         }
         for firing in entry.position.history
     ]
-    if made is not None:
+    if schedule is not None:
         del facts["next"], facts["to"]
-        facts |= {"remarks": "; ".join(made.remarks()), "fired": entry.position.runs}
-        facts |= made.to_dict(reveal=reveal)
+        facts |= {"remarks": "; ".join(schedule.remarks()), "fired": entry.position.runs}
+        facts |= schedule.to_dict(reveal=reveal)
     if as_json:
         print_json({**facts, "next": following, "history": history})
         return
     show_fields(facts, as_json=False)
     if entry.state == "active":
-        say("")
+        echo("")
         show_rows(following, ["next", "note"], as_json=False)
     if history:
-        say("")
+        echo("")
         show_rows(history, ["planned", "late_s", "id", "error"], as_json=False)
 
 
-def _planned(made: Schedule, after: datetime, count: int) -> list[dict[str, Any]]:
+def _preview_rows(schedule: Schedule, after: datetime, count: int) -> list[dict[str, Any]]:
     return [
         {
-            "next": _local(each.planned, made),
+            "next": _local(each.planned, schedule),
             "utc": utc(each.planned),
             "due": each.due,
             "note": each.note,
         }
-        for each in planned_next(made, after, count)
+        for each in planned_next(schedule, after, count)
     ]
 
 
@@ -220,24 +220,24 @@ def preview(
     of the month and a weekday either is enough: "0 9 13 * FRI" is each 13th and each Friday.
     """
     after = _instant("--from", since) if since else datetime.now(UTC)
-    values = _given(when)
+    values = _schedule_values(when)
     if (name is None) == (not values):
         raise UsageError("give NAME, or --cron, --every or --at")
     if name is None:
         if "jitter" in values:
             raise UsageError("--jitter: depends on the name; see it with NAME")
         try:
-            made = Schedule.model_validate({"name": "preview", "recipient": "-", **values})
+            schedule = Schedule.model_validate({"name": "preview", "recipient": "-", **values})
         except ValidationError as error:
             raise InvalidInput("\n".join(validation_problems(error))) from None
     else:
         with Schedules(context.settings) as schedules:
-            made = _readable(schedules.get(name))
+            schedule = _readable(schedules.get(name))
     if not as_json:
-        say(made.describe())
-        for remark in made.remarks():
-            say(f"  {remark}")
-    show_rows(_planned(made, after, number), ["next", "utc", "note"], as_json=as_json)
+        echo(schedule.describe())
+        for remark in schedule.remarks():
+            echo(f"  {remark}")
+    show_rows(_preview_rows(schedule, after, number), ["next", "utc", "note"], as_json=as_json)
 
 
 def _readable(entry: Entry) -> Schedule:
@@ -263,7 +263,7 @@ def _instant(option: str, text: str) -> datetime:
 @click.option("--paused", is_flag=True, help="It rests until it is resumed.")
 @json_option
 @pass_context
-def add(context: Context, /, name: str, as_json: bool, **written: Any) -> None:
+def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
     """Stores a schedule: CHANNEL and RECIPIENT, --file or --python; and --cron, --every or --at.
 
     \b
@@ -274,9 +274,9 @@ def add(context: Context, /, name: str, as_json: bool, **written: Any) -> None:
     notify schedule add alive webhook https://example.com/hook --data '{"ok": true}' --every 5m
     """
     with Schedules(context.settings) as schedules:
-        made = schedules.add(name, _given(written))
+        schedule = schedules.add(name, _schedule_values(given))
         facts = _facts(schedules.read([name])[0])
-    show_fields(facts | {"remarks": "; ".join(made.remarks())}, as_json=as_json)
+    show_fields(facts | {"remarks": "; ".join(schedule.remarks())}, as_json=as_json)
 
 
 @schedule.command()
@@ -287,21 +287,21 @@ def add(context: Context, /, name: str, as_json: bool, **written: Any) -> None:
 @json_option
 @pass_context
 def edit(
-    context: Context, /, name: str, clear: tuple[str, ...], as_json: bool, **written: Any
+    context: Context, /, name: str, clear: tuple[str, ...], as_json: bool, **given: Any
 ) -> None:
     """Changes what the options say, and nothing else of a schedule.
 
     What is due already is fired all the same, with the new content; with other times than
     before, nothing is fired for the past.
     """
-    changes = _given(written)
+    changes = _schedule_values(given)
     if not changes and not clear:
         raise UsageError("give what is to be changed")
     with Schedules(context.settings) as schedules:
         old, new = schedules.edit(name, changes, [key.replace("-", "_") for key in clear])
     show_rows(_changes(name, old, new), ["name", "key", "old", "new"], as_json=as_json)
     if old.origin == "file":
-        say("it is from a file: the next apply makes it again what that says", err=True)
+        echo("it is from a file: the next apply makes it again what that says", err=True)
 
 
 def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict[str, Any]]:
@@ -323,7 +323,7 @@ def pause(context: Context, names: tuple[str, ...]) -> None:
     with Schedules(context.settings) as schedules:
         for name in names:
             schedules.pause(name)
-            say(f"{name}: paused")
+            echo(f"{name}: paused")
 
 
 @schedule.command()
@@ -334,7 +334,7 @@ def resume(context: Context, names: tuple[str, ...]) -> None:
     with Schedules(context.settings) as schedules:
         for name in names:
             schedules.resume(name)
-            say(f"{name}: resumed")
+            echo(f"{name}: resumed")
 
 
 @schedule.command()
@@ -349,9 +349,9 @@ def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
             if yes:
                 schedules.remove(name)
             when = entry.schedule.describe() if entry.schedule else "it cannot be read"
-            say(f"{name}: {'removed' if yes else f'would be removed: {when}'}")
+            echo(f"{name}: {'removed' if yes else f'would be removed: {when}'}")
     if not yes:
-        say("nothing was removed; repeat with --yes")
+        echo("nothing was removed; repeat with --yes")
 
 
 @schedule.command("apply")
@@ -374,7 +374,7 @@ def apply_(
     What commands and programs have stored is left alone. With --copy, schedules that Redis has lost
     go on where they were when "notify schedule export" wrote them down.
     """
-    left: list[str] = []
+    skipped: list[str] = []
     with Schedules(context.settings) as schedules:
         if copy is not None:
             path = Path(copy or files.copy_path(context.settings))
@@ -384,7 +384,7 @@ def apply_(
             rows = [{"action": "bring back", "name": each.name} for each in lost]
             if yes:
                 done = zip(lost, schedules.write(lost), strict=True)
-                left = [each.name for each, written in done if not written]
+                skipped = [each.name for each, written in done if not written]
         else:
             differences, others = files.compare(schedules)
             rows = [
@@ -393,15 +393,15 @@ def apply_(
                 for row in _changes(each.name, each.old.schedule if each.old else None, each.new)
             ]
             for name in others:
-                say(f"{name}: is left alone: it was stored by a command or a program", err=True)
+                echo(f"{name}: is left alone: it was stored by a command or a program", err=True)
             if yes:
-                left = files.apply(schedules, differences)
+                skipped = files.apply(schedules, differences)
     show_rows(rows, ["action", *(["key", "old", "new"] * (copy is None)), "name"], as_json=as_json)
-    for name in left:
-        say(f"{name}: was changed meanwhile; apply again", err=True)
+    for name in skipped:
+        echo(f"{name}: was changed meanwhile; apply again", err=True)
     if rows and not yes:
-        say("nothing was changed; repeat with --yes", err=True)
-    command.exit(PARTLY if left else 0)
+        echo("nothing was changed; repeat with --yes", err=True)
+    command.exit(PARTLY if skipped else 0)
 
 
 @schedule.command()
@@ -424,8 +424,8 @@ def export(command: click.Context, context: Context, path: Path | None, force: b
             )
         count, unreadable = files.write_copy(schedules, path)
     for name in unreadable:
-        say(f"{name}: left out: it cannot be read", err=True)
-    say(f"{path}: {count} schedules")
+        echo(f"{name}: left out: it cannot be read", err=True)
+    echo(f"{path}: {count} schedules")
     command.exit(PARTLY if unreadable else 0)
 
 
@@ -466,7 +466,7 @@ def fire(
     with Schedules(context.settings) as schedules, OwnClient(context.settings) as client:
         if planned is None and not yes:
             schedules.get(name)
-            say(f"{name}: would be fired now, beside its plan; repeat with --yes")
+            echo(f"{name}: would be fired now, beside its plan; repeat with --yes")
             return
         instant = None
         if planned == "last":
@@ -475,17 +475,17 @@ def fire(
                 raise UsageError(f"--planned: {name} has planned nothing until now")
         elif planned is not None:
             instant = _instant("--planned", planned)
-        made, firing, before = fire_now(schedules, client, name, instant, early=early)
-        if made.for_many:
-            command.exit(_run_batch(context, schedules, made, firing.planned, as_json=as_json))
+        schedule, firing, before = fire_now(schedules, client, name, instant, early=early)
+        if schedule.for_many:
+            command.exit(_run_batch(context, schedules, schedule, firing.planned, as_json=as_json))
     facts = {"id": firing.id, "planned": firing.planned, "at": firing.at, "before": before}
     show_fields(facts, as_json=as_json)
 
 
 def _run_batch(
-    context: Context, schedules: Schedules, made: Schedule, planned: datetime, *, as_json: bool
+    context: Context, schedules: Schedules, schedule: Schedule, planned: datetime, *, as_json: bool
 ) -> int:
-    """To its end, unless it is paused, or stopped by a signal; the exit code."""
+    """Runs a firing's batch until it ends, is paused or is stopped; returns the exit code."""
     from notify.batches import Batch, open_batches
     from notify.batches.batch import RUNNING
     from notify.cli.batch import report
@@ -494,13 +494,13 @@ def _run_batch(
     from notify.schedules.firing import end_batch
     from notify.schedules.schedule import batch_name
 
-    run = partial(run_audience, context.settings, made, planned)
+    run = partial(run_audience, context.settings, schedule, planned)
     try:
-        batch = run_watched(Batch(name=batch_name(made.name, planned)), run)
+        batch = run_watched(Batch(name=batch_name(schedule.name, planned)), run)
     except (InvalidInput, ConfigError) as error:
-        end_batch(schedules, made.name, planned, str(error).partition("\n")[0])
+        end_batch(schedules, schedule.name, planned, str(error).partition("\n")[0])
         raise
     if batch.state != RUNNING:
-        end_batch(schedules, made.name, planned)
+        end_batch(schedules, schedule.name, planned)
     with open_batches(context.settings) as batches:
         return report(batches, batch, as_json=as_json)

@@ -1,7 +1,7 @@
 """``notify send``: one notification, now or at an instant; or a file of them."""
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -12,12 +12,12 @@ from click.core import ParameterSource
 from notify.cli.context import (
     Context,
     PipedText,
+    echo,
     json_option,
     pairs,
     pass_context,
     print_json,
     read_data,
-    say,
     show,
     takes_piped_text,
     utc,
@@ -150,15 +150,19 @@ def send(
     again, it goes on where it was. With --at it returns when the notification is stored
     durably; a beat sends it.
     """
-    # Most calls want none of the batches, schedules and previews, whose loading takes longer
-    # than what those calls do.
+    # Batches, schedules and previews are imported late: that takes longer than a plain send.
     if path is not None:
         from notify.batches.recipient_file import FileFormat
         from notify.cli.batch import send_file
 
         if path == "-" and takes_piped_text(command):
             raise UsageError("--file -: standard input is the file, and no other text")
-        _check_only_file(command)
+        # Options that do not apply to a file are refused, not ignored: above all --preview.
+        given = {key for key in command.params if command.get_parameter_source(key) in _GIVEN}
+        for parameter in command.command.params:
+            if parameter.name in given - _FOR_FILES:
+                shown = parameter.opts[0] if isinstance(parameter, click.Option) else parameter.name
+                raise UsageError(f"--file: the columns of the file say all, not {shown}")
         cells = {"template": template} if template else {}
         cells |= {f"var.{key}": text for key, text in pairs(variables, "--var").items()}
         file = FileFormat(path=path, encoding=encoding or "", defaults=cells)
@@ -173,29 +177,37 @@ def send(
             as_json=as_json,
         )
         command.exit(code)
+
     if cancelled is not None:
         from notify.schedules.store import Schedules
 
         with Schedules(context.settings) as schedules:
             schedules.cancel(cancelled)
-        say(f"{cancelled}: cancelled")
+        echo(f"{cancelled}: cancelled")
         return
+
     if channel is None or recipient is None:
         raise UsageError("give CHANNEL and RECIPIENT, or --file")
     values: dict[str, Any] = {
         "channel": channel,
         "recipient": text_messages.recipient(channel, recipient, context.settings),
         "labels": dict(pairs(labels, "--label")),
-        **_read(content),
+        **{key: value for key, value in content.items() if value is not None},
     }
+    if "data" in values:
+        values["data"] = read_data(values["data"])
+    if "expires_at" in values:
+        values["expires_at"] = parse_instant("expires_at", values["expires_at"])
+
     if at is not None:
-        # They would be what they are now, or nothing would be sent.
+        # Attached files would have to stay unchanged until then, and a preview sends nothing.
         for option, value in (("attach", attached), ("inline", inlined), ("preview", preview)):
             if value:
                 raise UsageError(f"--at: cannot be combined with --{option}")
         values |= {"template": template} if template is not None else {}
         _send_later(context, values | {"at": at, "zone": zone}, variables, as_json=as_json)
         return
+
     if zone is not None:
         raise UsageError("--zone: is for --at")
     if template is not None:
@@ -205,54 +217,32 @@ def send(
         raise UsageError("--var needs --template")
     else:
         notification = Notification.from_dict({"v": VERSION} | values)
-    notification = _with_files(context, notification, attached, inlined)
+    attachments = [_attachment(context, each, inline=False) for each in attached]
+    attachments += [_attachment(context, each, inline=True) for each in inlined]
+    if attachments:
+        notification = notification.evolve(attachments=tuple(attachments))
     if preview is not None:
         _show_preview(context, notification, preview)
     else:
         _send_now(context, notification, as_json=as_json)
 
 
-def _check_only_file(command: click.Context) -> None:
-    """What a file's rows would not get is refused, not ignored: --preview first of all."""
-    given = {name for name in command.params if command.get_parameter_source(name) in _GIVEN}
-    for option in command.command.params:
-        if option.name in given - _FOR_FILES:
-            shown = option.opts[0] if isinstance(option, click.Option) else option.name
-            raise UsageError(f"--file: the columns of the file say all, not {shown}")
-
-
-def _read(content: Mapping[str, str | None]) -> dict[str, Any]:
-    values: dict[str, Any] = {key: value for key, value in content.items() if value is not None}
-    if "data" in values:
-        values["data"] = read_data(values["data"])
-    if "expires_at" in values:
-        values["expires_at"] = parse_instant("expires_at", values["expires_at"])
-    return values
-
-
-def _with_files(
-    context: Context, notification: Notification, attached: Sequence[str], inlined: Sequence[str]
-) -> Notification:
-    """``attached`` and ``inlined`` are FOLDER/FILE."""
-    paths = [(path, False) for path in attached] + [(path, True) for path in inlined]
-    files: list[Attachment] = []
-    for path, inline in paths:
-        folder, separator, file = path.partition("/")
-        if not separator:
-            raise UsageError("--attach, --inline: must be FOLDER/FILE")
-        files.append(attach(context.settings, folder, file, inline=inline))
-    return notification.evolve(attachments=tuple(files)) if files else notification
+def _attachment(context: Context, path: str, *, inline: bool) -> Attachment:
+    folder, separator, file = path.partition("/")
+    if not separator:
+        raise UsageError("--attach, --inline: must be FOLDER/FILE")
+    return attach(context.settings, folder, file, inline=inline)
 
 
 def _send_now(context: Context, notification: Notification, *, as_json: bool) -> None:
     with Client(context.settings) as client:
-        again = f"to send this again, add --id {notification.id}: it is delivered once"
+        hint = f"to send this again, add --id {notification.id}: it is delivered once"
         try:
             id = client.send(notification)
         except (BrokerUnavailable, Unconfirmed) as error:
-            raise type(error)(f"{error}; {again}") from error
+            raise type(error)(f"{error}; {hint}") from error
         except KeyboardInterrupt:
-            say(again, err=True)
+            echo(hint, err=True)
             raise
     show({"id": id}, id, as_json=as_json)
 
@@ -260,7 +250,7 @@ def _send_now(context: Context, notification: Notification, *, as_json: bool) ->
 def _send_later(
     context: Context, values: dict[str, Any], variables: Sequence[str], *, as_json: bool
 ) -> None:
-    """``values`` are a notification's, perhaps with a template, which is rendered then."""
+    """Stores the notification as a one-off schedule. A template is rendered when it fires."""
     from notify.schedules.store import Schedules
 
     if variables:
@@ -270,18 +260,18 @@ def _send_later(
         try:
             at = schedules.add_once(id, values, expires_at).at
         except LedgerUnavailable as error:
-            again = f"to ask again, add --id {id}: it is sent once"
-            raise LedgerUnavailable(f"{error}; {again}") from error
+            hint = f"to ask again, add --id {id}: it is sent once"
+            raise LedgerUnavailable(f"{error}; {hint}") from error
     show({"id": id, "at": at, "state": "scheduled"}, id, as_json=as_json)
     if at and not as_json:
-        say(f"to be sent {utc(at)} UTC", err=True)
+        echo(f"to be sent {utc(at)} UTC", err=True)
 
 
 def _show_preview(context: Context, notification: Notification, target: str) -> None:
     """A text's number and segments, a mail as a file (``target``), or what a webhook posts."""
     try:
         if notification.channel == "email":
-            _write_mail(_mail(context, notification), target)
+            _show_mail(context, notification, target)
         elif target != _STDOUT:
             raise UsageError("--preview: only a mail is written to a file")
         elif notification.channel == "sms":
@@ -304,10 +294,11 @@ def _show_webhook(context: Context, notification: Notification) -> None:
     try:
         print_json(read_json(body))
     except ValueError:
-        say(body.decode(errors="replace"))
+        echo(body.decode(errors="replace"))
 
 
-def _mail(context: Context, notification: Notification) -> bytes:
+def _show_mail(context: Context, notification: Notification, target: str) -> None:
+    """Writes the mail as the first SMTP provider would compose it."""
     from notify.providers.mail_message import MailComposer
 
     providers = context.settings.channel("email").providers
@@ -315,12 +306,9 @@ def _mail(context: Context, notification: Notification) -> bytes:
     if provider is None:
         raise UsageError("--preview: no provider of type smtp is configured")
     composer = MailComposer(provider, context.settings.attachments)
-    return composer.compose(notification, datetime.now(UTC)).content
-
-
-def _write_mail(content: bytes, target: str) -> None:
+    content = composer.compose(notification, datetime.now(UTC)).content
     if target == _STDOUT and sys.stdout.isatty():
-        say(content.decode(errors="replace").replace("\r\n", "\n"), nl=False)
+        echo(content.decode(errors="replace").replace("\r\n", "\n"), nl=False)
         return
     if target == _STDOUT:
         sys.stdout.buffer.write(content)
@@ -329,4 +317,4 @@ def _write_mail(content: bytes, target: str) -> None:
         Path(target).write_bytes(content)
     except OSError as error:
         raise InvalidInput(f"{target}: cannot be written: {error.strerror}") from error
-    say(f"{target}: {len(content)} bytes")
+    echo(f"{target}: {len(content)} bytes")

@@ -6,10 +6,10 @@ import click
 
 from notify.cli.context import (
     Context,
+    echo,
     json_option,
     limit_option,
     pass_context,
-    say,
     user,
     utc,
 )
@@ -59,7 +59,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
     ]
     show_rows(rows, _COLUMNS, as_json=as_json)
     if not as_json:
-        say(f"{len(rows)} of {total}")
+        echo(f"{len(rows)} of {total}")
 
 
 @suppression.command()
@@ -73,7 +73,7 @@ def add(context: Context, channel: str, recipient: str, reason: str, by: str) ->
     recipient = text_messages.recipient(channel, recipient, context.settings)
     with context.suppressions() as stored:
         new = stored.add(channel, recipient, reason=reason, source="operator", by=by)
-    say(f"{channel} {mask(recipient)}: {'suppressed' if new else 'was suppressed before'}")
+    echo(f"{channel} {mask(recipient)}: {'suppressed' if new else 'was suppressed before'}")
 
 
 @suppression.command()
@@ -85,13 +85,13 @@ def remove(context: Context, channel: str, recipient: str) -> None:
 
     What was archived meanwhile is not sent: see notify dead replay.
     """
-    # What no longer is a possible number may still be on the list.
+    # A number that is no longer valid may still be on the list.
     with suppress(InvalidNotification):
         recipient = text_messages.recipient(channel, recipient, context.settings)
     with context.suppressions() as stored:
         if not stored.remove(channel, recipient):
             raise NotFound(f"{channel} {mask(recipient)} is not suppressed")
-    say(f"{channel} {mask(recipient)}: no longer suppressed")
+    echo(f"{channel} {mask(recipient)}: no longer suppressed")
 
 
 @suppression.command()

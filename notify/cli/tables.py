@@ -8,11 +8,11 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
-from notify.cli.context import print_json, say
+from notify.cli.context import echo, print_json
 from notify.telemetry.logs import legible
 
-# What a spreadsheet runs, full-width forms included, where a cell begins: at the start, and behind
-# whatever somebody's program takes for the end of a cell or of a line.
+# The characters that start a formula, full-width forms included, wherever a cell may begin: at the
+# start, and after anything that some program takes for a separator.
 _FORMULA: Final = re.compile('(^|[;|\t\r\n])([ "]*)(?=[=+\\-@\uff1d\uff0b\uff0d\uff20])')
 _NUMBER: Final = re.compile(r"\+[0-9*]+")
 
@@ -36,22 +36,24 @@ def show_fields(fields: Mapping[str, Any], *, as_json: bool) -> None:
     }
     width = max(map(len, filled), default=0)
     for name, value in filled.items():
-        say(f"{name:{width}}  {_text(value)}")
+        echo(f"{name:{width}}  {_text(value)}")
 
 
 def print_table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> None:
     """A plain table, as wide as its content where the output is no terminal."""
     width = None if sys.stdout.isatty() else 200
-    # What stands in a cell is text, never markup: brackets, as in [fd00::1], are shown.
+    # Cells are never markup, so that brackets, as in [fd00::1], are shown.
     console = Console(width=width, highlight=False, markup=False, emoji=False)
     table = Table(*columns, box=None, pad_edge=False, header_style="bold")
     for row in rows:
-        table.add_row(*("" if cell is None else _cell(_text(cell)) for cell in row))
+        cells = ("" if cell is None else legible(_text(cell)) for cell in row)
+        # Each cell stays on one line, so that no content can pass for a row.
+        table.add_row(*(cell.replace("\n", "\\n").replace("\t", " ") for cell in cells))
     console.print(table)
 
 
 def _text(value: object) -> str:
-    """What has parts is shown by them."""
+    """Formats a value; mappings and lists are joined with commas."""
     if isinstance(value, Mapping):
         return ", ".join(f"{name}: {_text(part)}" for name, part in value.items())
     if isinstance(value, list | tuple):
@@ -59,16 +61,11 @@ def _text(value: object) -> str:
     return str(value)
 
 
-def _cell(text: str) -> str:
-    """In one line, so that nothing in it looks like a row."""
-    return legible(text).replace("\n", "\\n").replace("\t", " ")
-
-
 def csv_cell(value: Any) -> str:
-    """Nothing that a spreadsheet runs as a formula, whichever separator it is set to: Excel reads
-    commas in English and semicolons in German (OWASP, "CSV Injection").
+    """Escapes what a spreadsheet would run as a formula, whichever separator it uses: Excel splits
+    at commas in English and at semicolons in German (OWASP, "CSV Injection").
 
-    A phone number, masked or not, stays what it is, and so does an id.
+    Phone numbers, masked or not, and ids are left unchanged.
     """
     text = "" if value is None else legible(str(value).replace("\r\n", "\n"))
     return text if _NUMBER.fullmatch(text) else _FORMULA.sub(r"\1\2'", text)

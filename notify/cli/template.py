@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from notify.cli.context import Context, json_option, pairs, pass_context, print_json, say
+from notify.cli.context import Context, echo, json_option, pairs, pass_context, print_json
 from notify.cli.tables import print_table
 from notify.core.notification import CHANNELS
 from notify.errors import UsageError
@@ -21,11 +21,11 @@ def template() -> None:
 @pass_context
 def list_(context: Context, as_json: bool) -> None:
     """Lists the templates with their channels and versions."""
-    found = [context.templates.get(name) for name in context.templates.names()]
+    templates = [context.templates.get(name) for name in context.templates.names()]
     if as_json:
-        print_json([_facts(each) for each in found])
+        print_json([_facts(each) for each in templates])
         return
-    rows = [(t.name, t.channels, t.version, list(t.variables), t.description) for t in found]
+    rows = [(t.name, t.channels, t.version, list(t.variables), t.description) for t in templates]
     print_table(["name", "channels", "version", "variables", "description"], rows)
 
 
@@ -35,15 +35,15 @@ def list_(context: Context, as_json: bool) -> None:
 @pass_context
 def show_template(context: Context, name: str, as_json: bool) -> None:
     """Shows what a template is for, and its variables."""
-    found = context.templates.get(name)
+    template = context.templates.get(name)
     if as_json:
-        print_json(_facts(found))
+        print_json(_facts(template))
         return
-    say(f"{found.name}: {found.description}")
-    say(f"version {found.version}; channels: {', '.join(found.channels)}")
+    echo(f"{template.name}: {template.description}")
+    echo(f"version {template.version}; channels: {', '.join(template.channels)}")
     rows = [
-        [key, _kind(variable), "yes" if variable.required else "no", found.samples[key]]
-        for key, variable in found.variables.items()
+        [key, _type_name(variable), "yes" if variable.required else "no", template.samples[key]]
+        for key, variable in template.variables.items()
     ]
     print_table(["variable", "type", "required", "sample"], rows)
 
@@ -69,39 +69,39 @@ def render(
     notify template render welcome --sample
     notify template render code --channel sms --var code=552104
     """
-    found = context.templates.get(name)
-    values = found.read(pairs(variables, "--var"))
-    if not sample and not values and any(v.required for v in found.variables.values()):
+    template = context.templates.get(name)
+    values = template.read(pairs(variables, "--var"))
+    if not sample and not values and any(v.required for v in template.variables.values()):
         raise UsageError("give --sample, or a --var for each variable")
-    given = {**found.samples, **values} if sample else values
+    given = {**template.samples, **values} if sample else values
     content: dict[str, dict[str, Any]] = {}
-    for item in found.channels if channel is None else (channel,):
-        rendered = found.render(item, given)
+    for item in template.channels if channel is None else (channel,):
+        rendered = template.render(item, given)
         fields = {name: getattr(rendered, name) for name in ("subject", "body", "html", "data")}
         content[item] = {name: value for name, value in fields.items() if value is not None}
     if as_json:
-        print_json({"name": found.name, "version": found.version, "channels": content})
+        print_json({"name": template.name, "version": template.version, "channels": content})
         return
     for item, fields in content.items():
         for field, value in fields.items():
-            say(f"--- {item}: {field}")
-            say(value) if isinstance(value, str) else print_json(value)
+            echo(f"--- {item}: {field}")
+            echo(value) if isinstance(value, str) else print_json(value)
 
 
-def _facts(found: Template) -> dict[str, Any]:
+def _facts(template: Template) -> dict[str, Any]:
     return {
-        "name": found.name,
-        "description": found.description,
-        "version": found.version,
-        "channels": found.channels,
+        "name": template.name,
+        "description": template.description,
+        "version": template.version,
+        "channels": template.channels,
         "variables": {
-            name: {"type": v.type, "required": v.required, "sample": found.samples[name]}
-            for name, v in found.variables.items()
+            name: {"type": v.type, "required": v.required, "sample": template.samples[name]}
+            for name, v in template.variables.items()
         },
     }
 
 
-def _kind(variable: Variable) -> str:
+def _type_name(variable: Variable) -> str:
     if variable.of is not None:
         return f"list of {variable.of.type}"
     if variable.fields:

@@ -99,7 +99,7 @@ def test_texts_that_need_nothing_stay() -> None:
 
 
 def test_nothing_else_writes_to_the_terminal() -> None:
-    """A command prints with ``say``, ``print_json`` and ``print_table`` only."""
+    """A command prints with ``echo``, ``print_json`` and ``print_table`` only."""
     writes = re.compile(r"(?<![.\w])print\(|click\.s?echo\(|sys\.std(out|err)\.write\(")
     found = {
         path.name

@@ -268,6 +268,7 @@ def test_whether_somebody_was_erased(store: Store, run: Erase, data: PersonalDat
     assert who.key not in everything_in(store)
 
 
+@pytest.mark.promise
 def test_nothing_of_them_is_left_in_the_files(
     tmp_path: Path, settings_for: Callable[[str], Settings]
 ) -> None:

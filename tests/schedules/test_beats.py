@@ -176,6 +176,7 @@ Schedules.write = harmful
 """
 
 
+@pytest.mark.promise
 def test_killed_after_it_published_it_is_published_again_and_sent_once(
     deployment: Deployment, shell: Shell, tmp_path: Path
 ) -> None:

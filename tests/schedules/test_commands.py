@@ -275,6 +275,25 @@ def test_from_python(schedules: Schedules) -> None:
     assert schedules.names() == ["tick"]
 
 
+@pytest.mark.promise
+def test_send_at_returns_only_when_redis_has_it_on_disk(
+    shell: Shell, schedules: Schedules, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A slow disk is scripted: no test server has one, and WAITAOF needs Redis 7.2."""
+    answers = [[0, 0], [0, 0], [1, 0]]
+    execute: Any = redis.Redis.execute_command
+
+    def with_slow_disk(client: redis.Redis, *command: Any, **options: Any) -> Any:
+        if command[0] != "WAITAOF":
+            return execute(client, *command, **options)
+        assert schedules.names() == ["later"]
+        return answers.pop(0)
+
+    monkeypatch.setattr(redis.Redis, "execute_command", with_slow_disk)
+    assert shell(f"send sms {PHONE} --id later --body x --at 2030-03-01T09:00Z").code == 0
+    assert answers == []
+
+
 def test_without_a_file_of_its_own_redis_keeps_nothing(
     shell: Shell, schedules: Schedules, servers: Servers
 ) -> None:

@@ -29,7 +29,7 @@ from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labe
 from notify.batches.engine import TEMPORARY, Options, run
 from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
 from notify.batches.replay_rules import (
-    LeftOut,
+    LeftOutReason,
     LetterVerdict,
     ReplayRequest,
     decide_replay,
@@ -52,10 +52,10 @@ from notify.limits import Limits
 _PAGE: Final = 500
 # Why the ledger refused to open a generation, by the state that it found.
 _REFUSALS: Final = {
-    "sent": LeftOut.DELIVERED,
-    "conflict": LeftOut.CONFLICT,
-    "dead": LeftOut.SUPERSEDED,
-    "unknown": LeftOut.SUPERSEDED,
+    "sent": LeftOutReason.DELIVERED,
+    "conflict": LeftOutReason.CONFLICT,
+    "dead": LeftOutReason.SUPERSEDED,
+    "unknown": LeftOutReason.SUPERSEDED,
 }
 
 
@@ -71,11 +71,11 @@ class ReplayPlan:
     """Ready letters that get a new ``expires_at``."""
     reasons: Counter[str] = field(default_factory=Counter)
     channels: Counter[str] = field(default_factory=Counter)
-    left_out: Counter[LeftOut] = field(default_factory=Counter)
+    left_out: Counter[LeftOutReason] = field(default_factory=Counter)
     others: Counter[str] = field(default_factory=Counter)
     """Letters that also wait in other replays, by replay."""
     loads: dict[str, ChannelLoad] = field(default_factory=dict)
-    verdicts: dict[int, tuple[str, LeftOut | None, str]] = field(default_factory=dict)
+    verdicts: dict[int, tuple[str, LeftOutReason | None, str]] = field(default_factory=dict)
     """For letters selected by number: the id, why it is left out, and the explanation."""
     edits: Mapping[str, Any] = field(default_factory=dict)
     seconds: float | None = None
@@ -84,7 +84,7 @@ class ReplayPlan:
     def add(self, verdict: LetterVerdict, seen: DuplicateDetector, *, named: bool) -> None:
         letter, left_out, note = verdict.facts.row.letter, verdict.left_out, verdict.note
         if left_out is None and seen.is_duplicate(f"id {letter.id}"):
-            left_out, note = LeftOut.SAME_ID, LeftOut.SAME_ID.explanation
+            left_out, note = LeftOutReason.SAME_ID, LeftOutReason.SAME_ID.explanation
         self.matching += 1
         if named:
             self.verdicts[verdict.facts.row.seq] = (letter.id or "", left_out, note)
@@ -103,8 +103,9 @@ class ReplayPlan:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReplayProgress:
-    """``results`` counts a replay's letters by result: ``sent``, ``failed``, a ``LeftOut``, or ""
-    for those that wait. ``others`` counts those that another replay had taken, by its name."""
+    """``results`` counts a replay's letters by result: ``sent``, ``failed``, a ``LeftOutReason``,
+    or "" for those that wait. ``others`` counts those that another replay had taken, by its
+    name."""
 
     batch: Batch
     results: Mapping[str, int]
@@ -231,7 +232,7 @@ class Replays:
                 if isinstance(result.error, TEMPORARY):
                     raise result.error
         self.batches.end_replay(
-            name, left_out=LeftOut.CANCELLED, note=LeftOut.CANCELLED.explanation
+            name, left_out=LeftOutReason.CANCELLED, note=LeftOutReason.CANCELLED.explanation
         )
 
     def result(self, name: str) -> ReplayProgress:
@@ -315,7 +316,7 @@ class Replays:
             lost = each.known is None and not ledger_would_remember(
                 stored, intact_since=intact_since, retention=retention, now=now
             )
-            left_out = LeftOut.FORGOTTEN if lost and not request.unknown else None
+            left_out = LeftOutReason.FORGOTTEN if lost and not request.unknown else None
             note = left_out.explanation if left_out else ""
             verdicts.append(LetterVerdict(facts=each, left_out=left_out, note=note, lost=lost))
         return verdicts
@@ -341,7 +342,7 @@ class Replays:
         results: dict[int, ReplayLetter] = {}
         errors: dict[int, NotifyError] = {}
 
-        def leave_out(number: int, reason: LeftOut, note: str = "", **more: Any) -> None:
+        def leave_out(number: int, reason: LeftOutReason, note: str = "", **more: Any) -> None:
             """Without a generation, another replay may take it."""
             changes = {"generation": None, "other": None, "note": note or reason.explanation} | more
             results[number] = replace(letters[number], result=str(reason), **changes)
@@ -354,7 +355,7 @@ class Replays:
         waiting = [letter for letter in window if letter.result in (None, FAILED)]
         for letter in waiting:
             if letter.dead_seq not in archived:
-                leave_out(letter.number, LeftOut.PURGED)
+                leave_out(letter.number, LeftOutReason.PURGED)
         waiting = [letter for letter in waiting if letter.number not in results]
         dead = [archived[letter.dead_seq] for letter in waiting]
         ready: dict[int, LetterVerdict] = {}
@@ -367,7 +368,7 @@ class Replays:
                     letter.number, verdict.left_out, verdict.note, other=verdict.other, **more
                 )
             elif ending and not opened:
-                leave_out(letter.number, LeftOut.CANCELLED)
+                leave_out(letter.number, LeftOutReason.CANCELLED)
             else:
                 ready[letter.number] = verdict
 
@@ -394,10 +395,10 @@ class Replays:
                     digest=verdict.facts.digest,
                 )
             elif answer.other == name:
-                leave_out(number, LeftOut.SAME_ID)
+                leave_out(number, LeftOutReason.SAME_ID)
             else:
-                note = f"{LeftOut.TAKEN.explanation}, {answer.other}"
-                leave_out(number, LeftOut.TAKEN, note, other=answer.other)
+                note = f"{LeftOutReason.TAKEN.explanation}, {answer.other}"
+                leave_out(number, LeftOutReason.TAKEN, note, other=answer.other)
 
         # 2. Open their generations in the ledger.
         outgoing: list[Outgoing] = []
@@ -411,7 +412,7 @@ class Replays:
                 # An earlier run published it, and a worker has received it.
                 sent(number, generation)
             else:
-                leave_out(number, _REFUSALS.get(record.state, LeftOut.ON_ITS_WAY))
+                leave_out(number, _REFUSALS.get(record.state, LeftOutReason.ON_ITS_WAY))
 
         # 3. Publish them, and wait for the confirms.
         for published in self.publisher.publish_many(outgoing, window=len(outgoing) + 1):

@@ -35,7 +35,7 @@ _CLOCK_TOLERANCE: Final = timedelta(seconds=5)
 _PAGING_FIELDS: Final = ("begin", "limit", "offset", "after", "oldest")
 
 
-class LeftOut(StrEnum):
+class LeftOutReason(StrEnum):
     """Why a letter is not sent again, with an ``explanation`` for people."""
 
     explanation: str
@@ -332,7 +332,7 @@ class LetterVerdict:
     """
 
     facts: LetterFacts
-    left_out: LeftOut | None = None
+    left_out: LeftOutReason | None = None
     note: str = ""
     other: str | None = None
     lost: bool = False
@@ -377,61 +377,61 @@ def decide_replay(
     if left_out is None:
         return LetterVerdict(facts=facts)
     other, note = facts.later.batch if facts.later else None, left_out.explanation
-    if left_out is LeftOut.TAKEN and other == replay:
+    if left_out is LeftOutReason.TAKEN and other == replay:
         return LetterVerdict(
-            facts=facts, left_out=LeftOut.SAME_ID, note=LeftOut.SAME_ID.explanation
+            facts=facts, left_out=LeftOutReason.SAME_ID, note=LeftOutReason.SAME_ID.explanation
         )
-    if left_out is LeftOut.SUPPRESSED and facts.block is not None:
+    if left_out is LeftOutReason.SUPPRESSED and facts.block is not None:
         note = f"it would be archived again as {facts.block.reason} ({facts.block.detail})"
-    elif left_out is LeftOut.INVALID:
+    elif left_out is LeftOutReason.INVALID:
         note = f"{note}: {facts.problem}"
     elif other:
-        note = f"{note}, {other}" if left_out is LeftOut.TAKEN else f"{note}, by {other}"
+        note = f"{note}, {other}" if left_out is LeftOutReason.TAKEN else f"{note}, by {other}"
     return LetterVerdict(facts=facts, left_out=left_out, note=note, other=other)
 
 
 def _reason_to_leave_out(
     facts: LetterFacts, request: ReplayRequest, now: datetime
-) -> LeftOut | None:
+) -> LeftOutReason | None:
     """The first rule that keeps the letter from being sent; None if there is none."""
     letter, known, later = facts.row.letter, facts.known, facts.later
     if letter.id is None or letter.notification is None:
-        return LeftOut.NOT_PARSED
+        return LeftOutReason.NOT_PARSED
     if not facts.configured:
-        return LeftOut.NO_CHANNEL
+        return LeftOutReason.NO_CHANNEL
     if facts.notification is None:
-        return LeftOut.INVALID
+        return LeftOutReason.INVALID
     other_content = known is not None and facts.digest not in known.digests
     if letter.reason == Reason.CONFLICT or (
         known is not None and other_content and known.generation <= facts.generation
     ):
-        return LeftOut.CONFLICT
+        return LeftOutReason.CONFLICT
     if later is not None and later.result is None:
-        return LeftOut.TAKEN
+        return LeftOutReason.TAKEN
     if known is not None and known.state == "sent":
-        return LeftOut.DELIVERED
+        return LeftOutReason.DELIVERED
     if facts.on_its_way:
-        return LeftOut.ON_ITS_WAY
+        return LeftOutReason.ON_ITS_WAY
     died = known is not None and known.state in ("dead", "unknown")
     if facts.latest > facts.generation or (
         known is not None and died and known.generation > facts.generation
     ):
-        return LeftOut.SUPERSEDED
+        return LeftOutReason.SUPERSEDED
     if letter.reason == Reason.CANCELLED and not request.takes_cancelled:
-        return LeftOut.UNWANTED
+        return LeftOutReason.UNWANTED
     if facts.forgotten and not request.unknown:
-        return LeftOut.FORGOTTEN
+        return LeftOutReason.FORGOTTEN
     if facts.doubtful and not request.unknown:
-        return LeftOut.UNKNOWN
+        return LeftOutReason.UNKNOWN
     if facts.notification.expired(now):
-        return LeftOut.EXPIRED
+        return LeftOutReason.EXPIRED
     if facts.block is not None:
-        return LeftOut.SUPPRESSED
+        return LeftOutReason.SUPPRESSED
     if not facts.provider_accepts:
-        return LeftOut.NO_PROVIDER
+        return LeftOutReason.NO_PROVIDER
     if request.most_generations is not None and facts.generation > request.most_generations:
-        return LeftOut.TOO_OFTEN
-    return LeftOut.PROVIDER_DOWN if facts.provider_down else None
+        return LeftOutReason.TOO_OFTEN
+    return LeftOutReason.PROVIDER_DOWN if facts.provider_down else None
 
 
 def ledger_would_remember(

@@ -22,7 +22,7 @@ from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Filter, Purg
 from notify.archive.retention import plans
 from notify.batches.batch import CANCELLED
 from notify.batches.replay import ReplayPlan, ReplayProgress, Replays, open_replays
-from notify.batches.replay_rules import OWN, LeftOut, ReplayEdits, ReplayRequest
+from notify.batches.replay_rules import OWN, LeftOutReason, ReplayEdits, ReplayRequest
 from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.cli.context import (
     PARTLY,
@@ -599,7 +599,7 @@ def _plan_lines(plan: ReplayPlan, request: ReplayRequest) -> Iterator[str]:
 
 
 def _left_out_lines(counts: Iterable[tuple[str, int]]) -> list[str]:
-    explanations = {str(each): each.explanation for each in LeftOut}
+    explanations = {str(each): each.explanation for each in LeftOutReason}
     return [f"  left out: {number}, {reason}: {explanations[reason]}" for reason, number in counts]
 
 

@@ -64,7 +64,7 @@ def die(
     return from_envelope(envelope, reason, "", attempts, datetime.now(UTC))
 
 
-def bury(
+def dead_letter(
     deployment: Deployment,
     *notifications: Notification,
     reason: Reason = Reason.RETRIES_EXHAUSTED,

@@ -185,5 +185,5 @@ def test_any_text_is_read_or_refused_in_one_way(text: str) -> None:
 @given(st.text(min_size=8).map(lambda text: f"§{text}"))
 def test_no_cell_is_quoted_in_an_error(text: str) -> None:
     cell = text.replace('"', '""')
-    said = problem(HEAD + f'sms,"{cell}",Hello\n')
-    assert text not in said
+    message = problem(HEAD + f'sms,"{cell}",Hello\n')
+    assert text not in message

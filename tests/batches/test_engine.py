@@ -220,8 +220,8 @@ def test_an_archive_that_is_away_for_a_while_is_waited_for(url: str) -> None:
                 raise StoreUnavailable("away")
             return super().save(*arguments)  # type: ignore[arg-type]
 
-        def leave(self, batch: Batch, state: str = "") -> bool:
-            if not super().leave(batch, state):
+        def release(self, batch: Batch, state: str = "") -> bool:
+            if not super().release(batch, state):
                 return False
             raise StoreUnavailable("gone before it answered")
 

@@ -83,14 +83,14 @@ def on_a_terminal(directory: Path, answer: str, *arguments: str) -> tuple[int, s
     )
     os.close(theirs)
     os.write(ours, f"{answer}\n".encode())
-    said = b""
+    output = b""
     try:
         while chunk := os.read(ours, 4096):
-            said += chunk
+            output += chunk
     except OSError:  # the other end is closed
         pass
     os.close(ours)
-    return process.wait(30), said.decode().replace("\r", "")
+    return process.wait(30), output.decode().replace("\r", "")
 
 
 def test_numbers_are_shown_as_they_are_read_the_most_changed_first(tmp_path: Path) -> None:
@@ -100,9 +100,11 @@ def test_numbers_are_shown_as_they_are_read_the_most_changed_first(tmp_path: Pat
     numbers = ["+491701234501"] * 9 + ["0170 1234502"] * 9 + ["+49 170 1234503"] * 9
     numbers += ["1701234504.0", "\u202a+49 (0)170 1234505\u202c"]
     path.write_text("channel,recipient,body\n" + "".join(f"sms,{n},x\n" for n in numbers))
-    exited, said = on_a_terminal(tmp_path, "n", "send", "--file", str(path))
+    exited, output = on_a_terminal(tmp_path, "n", "send", "--file", str(path))
     assert exited == 1
-    _, _, shown = said.partition("20 phone numbers were read like this, the most changed first:\n")
+    _, _, shown = output.partition(
+        "20 phone numbers were read like this, the most changed first:\n"
+    )
     assert shown.splitlines()[:5] == [
         "  line 29: 1701234504.0 is +491701234504",
         "  line 30: +49 (0)170 1234505 is +491701234505",
@@ -120,10 +122,10 @@ def test_what_would_be_sent_is_shown_and_confirmed(tmp_path: Path, answer: str, 
     row = f"sms,+491701234567,{'x' * 200}\n"
     path.write_text("channel,recipient,body\n" + row * 30)
     command = ("send", "--file", str(path), "--rate", "2/s")
-    exited, said = on_a_terminal(tmp_path, answer, *command)
-    assert "sms: 30 notifications, 60 segments; about 3 min\n" in said
-    assert "29 rows name a recipient that an earlier row names: each is sent\n" in said
-    assert "publishing at 2 rows a second: about 15 s\n" in said
-    assert "Publish? [y/N]" in said
-    assert ("nothing was published" in said) == (answer != "y")
+    exited, output = on_a_terminal(tmp_path, answer, *command)
+    assert "sms: 30 notifications, 60 segments; about 3 min\n" in output
+    assert "29 rows name a recipient that an earlier row names: each is sent\n" in output
+    assert "publishing at 2 rows a second: about 15 s\n" in output
+    assert "Publish? [y/N]" in output
+    assert ("nothing was published" in output) == (answer != "y")
     assert exited == code

@@ -14,7 +14,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, UsageError
 from notify.testing.sandbox import Answer
-from tests.batches.letters import bury, text
+from tests.batches.letters import dead_letter, text
 from tests.cli.conftest import Ran, shell
 from tests.deployment import PROVIDERS, Deployment, sms
 from tests.waiting import eventually
@@ -32,7 +32,7 @@ def order(replays: Replays, id: str, **edits: str) -> ReplayRequest:
 
 
 def test_a_corrected_text_is_the_new_truth(deployment: Deployment, replays: Replays) -> None:
-    bury(deployment, text(1), reason=Reason.REFUSED)
+    dead_letter(deployment, text(1), reason=Reason.REFUSED)
     given = order(replays, "n-1", recipient="0170 9999999", body="Corrected")
     with pytest.raises(InvalidNotification, match=r"recipient: .*no default region"):
         replays.plan(given)
@@ -66,7 +66,7 @@ def test_the_story_tells_of_it(
     deployment: Deployment, replays: Replays, shell: Callable[..., Ran]
 ) -> None:
     deployment.sandbox.script(NEW, Answer(status=400))
-    bury(deployment, text(1), reason=Reason.REFUSED)
+    dead_letter(deployment, text(1), reason=Reason.REFUSED)
     replayed = shell("dead", "replay", "n-1", "--new-recipient", NEW, "--yes", "--json")
     assert replayed.code == 0
     facts = json.loads(replayed.out)
@@ -74,11 +74,11 @@ def test_the_story_tells_of_it(
     deployment.worker()
     deployment.archiver()
     eventually(lambda: len(replays.archive.get("n-1")) == 2, "the second death")
-    told = shell("dead", "show", "n-1").out
-    assert f"{facts['name']}, with another recipient (+49***01 -> +49***99)" in told
-    assert f"sent again by {facts['name']}" in told
-    assert "since then: dead again" in told
-    assert NEW not in told
+    output = shell("dead", "show", "n-1").out
+    assert f"{facts['name']}, with another recipient (+49***01 -> +49***99)" in output
+    assert f"sent again by {facts['name']}" in output
+    assert "since then: dead again" in output
+    assert NEW not in output
     deployment.sandbox.script(NEW)
     again = shell("dead", "replay", "n-1", "--yes")
     assert again.code == 0, again
@@ -87,7 +87,7 @@ def test_the_story_tells_of_it(
 
 
 @pytest.mark.parametrize(
-    ("edits", "said"),
+    ("edits", "message"),
     [
         ({"body": "x" * 5000}, "body: needs"),
         ({"body": ""}, "body: is required for sms"),
@@ -96,11 +96,11 @@ def test_the_story_tells_of_it(
     ],
 )
 def test_a_change_is_checked_like_a_new_notification(
-    edits: dict[str, str], said: str, deployment: Deployment, replays: Replays
+    edits: dict[str, str], message: str, deployment: Deployment, replays: Replays
 ) -> None:
-    bury(deployment, text(1))
+    dead_letter(deployment, text(1))
     for act in (replays.plan, replays.run):
-        with pytest.raises(UsageError, match=said):
+        with pytest.raises(UsageError, match=message):
             act(order(replays, "n-1", **edits))
     assert replays.batches.latest(1, replays=True) == []
     assert deployment.ready() == 0
@@ -113,7 +113,7 @@ def test_mails_and_webhooks(deployment: Deployment, replays: Replays) -> None:
     mail = Notification(
         channel="email", recipient="a@example.com", id="m-1", subject="S", body="B", html="<p>B"
     )
-    bury(deployment, hook, mail)
+    dead_letter(deployment, hook, mail)
     with pytest.raises(InvalidNotification, match="body: must be JSON"):
         replays.plan(order(replays, "h-1", body="not JSON"))
     plan = replays.plan(order(replays, "h-1", body='{"a": 23}'))
@@ -131,11 +131,11 @@ def test_what_dies_at_the_last_moment_is_not_changed_with_it(
     deployment: Deployment, replays: Replays, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A correction is of the one letter that was looked at."""
-    bury(deployment, text(1))
+    dead_letter(deployment, text(1))
     begin = replays.batches.begin
 
     def late(*arguments: Any) -> None:
-        bury(deployment, text(2))
+        dead_letter(deployment, text(2))
         begin(*arguments)
 
     monkeypatch.setattr(replays.batches, "begin", late)
@@ -149,9 +149,9 @@ def test_what_dies_at_the_last_moment_is_not_changed_with_it(
 def test_another_provider_first(deploy: Callable[..., Deployment]) -> None:
     second = PROVIDERS["sms"].replace('"texts"', '"second"')
     deployment = deploy(providers={"sms": PROVIDERS["sms"] + second})
-    bury(deployment, text(1), sms(id="n-2"))
+    dead_letter(deployment, text(1), sms(id="n-2"))
     mail = Notification(channel="email", recipient="a@example.com", id="m-1", subject="S", body="B")
-    bury(deployment, mail)
+    dead_letter(deployment, mail)
     with open_replays(deployment.settings) as replays:
         done = replays.run(
             ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(provider="second"))

@@ -14,7 +14,7 @@ from notify.batches.replay_rules import ReplayRequest
 from notify.testing.sandbox import Answer
 from tests.batches import rig
 from tests.batches.killable import KillSwitch, killable
-from tests.batches.letters import bury, text
+from tests.batches.letters import dead_letter, text
 from tests.batches.rig import Killed
 from tests.deployment import Deployment
 from tests.waiting import eventually
@@ -37,10 +37,10 @@ def order(number: int, **values: Any) -> ReplayRequest:
     return ReplayRequest(wanted=Filter(), actor="ann", name=f"run-{number}", **values)
 
 
-def bury_some(deployment: Deployment, number: int) -> set[str]:
+def dead_letter_some(deployment: Deployment, number: int) -> set[str]:
     """The ids of letters that are of this number only."""
     notifications = [text(100 * number + n) for n in range(COUNT)]
-    bury(deployment, *notifications)
+    dead_letter(deployment, *notifications)
     return {each.id for each in notifications}
 
 
@@ -60,7 +60,7 @@ def check_each_once(deployment: Deployment, ids: set[str]) -> None:
 def test_it_goes_on_with_the_same_command(deployment: Deployment, replays: Replays) -> None:
     ids: set[str] = set()
     for number, (step, nth) in enumerate(MOMENTS, 1):
-        ids |= bury_some(deployment, number)
+        ids |= dead_letter_some(deployment, number)
         kill(replays, number, step, nth)
         assert replays.batches.get(f"run-{number}").state == RUNNING
         done = replays.run(order(number), options=OPTIONS)
@@ -71,7 +71,7 @@ def test_it_goes_on_with_the_same_command(deployment: Deployment, replays: Repla
 
 
 def test_it_is_killed_again_and_again(deployment: Deployment, replays: Replays) -> None:
-    ids = bury_some(deployment, 1)
+    ids = dead_letter_some(deployment, 1)
     for step in STEPS * 2:
         kill(replays, 1, step, 1)
     assert dict(replays.resume("run-1", options=OPTIONS).results) == {"sent": COUNT}
@@ -80,7 +80,7 @@ def test_it_is_killed_again_and_again(deployment: Deployment, replays: Replays) 
 
 def test_workers_send_while_it_is_dead(deployment: Deployment, replays: Replays) -> None:
     """What was published before the kill is delivered, or dead again, when it goes on."""
-    ids = bury_some(deployment, 1)
+    ids = dead_letter_some(deployment, 1)
     refused = text(101)
     deployment.sandbox.script(refused.recipient, Answer(status=400))
     kill(replays, 1, "confirm", 4)
@@ -100,7 +100,7 @@ def test_one_that_was_killed_is_cancelled(deployment: Deployment, replays: Repla
     ids: set[str] = set()
     for number, (step, nth) in enumerate(MOMENTS, 1):
         name = f"run-{number}"
-        ids |= bury_some(deployment, number)
+        ids |= dead_letter_some(deployment, number)
         kill(replays, number, step, nth)
         if replays.archive.count(Filter(state="open")):
             other = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
@@ -131,7 +131,7 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
     ending: str, deployment: Deployment, replays: Replays
 ) -> None:
     """It was published, or not quite, and nobody can tell that any more."""
-    ids = bury_some(deployment, 1)
+    ids = dead_letter_some(deployment, 1)
     kill(replays, 1, "confirm", 4)
     doubtful = {each.id for each in replays.batches.open_letters("run-1")}
     held = len(doubtful)
@@ -156,7 +156,7 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
 
 def test_what_the_ledger_has_never_known_is_sent(deployment: Deployment, replays: Replays) -> None:
     """It was taken, and was forgotten before that: nothing of its generation was published."""
-    ids = bury_some(deployment, 1)
+    ids = dead_letter_some(deployment, 1)
     server, prefix = deployment.ledger._redis.client, deployment.prefix
     server.delete(*(f"{prefix}:n:{id}" for id in ids))
     server.hset(f"{prefix}:marker", "born", 1)

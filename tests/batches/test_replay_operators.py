@@ -14,7 +14,7 @@ from notify.batches.replay_rules import ReplayRequest
 from notify.batches.store import ReplayLetter
 from notify.core.outcomes import Reason
 from tests.amqpclient import connect, drop
-from tests.batches.letters import bury, text
+from tests.batches.letters import dead_letter, text
 from tests.cli.conftest import Ran, shell, shell_of
 from tests.deployment import Deployment, Process
 from tests.waiting import eventually
@@ -71,7 +71,7 @@ def test_killed_twice_and_started_again_with_the_same_command(
     named: tuple[str, ...],
 ) -> None:
     shell = shell_of(archived, monkeypatch, capsys)
-    bury(archived, *(text(n) for n in range(COUNT)))
+    dead_letter(archived, *(text(n) for n in range(COUNT)))
     command = ("dead", "replay", "--since", "6h", "--rate", "90", *named, "--yes", "--json")
     with open_replays(archived.settings) as replays:
         for count in (10, 40):
@@ -95,7 +95,7 @@ def test_two_operators_at_once_send_each_once(
     archived: Deployment, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Of the same archive, by two filters that find the same."""
-    bury(archived, *(text(n) for n in range(COUNT)))
+    dead_letter(archived, *(text(n) for n in range(COUNT)))
     filters = {"a": Filter(channel="sms"), "b": Filter(reason="retries_exhausted")}
     with open_replays(archived.settings) as replays:
         for name, wanted in filters.items():
@@ -119,7 +119,7 @@ def test_two_operators_at_once_send_each_once(
 def test_paused_from_another_shell_and_resumed(
     deployment: Deployment, replays: Replays, shell: Callable[..., Ran]
 ) -> None:
-    bury(deployment, *(text(n) for n in range(COUNT)))
+    dead_letter(deployment, *(text(n) for n in range(COUNT)))
     command = ("dead", "replay", "--all", "--rate", "20", "--name", "slow", "--yes")
     process = deployment.start(*command)
     until_sent(replays, process, "slow", 5)
@@ -163,14 +163,14 @@ def test_cancelled_while_another_host_may_run_it(
 ) -> None:
     """What that has in hand is its, until it is known to be gone."""
     monkeypatch.setattr(cancelling, "_STOP_TIMEOUT", 0.1)
-    bury(deployment, text(1), text(2))
+    dead_letter(deployment, text(1), text(2))
     replays.begin(ReplayRequest(wanted=Filter(), actor="ann", name="far"))
     owner = json.dumps({"host": "far", "pid": 1, "machine": "another"})
     replays.batches.take("far", owner, 0)
     wish = ReplayLetter(batch="far", number=1, dead_seq=1, id="n-1", generation=2)
     replays.batches.take_letters([wish])
-    said = shell("batch", "cancel", "far")
-    assert (said.code, "repeat this in a minute" in said.out) == (0, True)
+    cancelled = shell("batch", "cancel", "far")
+    assert (cancelled.code, "repeat this in a minute" in cancelled.out) == (0, True)
     assert replays.batches.results("far") == {"": 2}
     replays.batches.release(Batch(name="far", owner=owner))
     assert shell("batch", "cancel", "far").out == "far: cancelled\n"
@@ -180,8 +180,8 @@ def test_cancelled_while_another_host_may_run_it(
 
 
 def test_what_is_shown(deployment: Deployment, shell: Callable[..., Ran]) -> None:
-    bury(deployment, text(1), text(2))
-    bury(deployment, text(3), reason=Reason.UNKNOWN_OUTCOME)
+    dead_letter(deployment, text(1), text(2))
+    dead_letter(deployment, text(3), reason=Reason.UNKNOWN_OUTCOME)
     phone = text(1).recipient
     dry = shell("dead", "replay", "--all", "--rate", "2")
     assert dry.code == 5
@@ -217,7 +217,7 @@ def test_what_is_shown(deployment: Deployment, shell: Callable[..., Ran]) -> Non
 
 
 def test_urgent_and_own_priorities(deployment: Deployment, shell: Callable[..., Ran]) -> None:
-    bury(deployment, text(1, priority="urgent"), text(2), text(3, priority="urgent"))
+    dead_letter(deployment, text(1, priority="urgent"), text(2), text(3, priority="urgent"))
     assert shell("dead", "replay", "n-1", "--yes").code == 0
     assert deployment.ready("sms", "normal") == 1
     assert shell("dead", "replay", "n-2", "--priority", "urgent", "--yes").code == 0
@@ -228,7 +228,7 @@ def test_urgent_and_own_priorities(deployment: Deployment, shell: Callable[..., 
 def test_nothing_of_the_broker_travels_back(
     deployment: Deployment, replays: Replays, shell: Callable[..., Ran]
 ) -> None:
-    bury(deployment, text(1))
+    dead_letter(deployment, text(1))
     (row,) = replays.archive.get("n-1")
     deaths = {"x-death": [{"queue": "q", "count": 3}], "x-first-death-queue": "q"}
     replays.archive.add([row.letter.evolve(id="n-2", headers=deaths)])

@@ -21,7 +21,7 @@ from notify.errors import (
     Unconfirmed,
     Unroutable,
 )
-from tests.batches.letters import bury, text
+from tests.batches.letters import dead_letter, text
 from tests.deployment import Deployment
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -78,11 +78,11 @@ class Refusing(Publisher):
             yield Result(key=result.key, error=self._error()) if failed else result
 
 
-def bury_some(deployment: Deployment) -> list[str]:
+def dead_letter_some(deployment: Deployment) -> list[str]:
     """The ids of letters that there were not before."""
     first = deployment.store.count(Filter())
     notifications = [text(n) for n in range(first, first + COUNT)]
-    bury(deployment, *notifications)
+    dead_letter(deployment, *notifications)
     return [each.id for each in notifications]
 
 
@@ -111,7 +111,7 @@ PARTS: Sequence[tuple[str, str, type[NotifyError]]] = (
 
 def test_it_waits_until_it_is_over(deployment: Deployment, replays: Replays) -> None:
     for part, method, error in PARTS:
-        ids = bury_some(deployment)
+        ids = dead_letter_some(deployment)
         away = flaky(replays, part, method, error, range(2, 4))
         done = away.run(replace(ORDER, name=f"{part}-{method}"), options=OPTIONS)
         assert dict(done.results) == {"sent": len(ids)}, (part, method)
@@ -120,7 +120,7 @@ def test_it_waits_until_it_is_over(deployment: Deployment, replays: Replays) -> 
 
 def test_redis_is_away_from_the_beginning(deployment: Deployment, replays: Replays) -> None:
     """Whoever started it is told at once, and nothing has happened."""
-    bury(deployment, *(text(n) for n in range(COUNT)))
+    dead_letter(deployment, *(text(n) for n in range(COUNT)))
     away = flaky(replays, "ledger", "known", LedgerUnavailable, range(1, 100))
     with pytest.raises(LedgerUnavailable):
         away.run(ORDER, options=OPTIONS)
@@ -131,7 +131,7 @@ def test_redis_is_away_from_the_beginning(deployment: Deployment, replays: Repla
 def test_what_is_not_confirmed_goes_again(deployment: Deployment, replays: Replays) -> None:
     """It may be in the queue all the same: the second copy has the same generation."""
     for name, error in (("full", QueueFull), ("late", Unconfirmed)):
-        ids = bury_some(deployment)
+        ids = dead_letter_some(deployment)
         failing = replace(replays, publisher=Refusing(replays.publisher, error, range(3, 8)))
         done = failing.run(replace(ORDER, name=name), options=OPTIONS)
         assert dict(done.results) == {"sent": len(ids)}, name
@@ -141,7 +141,7 @@ def test_what_is_not_confirmed_goes_again(deployment: Deployment, replays: Repla
 def test_the_archive_is_away_when_results_are_noted(
     deployment: Deployment, replays: Replays
 ) -> None:
-    bury(deployment, *(text(n) for n in range(COUNT)))
+    dead_letter(deployment, *(text(n) for n in range(COUNT)))
     locked = flaky(replays, "batches", "record_results", StoreUnavailable, range(2, 100))
     with pytest.raises(StoreUnavailable):
         locked.run(ORDER, options=Options(window=4, patience=0.1))
@@ -154,7 +154,7 @@ def test_the_archive_is_away_when_results_are_noted(
 def test_what_no_queue_takes_is_said_and_can_go_again(
     deployment: Deployment, replays: Replays
 ) -> None:
-    bury(deployment, *(text(n) for n in range(COUNT)))
+    dead_letter(deployment, *(text(n) for n in range(COUNT)))
     failing = replace(replays, publisher=Refusing(replays.publisher, Unroutable, range(3, 5)))
     done = failing.run(ORDER, options=OPTIONS)
     assert dict(done.results) == {"sent": COUNT - 2, "failed": 2}

@@ -9,11 +9,11 @@ from notify.archive import Filter, Purge
 from notify.batches import Batch
 from notify.batches.batch import PUBLISHED
 from notify.batches.replay import Replays
-from notify.batches.replay_rules import LeftOut, ReplayEdits, ReplayRequest
+from notify.batches.replay_rules import LeftOutReason, ReplayEdits, ReplayRequest
 from notify.core.outcomes import Reason
 from notify.delivery import provision
 from notify.errors import NotFound, UsageError
-from tests.batches.letters import bury, deliver, text
+from tests.batches.letters import dead_letter, deliver, text
 from tests.deployment import Deployment
 from tests.waiting import eventually
 
@@ -31,8 +31,8 @@ def suppress(deployment: Deployment, recipient: str) -> None:
 
 
 def test_what_a_filter_finds_is_sent_again(deployment: Deployment, replays: Replays) -> None:
-    bury(deployment, *(text(n) for n in range(5)))
-    bury(deployment, text(7), reason=Reason.REFUSED)
+    dead_letter(deployment, *(text(n) for n in range(5)))
+    dead_letter(deployment, text(7), reason=Reason.REFUSED)
     order = ReplayRequest(wanted=Filter(reason="retries_exhausted"), actor="ann")
     plan = replays.plan(order)
     assert (plan.matching, plan.ready, plan.left_out) == (5, 5, {})
@@ -62,13 +62,18 @@ def test_what_must_not_be_sent_is_left_out_and_said(
     deployment: Deployment, replays: Replays
 ) -> None:
     late = text(3, expires_at=datetime.now(UTC) + timedelta(seconds=1))
-    bury(deployment, text(1), text(2), late, text(4), text(5))
-    bury(deployment, text(6), reason=Reason.UNKNOWN_OUTCOME)
-    bury(deployment, text(7), reason=Reason.POISON)
+    dead_letter(deployment, text(1), text(2), late, text(4), text(5))
+    dead_letter(deployment, text(6), reason=Reason.UNKNOWN_OUTCOME)
+    dead_letter(deployment, text(7), reason=Reason.POISON)
     deliver(deployment, text(1), generation=2)
     suppress(deployment, text(4).recipient)
     eventually(lambda: late.expired(datetime.now(UTC)), "the expiry")
-    expected = {LeftOut.DELIVERED: 1, LeftOut.EXPIRED: 1, LeftOut.SUPPRESSED: 1, LeftOut.UNKNOWN: 2}
+    expected = {
+        LeftOutReason.DELIVERED: 1,
+        LeftOutReason.EXPIRED: 1,
+        LeftOutReason.SUPPRESSED: 1,
+        LeftOutReason.UNKNOWN: 2,
+    }
 
     order = ReplayRequest(wanted=Filter(), actor="ann")
     plan = replays.plan(order)
@@ -76,7 +81,7 @@ def test_what_must_not_be_sent_is_left_out_and_said(
     done = replays.run(order)
     assert done.left_out == {str(why): number for why, number in expected.items()}
     assert (done.sent, done.batch.state) == (2, PUBLISHED)
-    assert results(replays, done.batch.name)["n-6"] == LeftOut.UNKNOWN
+    assert results(replays, done.batch.name)["n-6"] == LeftOutReason.UNKNOWN
 
     agreed = ReplayRequest(wanted=Filter(), actor="ann", unknown=True)
     plan = replays.plan(agreed)
@@ -87,7 +92,7 @@ def test_what_must_not_be_sent_is_left_out_and_said(
 
 def test_expired_ones_can_be_given_a_new_life(deployment: Deployment, replays: Replays) -> None:
     late = text(1, expires_at=datetime.now(UTC) + timedelta(milliseconds=200))
-    bury(deployment, late, text(2))
+    dead_letter(deployment, late, text(2))
     eventually(lambda: late.expired(datetime.now(UTC)), "the expiry")
     order = ReplayRequest(wanted=Filter(), actor="ann", edits=ReplayEdits(expires_in=3600.0))
     plan = replays.plan(order)
@@ -99,31 +104,31 @@ def test_expired_ones_can_be_given_a_new_life(deployment: Deployment, replays: R
 
 def test_two_letters_of_one_id_are_sent_once(deployment: Deployment, replays: Replays) -> None:
     """The first one died of one cause, and its other copy of another; or it died again."""
-    bury(deployment, text(1), text(2))
+    dead_letter(deployment, text(1), text(2))
     (row,) = replays.archive.get("n-1")
     replays.archive.add([row.letter.evolve(reason=Reason.DELIVERY_LIMIT)])
     replays.run(ReplayRequest(wanted=(replays.archive.get("n-2")[0].seq,), actor="ann"))
-    bury(deployment, text(2), generation=2)
+    dead_letter(deployment, text(2), generation=2)
     order = ReplayRequest(wanted=Filter(id=None), actor="ann")
-    assert replays.plan(order).left_out == {LeftOut.SAME_ID: 1}
+    assert replays.plan(order).left_out == {LeftOutReason.SAME_ID: 1}
     done = replays.run(order)
     assert (done.sent, done.left_out) == (2, {"same id": 1})
     numbers = tuple(row.seq for id in ("n-1", "n-2") for row in replays.archive.get(id))
     plan = replays.plan(ReplayRequest(wanted=numbers, actor="ann"))
-    assert (plan.ready, plan.left_out) == (0, {LeftOut.ON_ITS_WAY: 4})
+    assert (plan.ready, plan.left_out) == (0, {LeftOutReason.ON_ITS_WAY: 4})
 
 
 def test_what_was_replayed_and_is_forgotten_needs_consent(
     deployment: Deployment, replays: Replays
 ) -> None:
     """Nobody knows whether it arrived."""
-    bury(deployment, text(1))
+    dead_letter(deployment, text(1))
     everything = Filter(state="replayed")
     order = ReplayRequest(wanted=everything, actor="ann")
     assert replays.run(ReplayRequest(wanted=Filter(), actor="ann")).sent == 1
     deployment.ledger._redis.client.flushdb()
     deployment.ledger.mark()
-    assert replays.plan(order).left_out == {LeftOut.FORGOTTEN: 1}
+    assert replays.plan(order).left_out == {LeftOutReason.FORGOTTEN: 1}
     again = ReplayRequest(wanted=everything, actor="ann", unknown=True)
     assert replays.plan(again).doubtful == 1
     done = replays.run(again)
@@ -132,7 +137,7 @@ def test_what_was_replayed_and_is_forgotten_needs_consent(
 
 
 def test_a_conflict_is_never_sent(deployment: Deployment, replays: Replays) -> None:
-    bury(deployment, text(1))
+    dead_letter(deployment, text(1))
     (row,) = replays.archive.get("n-1")
     other = text(1).evolve(body="Something else")
     strange = row.letter.evolve(
@@ -144,21 +149,21 @@ def test_a_conflict_is_never_sent(deployment: Deployment, replays: Replays) -> N
 
 
 def test_at_most_so_many_the_oldest_first(deployment: Deployment, replays: Replays) -> None:
-    bury(deployment, *(text(n) for n in range(4)))
-    bury(deployment, text(9), generation=3)
+    dead_letter(deployment, *(text(n) for n in range(4)))
+    dead_letter(deployment, text(9), generation=3)
     order = ReplayRequest(wanted=Filter(), actor="ann", at_most=2)
     assert replays.plan(order).matching == 2
     done = replays.run(order)
     assert results(replays, done.batch.name) == {"n-0": "sent", "n-1": "sent"}
     assert done.batch.source["replay"]["wanted"] == {"state": "open", "at_most": 2}
     limited = ReplayRequest(wanted=Filter(), actor="ann", most_generations=2)
-    assert replays.plan(limited).left_out == {LeftOut.TOO_OFTEN: 1}
+    assert replays.plan(limited).left_out == {LeftOutReason.TOO_OFTEN: 1}
 
 
 def test_letters_that_come_later_are_not_sent(deployment: Deployment, replays: Replays) -> None:
-    bury(deployment, *(text(n) for n in range(3)))
+    dead_letter(deployment, *(text(n) for n in range(3)))
     name = replays.begin(ReplayRequest(wanted=Filter(), actor="ann"))
-    bury(deployment, text(7))
+    dead_letter(deployment, text(7))
     done = replays.resume(name)
     assert (done.batch.total, done.sent) == (3, 3)
     assert [row.letter.id for row in replays.archive.find(Filter(state="open"))] == ["n-7"]
@@ -167,13 +172,13 @@ def test_letters_that_come_later_are_not_sent(deployment: Deployment, replays: R
 def test_a_channel_that_is_gone_and_what_was_purged(
     deployment: Deployment, replays: Replays
 ) -> None:
-    bury(deployment, text(1), text(2))
+    dead_letter(deployment, text(1), text(2))
     (row,) = replays.archive.get("n-1")
     replays.archive.add([row.letter.evolve(id="n-8", channel="pager")])
     replays.archive.add([row.letter.evolve(id=None, notification=None, raw=b"?")])
     strange = {**(row.letter.notification or {}), "recipient": "nowhere"}
     replays.archive.add([row.letter.evolve(id="n-9", notification=strange)])
-    expected = {LeftOut.NO_CHANNEL: 1, LeftOut.NOT_PARSED: 1, LeftOut.INVALID: 1}
+    expected = {LeftOutReason.NO_CHANNEL: 1, LeftOutReason.NOT_PARSED: 1, LeftOutReason.INVALID: 1}
     assert replays.plan(ReplayRequest(wanted=Filter(), actor="ann")).left_out == expected
     done = replays.run(ReplayRequest(wanted=Filter(), actor="ann"))
     assert (done.sent, len(done.left_out)) == (2, 3)
@@ -183,7 +188,7 @@ def test_a_channel_that_is_gone_and_what_was_purged(
 
 
 def test_a_wrong_order_is_refused(replays: Replays, deployment: Deployment) -> None:
-    bury(deployment, text(1), text(2))
+    dead_letter(deployment, text(1), text(2))
     for edits, said in (
         (
             ReplayEdits(provider="nobody"),
@@ -202,7 +207,7 @@ def test_a_wrong_order_is_refused(replays: Replays, deployment: Deployment) -> N
 def test_an_interrupted_run_is_found_behind_many_others(
     deployment: Deployment, replays: Replays
 ) -> None:
-    bury(deployment, text(1))
+    dead_letter(deployment, text(1))
     order = ReplayRequest(wanted=Filter(), actor="ann")
     name = replays.begin(order)
     for number in range(101):
@@ -211,7 +216,7 @@ def test_an_interrupted_run_is_found_behind_many_others(
 
 
 def test_what_waits_for_its_turn_is_not_purged(deployment: Deployment, replays: Replays) -> None:
-    bury(deployment, text(1), text(2))
+    dead_letter(deployment, text(1), text(2))
     everything = Purge(wanted=Filter(), open_before=None, keep=0)
     replays.begin(
         ReplayRequest(wanted=(replays.archive.get("n-1")[0].seq,), actor="ann", name="mine")

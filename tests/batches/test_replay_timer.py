@@ -13,7 +13,7 @@ from notify.config import BreakerSettings
 from notify.core.outcomes import Reason
 from notify.delivery import provision
 from notify.limits import Account, Sample
-from tests.batches.letters import bury, text
+from tests.batches.letters import dead_letter, text
 from tests.cli.conftest import Ran, shell
 from tests.deployment import Deployment
 
@@ -41,9 +41,9 @@ def test_what_died_of_an_outage_once_the_provider_works(
     deployment: Deployment, shell: Callable[..., Ran]
 ) -> None:
     assert succeeds(shell(*command()).code), "nothing has died"
-    bury(deployment, text(1), text(2))
-    bury(deployment, text(3), reason=Reason.UNKNOWN_OUTCOME)
-    bury(deployment, text(4), generation=4)
+    dead_letter(deployment, text(1), text(2))
+    dead_letter(deployment, text(3), reason=Reason.UNKNOWN_OUTCOME)
+    dead_letter(deployment, text(4), generation=4)
     rules = BreakerSettings(minimum=1, open_for=3600.0, longest=3600.0)
     with closing(provision.limits(deployment.settings)) as limits:
         assert limits.report("sms", {"texts": Sample(failed=9)}, {"texts": rules})

@@ -37,9 +37,9 @@ def test_a_refused_notification_is_found_understood_and_sent_again(
     shown = shell("dead", "show", "4711")
     assert "+49***67" in shown.out
     assert "permanent" in shown.out
-    told = shell("status", "4711")
-    assert "not delivered; it is in the dead-letter archive" in told.out
-    for ran in (listed, shown, told, shell("dead", "show", "1", "--json")):
+    status = shell("status", "4711")
+    assert "not delivered; it is in the dead-letter archive" in status.out
+    for ran in (listed, shown, status, shell("dead", "show", "1", "--json")):
         assert ran.code == 0
         assert PHONE not in ran.out
         assert "271828" not in ran.out
@@ -86,8 +86,11 @@ def test_what_cannot_be_parsed_is_kept_raw_and_not_replayed(
     assert (table.code, table.err) == (0, "")
     replayed = shell("dead", "replay", "1", "--yes")
     assert (replayed.code, replayed.err) == (5, "")
-    said, name = replayed.out.splitlines()[0], "it could not be parsed, so there is nothing to send"
-    assert said == f"1 : {name}"
+    first_line, name = (
+        replayed.out.splitlines()[0],
+        "it could not be parsed, so there is nothing to send",
+    )
+    assert first_line == f"1 : {name}"
 
 
 def test_a_replay_of_several_says_what_became_of_each(deployment: Deployment) -> None:

@@ -119,7 +119,7 @@ def test_counts(store: Store, offline: Shell) -> None:
 
 
 def test_a_story_for_people(store: Store, offline: Shell) -> None:
-    told = offline("dead", "show", "mail").out
+    history = offline("dead", "show", "mail").out
     for part in (
         "Dead letter 2, open: email to a***@example.com, id mail",
         "template welcome",
@@ -135,17 +135,17 @@ def test_a_story_for_people(store: Store, offline: Shell) -> None:
         "in RabbitMQ: left queue notify.email.normal 2 times, rejected",
         "What to do: correct the recipient",
     ):
-        assert part in told
-    assert SECRET not in told
-    assert "=1+1" not in told
+        assert part in history
+    assert SECRET not in history
+    assert "=1+1" not in history
     assert SECRET in offline("dead", "show", "2", "--reveal").out
     assert [each.what for each in store.reveals(9)] == ["dead show 2"]
 
 
 def test_a_story_with_replays(store: Store, offline: Shell) -> None:
-    told = offline("dead", "show", "1").out
-    assert "replay by ann was sent again" in told
-    assert "What to do: nothing: it was sent again; notify status file-2f:17" in told
+    history = offline("dead", "show", "1").out
+    assert "replay by ann was sent again" in history
+    assert "What to do: nothing: it was sent again; notify status file-2f:17" in history
     (facts,) = json.loads(offline("dead", "show", "1", "--json").out)
     assert (facts["batch"], facts["replays"][0]["new_generation"]) == ("file-2f", 2)
     assert facts["attempts"][0]["means"]
@@ -153,10 +153,10 @@ def test_a_story_with_replays(store: Store, offline: Shell) -> None:
 
 
 def test_a_story_of_what_could_not_be_read(store: Store, offline: Shell) -> None:
-    told = offline("dead", "show", "4").out
-    assert "no attempt is known" in told
-    assert "to nobody known, id unknown" in told
-    assert "junk" not in told
+    history = offline("dead", "show", "4").out
+    assert "no attempt is known" in history
+    assert "to nobody known, id unknown" in history
+    assert "junk" not in history
     assert "junk" in offline("dead", "show", "4", "--reveal").out
 
 

@@ -32,17 +32,17 @@ def test_one_notification_from_the_shell_to_the_gateway(deployment: Deployment) 
 
     deployment.worker("sms", "urgent")
     assert [item.body for item in deployment.sandbox.wait_for(1, 20)] == ["您好 👋"]
-    told = eventually(lambda: _told(deployment, id), "delivered")
-    assert f"{id}: delivered\n" in told
-    assert "texts took it" in told
+    status = eventually(lambda: _status(deployment, id), "delivered")
+    assert f"{id}: delivered\n" in status
+    assert "texts took it" in status
     facts = json.loads(deployment.cli("status", id, "--json").stdout)
     assert facts["state"] == facts["ledger"]["state"] == "sent"
     assert facts["archive"] == []
 
 
-def _told(deployment: Deployment, id: str) -> str:
-    told = deployment.cli("status", id)
-    return told.stdout if told.returncode == 0 and "delivered" in told.stdout else ""
+def _status(deployment: Deployment, id: str) -> str:
+    status = deployment.cli("status", id)
+    return status.stdout if status.returncode == 0 and "delivered" in status.stdout else ""
 
 
 def test_the_other_channels_and_options(deployment: Deployment) -> None:

@@ -194,13 +194,13 @@ def test_a_master_that_would_go_on_when_its_sentinels_have_chosen_another() -> N
     replicas = {f"slave{n}": {"state": "online", "offset": 0} for n in range(2)}
     facts = replace(REDIS, info={**REDIS.info, **replicas}, sentinels=True)
 
-    def said(facts: redis_server.RedisFacts) -> str:
+    def message(facts: redis_server.RedisFacts) -> str:
         found = redis_server.check(facts)
         return next(each.message for each in found if each.check.name == "redis-replicas")
 
-    assert said(facts).startswith("min-replicas-to-write is 0")
+    assert message(facts).startswith("min-replicas-to-write is 0")
     safe = {**facts.info, "min_slaves_good_slaves": 2}
-    assert said(replace(facts, info=safe)) == "2 replicas online"
+    assert message(replace(facts, info=safe)) == "2 replicas online"
 
 
 def test_a_redis_that_anybody_can_reach() -> None:

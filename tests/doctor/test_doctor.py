@@ -26,9 +26,9 @@ def examined(ran: Ran) -> Found:
     order = ("fine", "note", "warning", "critical")
     found: Found = {}
     for each in json.loads(ran.out)["findings"]:
-        severity, said = found.get(each["check"], ("fine", []))
+        severity, messages = found.get(each["check"], ("fine", []))
         worse = max(severity, each["severity"], key=order.index)
-        found[each["check"]] = (worse, [*said, each["what"]])
+        found[each["check"]] = (worse, [*messages, each["what"]])
     return found
 
 
@@ -51,7 +51,9 @@ def test_a_deployment_with_all_its_processes(
     eventually(consumed, "a consumer on each queue", 30)
     ran = shell("doctor", "--json")
     found = examined(ran)
-    bad = {name: said for name, said in found.items() if said[0] in ("warning", "critical")}
+    bad = {
+        name: finding for name, finding in found.items() if finding[0] in ("warning", "critical")
+    }
     # Of the machine that the tests run on nothing is known.
     assert set(bad) <= {"redis-memory", "rabbitmq-room", "disk", "units", "rabbitmq-feature-flags"}
     known = {check.name for check in ALL_CHECKS}
@@ -93,8 +95,8 @@ def test_what_an_operator_broke(
         return found if found["rabbitmq-policies"][0] == "critical" else None
 
     found = eventually(seen, "the policy is in force", 30)
-    said = "queue notify.sms.urgent: a policy sets message-ttl=60000"
-    assert said in found["rabbitmq-policies"][1]
+    finding = "queue notify.sms.urgent: a policy sets message-ttl=60000"
+    assert finding in found["rabbitmq-policies"][1]
     assert found["redis-eviction"] == (
         "critical",
         ["maxmemory-policy is allkeys-lru, must be noeviction"],
@@ -121,9 +123,11 @@ def test_a_broken_configuration_is_a_finding(
 ) -> None:
     monkeypatch.setenv("NOTIFY_REDIS_URL", "nowhere")
     ran = offline("doctor", "--json")
-    severity, said = examined(ran)["config-valid"]
+    severity, messages = examined(ran)["config-valid"]
     assert (ran.code, severity) == (1, "critical")
-    assert said == ["NOTIFY_REDIS_URL: must be a URL with a host, starting with redis or rediss://"]
+    assert messages == [
+        "NOTIFY_REDIS_URL: must be a URL with a host, starting with redis or rediss://"
+    ]
 
 
 def test_a_directory_that_is_not_there(

@@ -25,10 +25,10 @@ Shell = Callable[..., Ran]
 @pytest.fixture
 def filled(deployment: Deployment) -> Deployment:
     """Two letters to them, one message that nobody could read, a suppression, two records."""
-    said = ATTEMPT | {"answer": f"{PHONE} is not allocated"}
+    attempt = ATTEMPT | {"answer": f"{PHONE} is not allocated"}
     deployment.store.add(
         [
-            dead("a", attempts=(said,)),
+            dead("a", attempts=(attempt,)),
             dead("b", reason=Reason.REFUSED),
             raw(b"to: 0049 151 12345678"),
             dead("other", recipient="+4917099999999", notification={"body": f"ask {PHONE}"}),
@@ -118,9 +118,9 @@ def test_who_opted_out_stays_so(filled: Deployment, shell: Shell) -> None:
 
 def test_the_story_of_a_stub(filled: Deployment, shell: Shell) -> None:
     shell("privacy", "erase", PHONE, "--yes")
-    told = shell("dead", "show", "1").out
-    assert "Dead letter 1, erased: sms to nobody known, id unknown" in told
-    assert "What to do: nothing: whom it was for has been erased" in told
+    history = shell("dead", "show", "1").out
+    assert "Dead letter 1, erased: sms to nobody known, id unknown" in history
+    assert "What to do: nothing: whom it was for has been erased" in history
     replayed = shell("dead", "replay", "1", "--yes")
     assert replayed.code != 0
     assert filled.ready() == 0

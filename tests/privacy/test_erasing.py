@@ -32,12 +32,12 @@ pytestmark = pytest.mark.redis
 
 OTHER = "+4917099999999"
 PATHS = ("hook/2", "hook?x=1", "Hook", "hook.json", "hooks")
-SAID = ATTEMPT | {"answer": "no such user +49 151 12345678", "detail": "550 no such user"}
+ANSWERED = ATTEMPT | {"answer": "no such user +49 151 12345678", "detail": "550 no such user"}
 Erase = Callable[..., ErasureResult]
 
 
 def theirs(id: str = "a", **changes: Any) -> DeadLetter:
-    return dead(id, attempts=(SAID,), headers={"x": NUMBER}, trace="00-ab", **changes)
+    return dead(id, attempts=(ANSWERED,), headers={"x": NUMBER}, trace="00-ab", **changes)
 
 
 def other(id: str = "b", body: str = "Hello", **changes: Any) -> DeadLetter:
@@ -379,7 +379,7 @@ def test_schedules_that_cannot_be_read_are_searched_or_named(
 
 def test_what_strangers_put_into_names_goes_too(store: Store, run: Erase) -> None:
     strange = {"provider": "ada@example.com", "code": f"no {NUMBER}", "at": NUMBER, "ms": NUMBER}
-    store.add([dead("a", attempts=(SAID | strange,), priority="+4917011111111")])
+    store.add([dead("a", attempts=(ANSWERED | strange,), priority="+4917011111111")])
     assert run().counts["letters"] == 1
     (row,) = store.get(1)
     assert (row.letter.priority, row.letter.provider, row.code) == (None, None, None)

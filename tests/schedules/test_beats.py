@@ -258,40 +258,40 @@ def test_systemd_is_told_who_leads_and_what_is_next(
 ) -> None:
     shell("schedule", "add", "daily", "sms", PHONE, "--body", "x", "--cron", "0 9 * * *")
     with (
-        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as first_told,
-        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other_told,
+        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as first_socket,
+        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other_socket,
     ):
-        for listening, name in ((first_told, "a"), (other_told, "b")):
+        for listening, name in ((first_socket, "a"), (other_socket, "b")):
             listening.bind(str(tmp_path / name))
             listening.settimeout(0.2)
         first = beat(deployment, NOTIFY_SOCKET=str(tmp_path / "a"))
-        said = until_told(first_told, "STATUS=leading, 1 schedules, next in ")
-        assert any("READY=1" in each for each in said)
-        assert any("WATCHDOG=1" in each for each in said)
+        messages = until_notified(first_socket, "STATUS=leading, 1 schedules, next in ")
+        assert any("READY=1" in each for each in messages)
+        assert any("WATCHDOG=1" in each for each in messages)
         other = beat(deployment, NOTIFY_SOCKET=str(tmp_path / "b"))
         waiting = f"STATUS=standing by; beat on host {socket.gethostname()} leads"
-        assert any("READY=1" in each for each in until_told(other_told, waiting))
+        assert any("READY=1" in each for each in until_notified(other_socket, waiting))
         first.popen.send_signal(signal.SIGHUP)
-        until_told(first_told, "RELOADING=1")
-        until_told(first_told, "READY=1")
+        until_notified(first_socket, "RELOADING=1")
+        until_notified(first_socket, "READY=1")
         assert first.stop() == 0
-        until_told(first_told, "STOPPING=1")
-        until_told(other_told, "STATUS=leading, 1 schedules")
+        until_notified(first_socket, "STOPPING=1")
+        until_notified(other_socket, "STATUS=leading, 1 schedules")
         assert other.stop() == 0
 
 
-def until_told(listening: socket.socket, text: str) -> list[str]:
-    said: list[str] = []
+def until_notified(listening: socket.socket, text: str) -> list[str]:
+    messages: list[str] = []
 
-    def told() -> bool:
+    def received() -> bool:
         try:
-            said.append(listening.recv(1000).decode())
+            messages.append(listening.recv(1000).decode())
         except TimeoutError:
             return False
-        return text in said[-1]
+        return text in messages[-1]
 
-    eventually(told, f"systemd told {text}")
-    return said
+    eventually(received, f"systemd told {text}")
+    return messages
 
 
 def test_redis_that_would_lose_schedules_or_is_away_is_refused(
@@ -384,8 +384,8 @@ def test_a_batch_that_is_interrupted_paused_and_cancelled(
     assert shell("batch", "pause", batch).code == 0
     eventually(lambda: not shown(shell, batch)["running"], "it rests", 30)
     outcomes = tmp_path / "outcomes.csv"
-    told = shell("batch", "show", batch, "--outcomes", str(outcomes))
-    assert re.search(r"^schedule +bills$", told.out, re.MULTILINE)
+    ran = shell("batch", "show", batch, "--outcomes", str(outcomes))
+    assert re.search(r"^schedule +bills$", ran.out, re.MULTILINE)
     assert len(outcomes.read_text().splitlines()) == 301
     with Schedules(deployment.settings) as schedules:
         eventually(lambda: schedules.counts()["stored"] == 0, "the end of what fires once", 30)

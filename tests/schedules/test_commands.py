@@ -235,9 +235,9 @@ def test_a_notification_at_an_instant(shell: Shell, schedules: Schedules) -> Non
     assert shell(f"{send} --id Order:7").out == "Order:7\n"
     other = shell(f"send sms {PHONE} --body other --at 2030-03-01T09:00Z --id Order:7")
     assert (other.code, "id: is in use" in other.err) == (2, True)
-    told = ok(shell, "status Order:7").out
-    assert "scheduled, and not sent yet" in told
-    assert "2030-03-01T08:00:00+00:00" in told
+    status = ok(shell, "status Order:7").out
+    assert "scheduled, and not sent yet" in status
+    assert "2030-03-01T08:00:00+00:00" in status
     ok(shell, "schedule pause Order:7")
     assert "paused" in ok(shell, "status Order:7").out
     ok(shell, "send --cancel Order:7")

@@ -65,7 +65,7 @@ def gather(settings: Settings) -> RedisFacts:
             info: Mapping[str, Any] = client.info()
         try:
             with translated(client):
-                config: Mapping[str, str] | None = client.config_get("appendfsync")
+                config: Mapping[Any, Any] | None = client.config_get("appendfsync")
         except LedgerUnavailable:
             config = None  # Many hosted servers refuse CONFIG.
     with closing(provision.ledger(settings)) as ledger:

@@ -17,8 +17,8 @@ from urllib.parse import urlsplit
 
 import click
 
-from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Filter, Purge, Store
+from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive.retention import plans
 from notify.batches.batch import CANCELLED
 from notify.batches.replay import ReplayPlan, ReplayProgress, Replays, open_replays

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from notify.batches import run_batch
-    from notify.client import Client, Sent
-    from notify.client.attaching import attach
+    from notify.client import Client, Sent, attach
     from notify.config import Settings, load_settings
     from notify.core.attachments import Attachment
     from notify.core.notification import Notification
@@ -59,7 +58,7 @@ __all__ = [
 # Imported when first used: the sandbox and others of our programs need no broker client.
 _HOMES: Final = {
     "Attachment": "notify.core.attachments",
-    "attach": "notify.client.attaching",
+    "attach": "notify.client",
     "Client": "notify.client",
     "Notification": "notify.core.notification",
     "Schedules": "notify.schedules.store",

@@ -21,7 +21,7 @@
     └── NotFound                      no such notification, dead letter or schedule
 
 What a provider raises about a delivery (temporary, permanent, unknown) is not an
-error of this package but an outcome: see ``notify.core.policy``.
+error of this package but an outcome: see ``notify.core.outcomes``.
 """
 
 from collections.abc import Sequence

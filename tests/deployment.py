@@ -20,7 +20,7 @@ import requests
 
 from notify.archive import Store
 from notify.broker import Publisher
-from notify.broker.topology import straight, work_queue
+from notify.broker.topology import direct_to_queue, work_queue
 from notify.cli import main
 from notify.client import Client
 from notify.config import Settings, load_settings
@@ -261,7 +261,7 @@ class Deployment:
         queue, or through ``exchange``."""
         publisher = Publisher([self.vhost_url])
         message = encode(envelope, now=datetime.now(UTC))
-        publisher.publish(*((exchange, message) if exchange else straight(message)))
+        publisher.publish(*((exchange, message) if exchange else direct_to_queue(message)))
         publisher.close()
 
     def publisher_url(self) -> str:

@@ -22,8 +22,8 @@ from notify.archive.consumer import DeadLetterConsumer, QueueMissing, connect
 from notify.archive.retention import purging
 from notify.archive.store import Store
 from notify.broker import Publisher
-from notify.broker.publishcount import open_publisher
-from notify.broker.topology import straight
+from notify.broker.publisher import open_publisher
+from notify.broker.topology import direct_to_queue
 from notify.config import BrokerSettings, Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.message import (
@@ -31,10 +31,10 @@ from notify.core.message import (
     RATE_LIMITED,
     REFUSALS,
     Envelope,
-    count,
     encode,
+    header_count,
     is_heartbeat,
-    pinned,
+    pinned_provider,
 )
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
@@ -46,8 +46,7 @@ from notify.errors import (
     Unavailable,
 )
 from notify.telemetry.logs import event, set_up_logging
-from notify.telemetry.metrics import ArchiverMetrics
-from notify.telemetry.metrics.labels import channel, reason
+from notify.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
 from notify.telemetry.reloading import Reloader
 from notify.telemetry.systemd import Reporter, since
 
@@ -409,7 +408,7 @@ class CountedArchive:
         metrics.batch_letters.observe(len(kept))
         now = self._now()
         for letter in kept:
-            metrics.letters.labels(channel(letter.channel), reason(letter.reason)).inc()
+            metrics.letters.labels(channel_label(letter.channel), reason_label(letter.reason)).inc()
             metrics.lag_seconds.observe(max(0.0, (now - letter.dead_at).total_seconds()))
         return added
 
@@ -443,7 +442,7 @@ class Redriver:
         if envelope is None:
             return False
         try:
-            self._publisher.publish(*straight(encode(envelope, now=datetime.now(UTC))))
+            self._publisher.publish(*direct_to_queue(encode(envelope, now=datetime.now(UTC))))
         except (PublishError, Unavailable) as error:
             log.warning("not driven again", extra=event(id=letter.id, problem=str(error)))
             return False
@@ -466,7 +465,7 @@ def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
         first_queued=letter.first_queued or letter.dead_at,
         trace=letter.trace,
         alone=True,
-        provider=pinned(letter.headers),
-        rate_limited=count(letter.headers, RATE_LIMITED),
-        refusals=count(letter.headers, REFUSALS),
+        provider=pinned_provider(letter.headers),
+        rate_limited=header_count(letter.headers, RATE_LIMITED),
+        refusals=header_count(letter.headers, REFUSALS),
     )

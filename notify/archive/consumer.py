@@ -20,9 +20,8 @@ import pika.data
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ChannelError, ReentrancyError
 
 from notify.config import BrokerSettings
-from notify.config.certificates import distrust, verifying
-from notify.core.deadletter import DeadLetter, read
-from notify.core.deadletter.context import UNDECODABLE
+from notify.config.certificates import certificate_problem, verifying_context
+from notify.core.deadletter import UNDECODABLE, DeadLetter, read
 from notify.errors import BrokerUnavailable
 from notify.telemetry.logs import event
 
@@ -142,7 +141,7 @@ def connect(broker: BrokerSettings, queue: str, prefetch: int) -> DeadLetterCons
         except BrokerUnavailable as error:
             parts = urlsplit(url)
             address = f"{parts.hostname}:{parts.port or ''}".rstrip(":")
-            if problem := distrust(error, address):
+            if problem := certificate_problem(error, address):
                 untrusted.append(problem)
             problems.append(problem or f"{address}: {error}")
         else:
@@ -156,7 +155,7 @@ def _parameters(url: str, broker: BrokerSettings) -> pika.URLParameters:
     parameters = pika.URLParameters(url)
     if parameters.ssl_options is not None:
         # Options in the URL must not weaken the verification of the certificate.
-        parameters.ssl_options = pika.SSLOptions(verifying(broker.ca_file))
+        parameters.ssl_options = pika.SSLOptions(verifying_context(broker.ca_file))
     parameters.heartbeat = broker.heartbeat
     parameters.socket_timeout = broker.connect_timeout
     # This one covers TCP, TLS and the AMQP handshake together.

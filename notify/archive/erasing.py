@@ -34,7 +34,7 @@ from notify.archive.schema import (
     REPLAY_LETTERS,
 )
 from notify.core.recipients import RECIPIENT_CHECKS
-from notify.recipients.spelling import digest
+from notify.recipients import digest
 
 NameTest: TypeAlias = Callable[[str], bool]
 """Whether a text names the person."""

@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, overload
 
 from notify.core.deadletter import DeadLetter, identity
-from notify.recipients.spelling import digest
+from notify.recipients import digest
 
 OPEN: Final = "open"
 REPLAYED: Final = "replayed"

@@ -33,7 +33,7 @@ from notify.archive.letters import clean, label_pair, micros
 from notify.archive.schema import DEAD_LETTERS, LABELS
 from notify.core.notification import CHANNELS
 from notify.errors import NotFound
-from notify.recipients.spelling import digest
+from notify.recipients import digest
 
 # The indexes that can drive a search, with their fields, from the usually most selective to the
 # least. Channel and reason share an index.

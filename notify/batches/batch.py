@@ -10,9 +10,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Self
 
-from notify.core.fieldchecks import MAX_LABELS
-from notify.core.notification import Notification
-from notify.core.origin import check_id
+from notify.core.message import check_id
+from notify.core.notification import MAX_LABELS, Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError, UsageError
 
 RUNNING: Final = "running"

@@ -8,8 +8,7 @@ from typing import Any
 from notify.batches.batch import PRIORITY, Batch, Row, RowResult, check_name, labelled
 from notify.batches.engine import Options, Send, run
 from notify.batches.store import BatchStore
-from notify.client import Client
-from notify.client.text_messages import recipient
+from notify.client import Client, normalise_recipient
 from notify.config import Settings
 from notify.core.notification import VERSION, Notification
 from notify.errors import InvalidNotification
@@ -50,7 +49,7 @@ def run_batch(
                     values = {"v": VERSION} | dict(item) | {"id": id}
                     channel, written = values.get("channel"), values.get("recipient")
                     if isinstance(channel, str) and isinstance(written, str):
-                        values["recipient"] = recipient(channel, written, settings)
+                        values["recipient"] = normalise_recipient(channel, written, settings)
                     notification = Notification.from_dict(values)
             except InvalidNotification as error:
                 yield Row.invalid(number, error)

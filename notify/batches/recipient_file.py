@@ -24,12 +24,11 @@ from types import MappingProxyType
 from typing import Any, BinaryIO, Final, TextIO, cast
 
 from notify.batches.batch import Batch, Row
-from notify.client.rendering import from_template
-from notify.client.text_messages import recipient
+from notify.client import from_template, normalise_recipient
 from notify.config import Settings
-from notify.core.nesting import read_json
+from notify.core.message import read_json
 from notify.core.notification import VERSION, Notification, parse_instant
-from notify.core.recipients import UNSEEN
+from notify.core.recipients import INVISIBLE
 from notify.errors import InvalidInput, InvalidNotification, UsageError
 from notify.templates import Templates
 
@@ -146,7 +145,7 @@ class RecipientFile:
     def _build(self, values: dict[str, Any], variables: Mapping[str, Any]) -> Notification:
         channel, written = values.get("channel"), values.get("recipient")
         if isinstance(channel, str) and isinstance(written, str):
-            values["recipient"] = recipient(channel, written, self._settings)
+            values["recipient"] = normalise_recipient(channel, written, self._settings)
         if "template" not in values:
             return plain_notification(values, variables)
         for name in ("channel", "recipient"):
@@ -243,7 +242,7 @@ def csv_rows(
                 column, problem = _longest_column(header, cells), _CELL_TOO_LONG
             yield Row(number=line, column=column, problem=problem)
             continue
-        if line <= after or not any(cell.strip(UNSEEN) for cell in cells):
+        if line <= after or not any(cell.strip(INVISIBLE) for cell in cells):
             continue
         try:
             filled = {
@@ -274,7 +273,7 @@ class _CsvLines:
 
         def known_columns(delimiter: str) -> int:
             cells = first.split(delimiter)
-            return sum(_is_known(_column(cell.strip(f'"{UNSEEN}'))) for cell in cells)
+            return sum(_is_known(_column(cell.strip(f'"{INVISIBLE}'))) for cell in cells)
 
         self.delimiter = max((declared[1] if declared else ",", ",", ";", "\t"), key=known_columns)
         self._lines = chain([first] if first else [], given)
@@ -306,7 +305,7 @@ def _is_known(column: str) -> bool:
 
 def _column(cell: str) -> str:
     """Normalises a column's name. The name of a label keeps its case."""
-    kind, dot, label = cell.strip(UNSEEN).partition(".")
+    kind, dot, label = cell.strip(INVISIBLE).partition(".")
     name = f"{kind}{dot}".lower()
     return f"{name}{label}" if name == _LABEL else f"{name}{label.lower()}"
 
@@ -350,7 +349,7 @@ def _cells_by_column(header: Sequence[str], cells: list[str], last: int) -> dict
     that spans several, otherwise 0."""
     if any(len(cell) > LONGEST_CELL for cell in cells):
         raise InvalidNotification(_longest_column(header, cells), _CELL_TOO_LONG)
-    while len(cells) > len(header) and not cells[-1].strip(UNSEEN):
+    while len(cells) > len(header) and not cells[-1].strip(INVISIBLE):
         cells.pop()
     if len(cells) != len(header):
         upto = f" (up to line {last})" if last else ""
@@ -358,7 +357,7 @@ def _cells_by_column(header: Sequence[str], cells: list[str], last: int) -> dict
         raise InvalidNotification("", problem)
     filled = {}
     for number, (column, cell) in enumerate(zip(header, cells, strict=True), 1):
-        value = cell.strip(UNSEEN)
+        value = cell.strip(INVISIBLE)
         if value and not column:
             raise InvalidNotification(f"number {number}", "has a value, but no name in the header")
         if value and not value.isascii() and _UNDECODED.search(value):

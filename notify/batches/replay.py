@@ -38,8 +38,8 @@ from notify.batches.replay_rules import (
 )
 from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter
 from notify.broker import Outgoing, Publisher
-from notify.broker.publishcount import open_publisher
-from notify.broker.topology import straight
+from notify.broker.publisher import open_publisher
+from notify.broker.topology import direct_to_queue
 from notify.config import Settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
@@ -406,7 +406,9 @@ class Replays:
         for (number, replaying), record in zip(opening.items(), records, strict=True):
             generation = replaying.envelope.generation
             if record.ok:
-                exchange, message = straight(encode(replaying.envelope, now=datetime.now(UTC)))
+                exchange, message = direct_to_queue(
+                    encode(replaying.envelope, now=datetime.now(UTC))
+                )
                 outgoing.append(Outgoing(key=number, exchange=exchange, message=message))
             elif taken[number].before and record.generation >= generation:
                 # An earlier run published it, and a worker has received it.

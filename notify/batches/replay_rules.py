@@ -12,13 +12,11 @@ from notify.archive import ArchivedLetter, Filter
 from notify.archive.letters import REPLAYED
 from notify.batches.batch import Batch
 from notify.batches.store import ReplayLetter
-from notify.client import prepare
-from notify.client.text_messages import recipient
+from notify.client import normalise_recipient, prepare
 from notify.config import Settings
-from notify.config.matches import candidates
-from notify.core.nesting import read_json
+from notify.config.providers import candidates
+from notify.core.message import check_id, read_json
 from notify.core.notification import PRIORITIES, Notification
-from notify.core.origin import check_id
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, UsageError
 from notify.ledger import Known
@@ -104,7 +102,9 @@ class ReplayEdits:
         """The notification as it is to be sent. Raises ``InvalidNotification``."""
         changes: dict[str, Any] = dict(self.corrections)
         if "recipient" in changes:
-            changes["recipient"] = recipient(notification.channel, changes["recipient"], settings)
+            changes["recipient"] = normalise_recipient(
+                notification.channel, changes["recipient"], settings
+            )
         if "body" in changes and notification.data is not None:
             try:
                 changes["data"] = read_json(changes.pop("body"))

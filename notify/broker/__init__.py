@@ -1,13 +1,13 @@
 """RabbitMQ over AMQP, by pika: confirmed publishing, declaring the topology, asking for depths."""
 
-from notify.broker.publisher import Outgoing, Publisher, Result
-from notify.broker.queues import Depth, consumers, declare, reach
+from notify.broker.publisher import Outgoing, Publisher, PublishResult
+from notify.broker.queues import QueueDepth, consumers, declare, reach
 
 __all__ = [
-    "Depth",
     "Outgoing",
+    "PublishResult",
     "Publisher",
-    "Result",
+    "QueueDepth",
     "consumers",
     "declare",
     "reach",

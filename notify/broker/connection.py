@@ -20,7 +20,7 @@ from pika.exceptions import (
     ProbableAuthenticationError,
 )
 
-from notify.config.certificates import distrust, verifying
+from notify.config.certificates import certificate_problem, verifying_context
 from notify.core.message import Message
 from notify.errors import (
     BrokerBlocked,
@@ -96,7 +96,7 @@ class Connection:
         errors = [getattr(each, "exception", each) for each in done[0].exceptions]
         place = f"[{parameters.host}]" if ":" in parameters.host else parameters.host
         for error in errors:
-            if problem := distrust(error, f"{place}:{parameters.port}"):
+            if problem := certificate_problem(error, f"{place}:{parameters.port}"):
                 raise BrokerUntrusted(f"RabbitMQ: cannot connect: {problem}") from error
         raise BrokerUnavailable(f"RabbitMQ: cannot connect: {_reason(errors[-1])}") from errors[-1]
 
@@ -329,7 +329,7 @@ def _parameters(url: str, timeout: float, trusted: str | None) -> pika.Connectio
         credentials=pika.PlainCredentials(
             unquote(parts.username or "guest"), unquote(parts.password or "guest")
         ),
-        ssl_options=pika.SSLOptions(verifying(trusted), host) if encrypted else None,
+        ssl_options=pika.SSLOptions(verifying_context(trusted), host) if encrypted else None,
         # Nothing would answer between two publishes; every wait is bounded instead.
         heartbeat=0,
         connection_attempts=1,

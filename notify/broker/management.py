@@ -13,7 +13,7 @@ from requests.adapters import HTTPAdapter
 from requests.auth import HTTPBasicAuth
 
 from notify.broker.topology import Policy, Topology
-from notify.config.certificates import distrust, verifying
+from notify.config.certificates import certificate_problem, verifying_context
 from notify.errors import ManagementUnavailable, TopologyMismatch
 
 _FOR_QUEUES = ("queues", "quorum_queues", "all")
@@ -243,7 +243,7 @@ class Management:
 
 
 def _kind(error: Exception, base: str) -> str:
-    return distrust(error, urlsplit(base).netloc) or type(error).__name__
+    return certificate_problem(error, urlsplit(base).netloc) or type(error).__name__
 
 
 def _queue(item: Mapping[str, Any]) -> QueueStatus:
@@ -312,7 +312,7 @@ class _Trusting(HTTPAdapter):
         super().__init__()
 
     def init_poolmanager(self, *arguments: Any, **options: Any) -> None:
-        context = verifying(self._certificates)
+        context = verifying_context(self._certificates)
         super().init_poolmanager(*arguments, ssl_context=context, **options)
 
     def cert_verify(self, conn: Any, url: str, verify: Any, cert: Any) -> None:

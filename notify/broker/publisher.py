@@ -6,8 +6,9 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from queue import Empty, SimpleQueue
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from tenacity import (
     RetryCallState,
@@ -18,7 +19,10 @@ from tenacity import (
 )
 
 from notify.broker.connection import Connection, connect
+from notify.broker.topology import work_queue
+from notify.config import Settings
 from notify.core.message import Message
+from notify.core.notification import CHANNELS, PRIORITIES
 from notify.errors import (
     BrokerBlocked,
     BrokerUnavailable,
@@ -26,8 +30,12 @@ from notify.errors import (
     NotifyError,
     QueueFull,
     Unconfirmed,
+    Unroutable,
 )
 from notify.telemetry.logs import event
+
+if TYPE_CHECKING:
+    from notify.telemetry.metrics import ProcessMetrics
 
 log = logging.getLogger(__name__)
 
@@ -49,6 +57,16 @@ _WINDOW_BYTES: Final = 8_000_000
 
 _Answer = SimpleQueue[Any]
 
+_WORK_QUEUES: Final = {work_queue(channel, p) for channel in CHANNELS for p in PRIORITIES}
+# The first that fits.
+_OUTCOMES: Final[tuple[tuple[type[NotifyError], str], ...]] = (
+    (Unroutable, "unroutable"),
+    (QueueFull, "refused"),
+    (Unconfirmed, "unconfirmed"),
+    (BrokerBlocked, "blocked"),
+    (BrokerUnavailable, "unavailable"),
+)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Outgoing:
@@ -60,7 +78,7 @@ class Outgoing:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Result:
+class PublishResult:
     """``error`` is None when a majority of brokers has the message."""
 
     key: Any
@@ -141,7 +159,7 @@ class Publisher:
 
     def publish_many(
         self, items: Iterable[Outgoing], *, window: int = 500, timeout: float | None = None
-    ) -> Iterator[Result]:
+    ) -> Iterator[PublishResult]:
         """Publishes with up to ``window`` unconfirmed at once; yields one result for each.
 
         Results come in the order of the confirms. ``timeout`` in seconds bounds the wait
@@ -352,7 +370,7 @@ class _Window:
             self._late.set()
         return False
 
-    def results(self, most: int) -> Iterator[Result]:
+    def results(self, most: int) -> Iterator[PublishResult]:
         """Sends all, and yields until no more than ``most`` wait for their confirms."""
         deadline = time.monotonic() + self._patience
         while True:
@@ -398,7 +416,7 @@ class _Window:
             connection.publish(item, item.exchange, item.message)
         self._unsent.clear()
 
-    def _exchange(self, most: int, deadline: float) -> list[Result]:
+    def _exchange(self, most: int, deadline: float) -> list[PublishResult]:
         """Sends and receives; waits where more than ``most`` are under way."""
         try:
             connection = self._connection = self._connection or self._take(deadline)
@@ -418,7 +436,7 @@ class _Window:
             results = self._fail(connection.unanswered())
         return results
 
-    def _answered(self, connection: Connection) -> list[Result]:
+    def _answered(self, connection: Connection) -> list[PublishResult]:
         results = []
         answers, connection.answers = connection.answers, []
         for item, error in answers:
@@ -432,10 +450,10 @@ class _Window:
                     self._again.append(item)
                     continue
                 self._refused.discard(token)
-            results.append(Result(key=item.key, error=error))
+            results.append(PublishResult(key=item.key, error=error))
         return results
 
-    def _lost(self, error: NotifyError, deadline: float) -> list[Result]:
+    def _lost(self, error: NotifyError, deadline: float) -> list[PublishResult]:
         """What had no answer is published again, where there is time to connect."""
         if time.monotonic() + _PAUSE >= deadline:
             return self._fail(error)
@@ -443,15 +461,70 @@ class _Window:
         time.sleep(_PAUSE)
         return []
 
-    def _fail(self, error: NotifyError) -> list[Result]:
+    def _fail(self, error: NotifyError) -> list[PublishResult]:
         items = self._unsent + self._again
         if self._connection is not None:
             items += [item for item, _, _ in self._connection.unconfirmed.values()]
         self._unsent, self._again = [], []
         self._drop()
-        return [Result(key=item.key, error=error) for item in items]
+        return [PublishResult(key=item.key, error=error) for item in items]
 
     def _drop(self) -> None:
         if self._connection is not None:
             self._connection.abort()
             self._connection = None
+
+
+def open_publisher(settings: Settings, metrics: "ProcessMetrics | None" = None) -> Publisher:
+    """A publisher for the configured brokers; it connects when it first publishes.
+
+    ``metrics`` counts what RabbitMQ answers.
+    """
+    broker = settings.broker
+    kind = Publisher if metrics is None else partial(CountedPublisher, metrics=metrics)
+    return kind(
+        broker.urls,
+        connect_timeout=broker.connect_timeout,
+        confirm_timeout=broker.confirm_timeout,
+        trusted=broker.ca_file,
+    )
+
+
+def publish_outcome(error: NotifyError | None) -> str:
+    """The value of the label for a publish that ended so."""
+    if error is None:
+        return "confirmed"
+    return next((name for kind, name in _OUTCOMES if isinstance(error, kind)), "failed")
+
+
+class CountedPublisher(Publisher):
+    """A publisher that counts; what goes to a queue of its own process (a probe) is not counted."""
+
+    def __init__(
+        self,
+        urls: Sequence[str],
+        *,
+        connect_timeout: float,
+        confirm_timeout: float,
+        trusted: str | None = None,
+        metrics: "ProcessMetrics",
+    ) -> None:
+        super().__init__(
+            urls,
+            connect_timeout=connect_timeout,
+            confirm_timeout=confirm_timeout,
+            trusted=trusted,
+        )
+        self._metrics = metrics
+
+    def publish(self, exchange: str, message: Message, *, timeout: float | None = None) -> None:
+        try:
+            super().publish(exchange, message, timeout=timeout)
+        except NotifyError as error:
+            self._count(exchange, message, error)
+            raise
+        self._count(exchange, message, None)
+
+    def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
+        if exchange or message.routing_key in _WORK_QUEUES:
+            self._metrics.publishes.labels(publish_outcome(error)).inc()

@@ -76,7 +76,7 @@ def consumers(
     return {name: int(answer.consumer_count) for name, answer in asked.items()}
 
 
-class Depth:
+class QueueDepth:
     """The ready messages of queues, over a connection that is kept. For one thread."""
 
     def __init__(self, urls: Sequence[str], *, timeout: float, trusted: str | None = None) -> None:

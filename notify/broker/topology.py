@@ -9,11 +9,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from notify.core import origin
+from notify.core.message import EXCHANGE as EXCHANGE
 from notify.core.message import Message
 from notify.core.notification import PRIORITIES
 
-EXCHANGE: Final = origin.EXCHANGE
 RETURN_EXCHANGE: Final = "notify.return"
 DEAD: Final = "notify.dead"
 
@@ -84,7 +83,7 @@ def work_queue(channel: str, priority: str) -> str:
     return f"notify.{channel}.{priority}"
 
 
-def straight(message: Message) -> tuple[str, Message]:
+def direct_to_queue(message: Message) -> tuple[str, Message]:
     """The exchange and the message for what Notify publishes itself: RabbitMQ's default exchange,
     which takes it to the queue of that name, and to which publishers may not write."""
     channel, priority = message.routing_key.split(".")

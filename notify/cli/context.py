@@ -14,7 +14,7 @@ import click
 
 from notify.config import Settings, load_settings, settings_directory
 from notify.config.types import parse_duration
-from notify.core.nesting import read_json
+from notify.core.message import read_json
 from notify.errors import (
     ConfigError,
     InvalidInput,

@@ -42,7 +42,7 @@ from notify.cli.context import (
 )
 from notify.cli.progress import duration, progress, run_watched
 from notify.cli.tables import csv_cell, print_table, show_fields, show_rows
-from notify.client import text_messages
+from notify.client import normalise_recipient
 from notify.config import archive_url
 from notify.config.types import parse_duration
 from notify.core.notification import CHANNELS, PRIORITIES
@@ -112,7 +112,7 @@ def _read_recipient(
     context = command.find_object(Context)
     with suppress(InvalidNotification):
         if written and context is not None:
-            return text_messages.recipient(channel_of(written), written, context.settings)
+            return normalise_recipient(channel_of(written), written, context.settings)
     return written
 
 

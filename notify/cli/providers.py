@@ -18,7 +18,7 @@ from notify.cli.context import (
     user,
 )
 from notify.cli.tables import show_rows
-from notify.client import text_messages
+from notify.client import normalise_recipient
 from notify.config import AnyProvider, ProfileProvider
 from notify.config.profiles import shipped, shipped_names
 from notify.config.types import read_signing_secret
@@ -194,7 +194,7 @@ def test(
     Shows request and answer without secrets, and what the answer means.
     """
     channel, settings = _find_provider(context, name, channel)
-    recipient = text_messages.recipient(channel, recipient, context.settings)
+    recipient = normalise_recipient(channel, recipient, context.settings)
     content: dict[str, Any] = {"subject": subject, "body": body}
     if data is not None:
         content = {"subject": subject, "data": read_data(data)}

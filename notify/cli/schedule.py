@@ -458,12 +458,12 @@ def fire(
     that one was fired before, 1 where it was passed over, or something later was fired.
     What is for many is a batch, which runs here: 5 where rows were left out.
     """
-    from notify.client import OwnClient
+    from notify.client import InternalClient
     from notify.schedules.firing import fire_now
 
     if early and planned is None:
         raise UsageError("--early: needs --planned")
-    with Schedules(context.settings) as schedules, OwnClient(context.settings) as client:
+    with Schedules(context.settings) as schedules, InternalClient(context.settings) as client:
         if planned is None and not yes:
             schedules.get(name)
             echo(f"{name}: would be fired now, beside its plan; repeat with --yes")

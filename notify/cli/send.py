@@ -22,13 +22,11 @@ from notify.cli.context import (
     takes_piped_text,
     utc,
 )
-from notify.client import Client, text_messages
-from notify.client.attaching import attach
-from notify.client.rendering import from_texts
+from notify.client import Client, attach, from_texts, normalise_recipient, preview_sms
 from notify.config import ProfileProvider, SmtpProvider, candidates
 from notify.config.limits import parse_rate
 from notify.core.attachments import Attachment
-from notify.core.nesting import read_json
+from notify.core.message import read_json
 from notify.core.notification import (
     CHANNELS,
     PRIORITIES,
@@ -190,7 +188,7 @@ def send(
         raise UsageError("give CHANNEL and RECIPIENT, or --file")
     values: dict[str, Any] = {
         "channel": channel,
-        "recipient": text_messages.recipient(channel, recipient, context.settings),
+        "recipient": normalise_recipient(channel, recipient, context.settings),
         "labels": dict(pairs(labels, "--label")),
         **{key: value for key, value in content.items() if value is not None},
     }
@@ -275,7 +273,7 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
         elif target != _STDOUT:
             raise UsageError("--preview: only a mail is written to a file")
         elif notification.channel == "sms":
-            print_json(text_messages.preview_sms(notification, context.settings))
+            print_json(preview_sms(notification, context.settings))
         else:
             _show_webhook(context, notification)
     except DeliveryFailure as failure:

@@ -14,10 +14,10 @@ from notify.cli.context import (
     utc,
 )
 from notify.cli.tables import show_rows
-from notify.client import text_messages
+from notify.client import normalise_recipient
 from notify.core.notification import CHANNELS
 from notify.errors import InvalidNotification, NotFound
-from notify.recipients.spelling import canonical
+from notify.recipients import canonical
 from notify.telemetry.logs import mask
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "source", "by")
@@ -70,7 +70,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
 @pass_context
 def add(context: Context, channel: str, recipient: str, reason: str, by: str) -> None:
     """Sends nothing more to a recipient through this channel."""
-    recipient = text_messages.recipient(channel, recipient, context.settings)
+    recipient = normalise_recipient(channel, recipient, context.settings)
     with context.suppressions() as stored:
         new = stored.add(channel, recipient, reason=reason, source="operator", by=by)
     echo(f"{channel} {mask(recipient)}: {'suppressed' if new else 'was suppressed before'}")
@@ -87,7 +87,7 @@ def remove(context: Context, channel: str, recipient: str) -> None:
     """
     # A number that is no longer valid may still be on the list.
     with suppress(InvalidNotification):
-        recipient = text_messages.recipient(channel, recipient, context.settings)
+        recipient = normalise_recipient(channel, recipient, context.settings)
     with context.suppressions() as stored:
         if not stored.remove(channel, recipient):
             raise NotFound(f"{channel} {mask(recipient)} is not suppressed")

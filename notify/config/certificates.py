@@ -24,7 +24,7 @@ _WORDS: Final = {
 SINCE_PYTHON_313: Final = (ssl.VERIFY_X509_STRICT, ssl.VERIFY_X509_PARTIAL_CHAIN)
 
 
-def verifying(certificates: str | None = None) -> ssl.SSLContext:
+def verifying_context(certificates: str | None = None) -> ssl.SSLContext:
     """Verifies servers and their names against these certificates (PEM) and no others.
 
     Without any, against what this machine trusts. A name counts only where it is among the
@@ -53,7 +53,7 @@ def verification_reason(code: int) -> Reason:
     return Reason.TLS_UNTRUSTED if code in _UNTRUSTED else Reason.TLS_FAILED
 
 
-def distrust(error: BaseException, place: str) -> str | None:
+def certificate_problem(error: BaseException, place: str) -> str | None:
     """Why the server at ``place`` was not trusted; None where ``error`` is something else."""
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):

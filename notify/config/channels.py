@@ -16,7 +16,7 @@ from notify.config.providers import ProfileProvider, Provider
 from notify.config.types import Duration, Number, Strict, Whole
 from notify.core.attachments import FOLDER
 from notify.core.notification import PRIORITIES
-from notify.core.policy import RetryPolicy
+from notify.core.outcomes import RetryPolicy
 from notify.core.recipients import RECIPIENT_CHECKS
 
 
@@ -184,7 +184,7 @@ class ChannelSettings(Strict):
 
 def _known_region(region: str) -> str:
     # The numbering plans are for those who publish; a worker sends to what it is given.
-    from notify.recipients.phones import is_region
+    from notify.recipients import is_region
 
     if not is_region(region):
         raise ValueError('must be a country or territory of ISO 3166, such as "DE"')

@@ -14,17 +14,15 @@ from typing import Any, TypeVar
 from pydantic import ValidationError
 
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
-from notify.config.passwords import with_passwords
-from notify.config.problems import causes, message
 from notify.config.profiles import Profile, shipped_names
 from notify.config.providers import PROVIDER_TYPES, AnyProvider, ProfileProvider
-from notify.config.secretfiles import find_file
+from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
-from notify.config.types import Strict
+from notify.config.types import Strict, describe_error, root_causes
 from notify.core.notification import CHANNELS
 from notify.errors import ConfigError
 
-TWINS = {
+ENVIRONMENT_KEYS = {
     "NOTIFY_BROKER_URLS": ("broker", "urls"),
     "NOTIFY_BROKER_PASSWORD_FILE": ("broker", "password_file"),
     "NOTIFY_MANAGEMENT_URL": ("broker", "management_url"),
@@ -186,7 +184,7 @@ class _Loader:
         return _VARIABLE.sub(replace, value)
 
     def _with_twins(self, values: dict[str, Any]) -> dict[str, Any]:
-        for name, (section, key) in TWINS.items():
+        for name, (section, key) in ENVIRONMENT_KEYS.items():
             text = self.environ.get(name)
             if text and isinstance(values.setdefault(section, {}), dict):
                 values[section][key] = text.split(",") if key == "urls" else text
@@ -199,17 +197,21 @@ class _Loader:
         try:
             return model.model_validate(values, context={"profiles": self.profiles})
         except ValidationError as error:
-            for item in causes(error.errors()):
+            for item in root_causes(error.errors()):
                 place = list(item["loc"])
                 if place[:1] == ["providers"] and len(place) > 2:
                     # The tag of a provider's type is no key of the file.
                     del place[2]
                 key = ".".join(map(str, place))
-                twin = next((n for n, at in TWINS.items() if key.startswith(".".join(at))), "")
+                twin = next(
+                    (n for n, at in ENVIRONMENT_KEYS.items() if key.startswith(".".join(at))), ""
+                )
                 if self.environ.get(twin):
-                    self.problems[path].append(f"{twin}: {message(item)}")
+                    self.problems[path].append(f"{twin}: {describe_error(item)}")
                 elif f"{path}: {key}" not in self.unset:
-                    self._problem(path, f"{key}: {message(item)}" if key else message(item))
+                    self._problem(
+                        path, f"{key}: {describe_error(item)}" if key else describe_error(item)
+                    )
             return None
 
     def _problem(self, path: Path, problem: str) -> None:

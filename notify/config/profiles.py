@@ -2,16 +2,16 @@
 
 import re
 import tomllib
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import date, time
 from functools import cache
 from importlib.resources import files
 from math import isfinite
 from typing import Annotated, Any, Literal, Self
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
-from notify.config.matches import Match
 from notify.config.types import Duration, Strict, Whole
 from notify.core.outcomes import Reason
 
@@ -72,7 +72,51 @@ Scalar = Annotated[bool | int | float | str, BeforeValidator(_scalar)]
 Paths = Annotated[tuple[Annotated[str, Field(min_length=1)], ...], BeforeValidator(_listed)]
 
 
-class Value(Strict):
+Host = Annotated[str, Field(pattern=r"^(?:\*\.)?[a-z0-9]([a-z0-9.:-]*[a-z0-9])?$")]
+
+
+class Match(Strict):
+    """URLs of one host, or of those below ``*.domain``; path and query values by their start.
+
+    Who is matched may get a token of ours, and so it is https unless ``scheme`` says otherwise.
+    """
+
+    host: Host
+    """"hooks.example.com", or "*.example.com" for all below."""
+    scheme: Literal["https", "http"] = "https"
+    """"https" or "http"."""
+    path: str = Field(default="/", pattern=r"^/")
+    """How the path begins."""
+    query: dict[str, str] = Field(default_factory=dict)
+    """Names in the query, and how their values begin."""
+
+    def holds(self, url: str) -> bool:
+        parts = urlsplit(url)
+        host = (parts.hostname or "").rstrip(".")
+        if parts.scheme != self.scheme or _leads_elsewhere(parts.netloc, parts.path):
+            return False
+        suffix = self.host.removeprefix("*")
+        if not (host.endswith(suffix) if suffix != self.host else host == self.host):
+            return False
+        given = parse_qsl(parts.query, keep_blank_values=True)
+        return (parts.path or "/").startswith(self.path) and all(
+            _all_start(start, [value for key, value in given if key == name])
+            for name, start in self.query.items()
+        )
+
+
+def _leads_elsewhere(netloc: str, path: str) -> bool:
+    """Whether host or path are others than they look: whoever sends a request resolves dots,
+    and ends the host at a backslash."""
+    return "\\" in netloc or any(unquote(step) in (".", "..") for step in path.split("/"))
+
+
+def _all_start(start: str, values: Sequence[str]) -> bool:
+    """Servers differ in which of several values of one name counts."""
+    return bool(values) and all(value.startswith(start) for value in values)
+
+
+class ValueSpec(Strict):
     """Something public that the configuration of a provider gives, such as a sender."""
 
     about: str
@@ -80,14 +124,14 @@ class Value(Strict):
     optional: bool = False
 
 
-class Secret(Strict):
+class SecretSpec(Strict):
     """Something that the configuration gives as a file, such as a token."""
 
     about: str
     optional: bool = False
 
 
-class Request(Strict):
+class RequestSpec(Strict):
     """What is sent. Placeholders stand in every text, and are encoded for their place."""
 
     method: Literal["GET", "POST", "PUT"] = "POST"
@@ -126,7 +170,7 @@ class Request(Strict):
         return _texts("request", self.model_dump(by_alias=True, include=_WITH_PLACEHOLDERS))
 
 
-class Token(Strict):
+class TokenSpec(Strict):
     """Where a token comes from that ``{token}`` stands for, and how that answer is read."""
 
     method: Literal["GET", "POST", "PUT"] = "POST"
@@ -169,7 +213,7 @@ def _texts(key: str, value: Any) -> Iterator[tuple[str, str]]:
         raise ValueError(f"{key}: JSON has no such number")
 
 
-class Text(Strict):
+class TextSpec(Strict):
     """How long ``{text}`` may be, and what must not stand in it as it is."""
 
     max_bytes: Whole | None = Field(default=None, ge=1)
@@ -188,7 +232,7 @@ class Text(Strict):
         return self
 
 
-class Meaning(Strict):
+class OutcomeRule(Strict):
     """What an answer means for the delivery."""
 
     outcome: Literal["sent", "temporary", "permanent", "unknown"]
@@ -204,7 +248,7 @@ class Meaning(Strict):
         return self
 
 
-class Code(Meaning):
+class CodeRule(OutcomeRule):
     """One code of the provider. All conditions that are set must hold."""
 
     code: Scalar | None = None
@@ -234,7 +278,7 @@ class Code(Meaning):
         return self
 
 
-class Answers(Strict):
+class ResponseSpec(Strict):
     """How an answer is read: where the id and the code are, and what the codes mean.
 
     With ``success`` a 2xx is one only if its code is among those; without it a 2xx is one
@@ -255,12 +299,12 @@ class Answers(Strict):
     """The only header that says it, where others are not to be believed."""
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)
     """The codes of a success."""
-    otherwise: Meaning = Meaning(outcome="permanent")
+    otherwise: OutcomeRule = OutcomeRule(outcome="permanent")
     """What a 2xx means with a code that is not listed."""
-    codes: tuple[Code, ...] = ()
+    codes: tuple[CodeRule, ...] = ()
     """What the provider's codes mean."""
 
-    def after(self, own: "Answers") -> "Answers":
+    def after(self, own: "ResponseSpec") -> "ResponseSpec":
         """With what ``own`` sets instead, and its codes before these."""
         changed = {name: getattr(own, name) for name in own.model_fields_set}
         return self.model_copy(update={**changed, "codes": (*own.codes, *self.codes)})
@@ -276,15 +320,15 @@ class Profile(Strict):
     takes_idempotency_key: bool = False
     # Which recipients are its own, where the channel has several kinds of URLs.
     match: tuple[Match, ...] = ()
-    values: dict[Named, Value] = Field(default_factory=dict)
-    secrets: dict[Named, Secret] = Field(default_factory=dict)
+    values: dict[Named, ValueSpec] = Field(default_factory=dict)
+    secrets: dict[Named, SecretSpec] = Field(default_factory=dict)
     # What {priority} and {encoding} stand for.
     priorities: dict[Literal["urgent", "normal", "bulk"], str | Whole] = Field(default_factory=dict)
     encodings: dict[Literal["gsm-7", "ucs-2"], str | Whole] = Field(default_factory=dict)
-    token: Token | None = None
-    request: Request
-    text: Text = Text()
-    answers: Answers = Answers()
+    token: TokenSpec | None = None
+    request: RequestSpec
+    text: TextSpec = TextSpec()
+    answers: ResponseSpec = ResponseSpec()
 
     @field_validator("priorities")
     @classmethod

@@ -1,18 +1,19 @@
 """Providers: accounts of ours, as the ``[[providers]]`` of a channel describe them."""
 
+import inspect
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from importlib import import_module
+from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import Annotated, Any, ClassVar, Literal, Protocol, Self, TypeVar
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
 
 from notify.config.dkim import DkimSettings
 from notify.config.limits import BreakerSettings, LimitSettings
-from notify.config.matches import Match
-from notify.config.plugins import load_class
-from notify.config.profiles import PLACEHOLDER, TOKEN, Answers, Profile, profile_named
+from notify.config.profiles import PLACEHOLDER, TOKEN, Match, Profile, ResponseSpec, profile_named
 from notify.config.types import (
     CertificateFile,
     Duration,
@@ -27,9 +28,15 @@ from notify.config.types import (
     is_loopback,
     read_signing_secret,
 )
+from notify.core.notification import Notification
+from notify.core.recipients import NULL_RECIPIENTS
 
 HTTP = re.compile(r"https?://[^/?#]+", re.IGNORECASE)
 ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
+
+
+GROUP = "notify.providers"
+Made = Callable[..., Any]
 
 
 class AnyProvider(Strict):
@@ -77,7 +84,7 @@ class ProfileProvider(AnyProvider):
     """Which URLs it is for, instead of the profile's own."""
     takes_idempotency_key: bool = False
     """Whether it recognises a repeated message by its id. Without this key the profile says it."""
-    answers: Answers = Answers()
+    answers: ResponseSpec = ResponseSpec()
     """How answers are read, where the profile does not know it."""
     url_file: SecretFile | None = None
     """Where requests go, instead of to the recipient."""
@@ -168,7 +175,7 @@ class ProfileProvider(AnyProvider):
         return self.profile.request.to_recipient and self.url_file is None
 
     @property
-    def all_answers(self) -> Answers:
+    def all_answers(self) -> ResponseSpec:
         """How answers are read: as the profile says, after what is said here."""
         return self.profile.answers.after(self.answers)
 
@@ -316,3 +323,74 @@ PROVIDER_TYPES = {
     "email": ("smtp", "profile", "python"),
     "webhook": ("profile", "python"),
 }
+
+
+class Matching(Protocol):
+    """The settings of a provider."""
+
+    @property
+    def matches(self) -> Sequence[Match]: ...
+
+
+_Settings = TypeVar("_Settings", bound=Matching)
+
+
+def accepts(settings: Matching, notification: Notification) -> bool:
+    """Whether a provider can be given this notification at all."""
+    matches = settings.matches
+    return not matches or any(match.holds(notification.recipient) for match in matches)
+
+
+def candidates(providers: Sequence[_Settings], notification: Notification) -> list[_Settings]:
+    """Who may have it: those whose match holds; where there are none, those without one.
+
+    A robot that fails is not followed by the provider for all other URLs, which would post
+    something to the robot that it does not understand. The null recipient is anybody's.
+    """
+    if notification.recipient in NULL_RECIPIENTS.values():
+        return list(providers)
+    own = [each for each in providers if each.matches and accepts(each, notification)]
+    return own or [each for each in providers if not each.matches]
+
+
+def load_class(name: str) -> Made:
+    """The class of that name. Raises ``ValueError`` that says what is wrong with it."""
+    found = _from_module(name) if ":" in name else _from_entry_point(name)
+    if not inspect.isclass(found):
+        raise ValueError("is not a class")
+    _check_call(found, "must take name, values and secrets", "name", {}, {})
+    send = getattr(found, "send", None)
+    if not callable(send):
+        raise ValueError("has no method send(notification, *, deadline)")
+    _check_call(send, "send must take a notification and deadline=", None, None, deadline=1.0)
+    return found
+
+
+def _from_module(name: str) -> Any:
+    path, _, attribute = name.partition(":")
+    try:
+        return getattr(import_module(path), attribute)
+    except AttributeError:
+        raise ValueError(f"module {path} has no {attribute}") from None
+    except Exception as error:
+        raise ValueError(f"cannot be imported: {type(error).__name__}") from None
+
+
+def _from_entry_point(name: str) -> Any:
+    found = list(entry_points(group=GROUP, name=name))
+    if len(found) != 1:
+        raise ValueError(
+            f"{'two packages have an' if found else 'no package has an'} entry point {name}"
+            f" in {GROUP}; a class is written package.module:Class"
+        )
+    try:
+        return found[0].load()
+    except Exception as error:
+        raise ValueError(f"cannot be imported: {type(error).__name__}") from None
+
+
+def _check_call(target: Made, problem: str, *args: Any, **options: Any) -> None:
+    try:
+        inspect.signature(target).bind(*args, **options)
+    except (TypeError, ValueError):
+        raise ValueError(problem) from None

@@ -12,7 +12,7 @@ from pydantic import BaseModel, BeforeValidator
 from pydantic.fields import FieldInfo
 
 from notify.config.channels import ChannelSettings
-from notify.config.load import MODELS, TWINS
+from notify.config.load import ENVIRONMENT_KEYS, MODELS
 from notify.config.settings import Settings
 from notify.config.types import parse_duration
 
@@ -32,7 +32,7 @@ def reference() -> list[dict[str, str]]:
     for file, model in files.items():
         for owner, key in _keys(model, file):
             owners.setdefault(key, {})[owner] = None
-    variables = {".".join(place): name for name, place in TWINS.items()}
+    variables = {".".join(place): name for name, place in ENVIRONMENT_KEYS.items()}
     rows = [key._asdict() | {"of": ", ".join(names)} for key, names in owners.items()]
     for row in rows:
         if name := variables.get(row["key"]):

@@ -21,7 +21,6 @@ from notify.config.channels import (
     TextSettings,
     WebhookSettings,
 )
-from notify.config.redisurl import read_sentinel_url
 from notify.config.types import (
     AmqpUrl,
     CertificateFile,
@@ -32,9 +31,10 @@ from notify.config.types import (
     Strict,
     Whole,
     parse_duration,
+    read_sentinel_url,
 )
 from notify.core.notification import CHANNELS, PRIORITIES
-from notify.core.policy import DEFAULT_RETRY_DELAYS
+from notify.core.outcomes import DEFAULT_RETRY_DELAYS
 from notify.errors import ConfigError
 
 ChannelName = Literal["sms", "email", "webhook"]

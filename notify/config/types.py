@@ -4,19 +4,35 @@ import re
 import ssl
 from base64 import b64decode
 from collections.abc import Callable
+from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
-from typing import Annotated, Any
-from urllib.parse import urlsplit
+from typing import Annotated, Any, Final
+from urllib.parse import unquote, urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, SecretStr
+from pydantic_core import ErrorDetails
 
-from notify.config.redisurl import read_sentinel_url
 from notify.core.recipients import address_problem
 
 _UNITS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([smhd])")
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.S)
+
+_SENTINEL: Final = "+sentinel"
+_PORT: Final = 26379
+_PATH: Final = re.compile(r"/([^/]+)(?:/([0-9]*))?")
+
+_MESSAGES: Final = {
+    "dataclass_type": "must be values by name",
+    "extra_forbidden": "unknown key",
+    "invalid_key": "is not declared",
+    "missing": "is required",
+    "string_type": "must be text",
+    "too_short": "must not be empty",
+    "tuple_type": "must be a list",
+    "unexpected_keyword_argument": "is not declared",
+}
 
 
 class Strict(BaseModel):
@@ -201,3 +217,66 @@ RedisUrl = Annotated[str, AfterValidator(_redis_url)]
 ProxyUrl = Annotated[
     Annotated[str, AfterValidator(_url_of("http"))] | None, BeforeValidator(_no_empty)
 ]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SentinelUrl:
+    """``server_url`` is what the URL would be if the first sentinel were the master: it has the
+    login, the database and the options."""
+
+    sentinels: tuple[tuple[str, int], ...]
+    master: str
+    server_url: str
+
+
+def read_sentinel_url(url: str) -> SentinelUrl | None:
+    """None for the URL of a server. Raises ``ValueError``, which quotes nothing of the URL."""
+    if not url.partition("://")[0].endswith(_SENTINEL):
+        return None
+    try:
+        parts = urlsplit(url)
+        login, at, hosts = parts.netloc.rpartition("@")
+        places = [urlsplit(f"//{host}") for host in hosts.split(",")]
+        sentinels = tuple((place.hostname or "", place.port or _PORT) for place in places)
+        usable = parts.scheme in ("redis+sentinel", "rediss+sentinel")
+        path = _PATH.fullmatch(parts.path)
+        if not (usable and path and all(host for host, _ in sentinels)):
+            raise ValueError
+    except ValueError:
+        raise ValueError(
+            "must name the sentinels and the master they watch, as in"
+            " redis+sentinel://host:26379,host:26379/name/0"
+        ) from None
+    server = parts._replace(
+        scheme=parts.scheme.removesuffix(_SENTINEL),
+        netloc=f"{login}{at}{places[0].netloc}",
+        path=f"/{path[2] or 0}",
+    )
+    return SentinelUrl(sentinels=sentinels, master=unquote(path[1]), server_url=server.geturl())
+
+
+def redis_hosts(url: str) -> list[str]:
+    """The hosts that are named in a URL of Redis."""
+    found = read_sentinel_url(url)
+    return [host for host, _ in found.sentinels] if found else [urlsplit(url).hostname or ""]
+
+
+def describe_error(item: ErrorDetails) -> str:
+    """One problem without its place: "must be a valid integer"."""
+    if item["type"] == "value_error":
+        return item["msg"].removeprefix("Value error, ")
+    text = re.sub(r"^[A-Z][A-Za-z ]*? should ", "must ", item["msg"])
+    return _MESSAGES.get(item["type"], text[:1].lower() + text[1:])
+
+
+def root_causes(errors: list[ErrorDetails]) -> list[ErrorDetails]:
+    """Without lists that are too short only because their items are wrong."""
+    places = [item["loc"] for item in errors]
+    return [
+        item
+        for item in errors
+        if item["type"] != "too_short"
+        or not any(
+            len(at) > len(item["loc"]) and at[: len(item["loc"])] == item["loc"] for at in places
+        )
+    ]

@@ -44,7 +44,7 @@ class Attachment:
     inline: bool = False
 
     def __post_init__(self) -> None:
-        check_place(self.folder, self.file)
+        check_path(self.folder, self.file)
         if not _matches(_SHA256, self.sha256):
             raise _wrong("sha256 must be 64 hexadecimal digits")
         if isinstance(self.size, bool) or not isinstance(self.size, int) or self.size < 0:
@@ -77,7 +77,7 @@ class Attachment:
         return cls(**values)
 
 
-def check_place(folder: Any, file: Any) -> None:
+def check_path(folder: Any, file: Any) -> None:
     """Whether that is the name of a folder, and a path below it that cannot lead out of it."""
     if not _matches(FOLDER, folder):
         raise _wrong("folder must be the name of a declared folder")

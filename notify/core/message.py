@@ -8,13 +8,15 @@ us because Celery logs them and shows them to ``inspect``: they must not hold th
 import json
 import os
 import random
+import re
+import time
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from itertools import accumulate
 from typing import Any, Final, Self
 
-from notify.core.nesting import read_json
 from notify.core.notification import Notification, parse_instant
 from notify.core.recipients import NULL_RECIPIENTS
 from notify.errors import InvalidNotification, MessageError
@@ -36,6 +38,26 @@ RATE_LIMITED: Final = "notify-rate-limited"
 REFUSALS: Final = "notify-refusals"
 HEARTBEAT: Final = "notify-heartbeat"
 HEARTBEAT_ID: Final = "heartbeat:"
+
+EXCHANGE: Final = "notify"
+
+_OWN_HEADER: Final = "notify-"
+# Firings, the rows of a firing to many, heartbeats, notices: whoever could take such an id before
+# Notify does would keep that notification from its recipient.
+_OWN_ID: Final = re.compile(
+    r"(?:schedule|heartbeat|endpoint-disabled):"
+    r"|schedule-[A-Za-z0-9_-]+-[0-9]{8}T[0-9]{6,12}Z:"
+)
+
+# How long the ledger remembers one: until whoever published it has seen what became of it.
+HEARTBEAT_RETENTION: Final = 600.0
+
+MAX_JSON_DEPTH: Final = 400
+"""Of any JSON text. It leaves room for what is written around a notification."""
+
+# Strings, and whatever else is no bracket. A string that is not closed reaches to the end.
+_NO_BRACKETS: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[^\[\]{}"]+', re.DOTALL)
+_STEPS: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -211,10 +233,10 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
         first_queued=first_queued,
         trace=_trace(headers),
         alone=headers.get(ALONE) is True,
-        provider=pinned(headers),
+        provider=pinned_provider(headers),
         heartbeat=is_heartbeat(headers, value.id, value.channel, value.recipient),
-        rate_limited=count(headers, RATE_LIMITED),
-        refusals=count(headers, REFUSALS),
+        rate_limited=header_count(headers, RATE_LIMITED),
+        refusals=header_count(headers, REFUSALS),
     )
 
 
@@ -237,13 +259,13 @@ def _counter(headers: Mapping[str, Any], name: str) -> int:
     return value
 
 
-def count(headers: Mapping[str, Any], name: str) -> int:
+def header_count(headers: Mapping[str, Any], name: str) -> int:
     """How many there were of something; 0 where the header is missing or no such number."""
     value = headers.get(name)
     return value if type(value) is int and 0 <= value < 2**31 else 0
 
 
-def pinned(headers: Mapping[str, Any]) -> str:
+def pinned_provider(headers: Mapping[str, Any]) -> str:
     """The provider that may have had it already."""
     value = headers.get(PROVIDER)
     return value if isinstance(value, str) and len(value) <= 32 else ""
@@ -261,3 +283,83 @@ def is_heartbeat(
 def _trace(headers: Mapping[str, Any]) -> str | None:
     value = headers.get(TRACE)
     return value if isinstance(value, str) and len(value) <= 128 else None
+
+
+def check_id(id: str) -> None:
+    """Raises ``InvalidNotification`` for an id that only Notify itself gives."""
+    found = _OWN_ID.match(id)
+    if found:
+        raise InvalidNotification(
+            "id", f"must not begin with {found[0]}, as those that Notify makes itself"
+        )
+
+
+def publishers_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
+    """Without those in which Notify notes what it has done: from a publisher they mean nothing."""
+    return {
+        name: value
+        for name, value in headers.items()
+        if name == ID or not str(name).startswith(_OWN_HEADER)
+    }
+
+
+def decode_published(
+    headers: Mapping[str, Any], notification: Any, published: int | None
+) -> Envelope:
+    """``decode`` for what a publisher has sent: always a first attempt.
+
+    ``published`` is the message's timestamp in epoch seconds. Raises ``MessageError``.
+    """
+    envelope = decode(publishers_headers(headers), notification)
+    try:
+        check_id(envelope.notification.id)
+    except InvalidNotification as error:
+        raise MessageError(str(error)) from error
+    # A notification may have been made long before it is sent, and retries have their time from
+    # then on; a clock that is ahead would prolong it.
+    if published is None or not envelope.first_queued.timestamp() < published <= time.time():
+        return envelope
+    return envelope.evolve(first_queued=datetime.fromtimestamp(published, UTC))
+
+
+def heartbeat(channel: str, priority: str, now: datetime, every: float) -> Envelope:
+    """The one of this queue for the stretch of ``every`` seconds that ``now`` is in.
+
+    It has the same id and content whoever publishes it, and is worth nothing after that long.
+    """
+    slot = int(now.timestamp() / every)
+    notification = Notification(
+        channel=channel,
+        recipient=NULL_RECIPIENTS[channel],
+        id=f"{HEARTBEAT_ID}{channel}-{priority}:{every:.0f}-{slot}",
+        priority=priority,
+        subject="heartbeat" if channel == "email" else None,
+        body="heartbeat",
+        expires_at=now.astimezone(UTC) + timedelta(seconds=every),
+        created_at=now,
+    )
+    return Envelope(notification=notification, first_queued=now, heartbeat=True)
+
+
+class TooDeep(ValueError):
+    """Is nested deeper than is read."""
+
+    def __init__(self, levels: int = MAX_JSON_DEPTH) -> None:
+        super().__init__(f"nested more than {levels} levels deep")
+
+
+def read_json(text: str | bytes, **options: Any) -> Any:
+    """``json.loads``. Raises ``ValueError``, which is ``TooDeep`` where that is the reason."""
+    if not isinstance(text, str):
+        text = text.decode(json.detect_encoding(text), "surrogatepass")
+    check_depth(text)
+    return json.loads(text, **options)
+
+
+def check_depth(text: str) -> None:
+    """Raises ``TooDeep`` for JSON that must not be parsed."""
+    # Nearly all have fewer brackets than levels are allowed.
+    if text.count("[") + text.count("{") > MAX_JSON_DEPTH:
+        brackets = _NO_BRACKETS.sub("", text)
+        if max(accumulate(map(_STEPS.__getitem__, brackets)), default=0) > MAX_JSON_DEPTH:
+            raise TooDeep

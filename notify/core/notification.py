@@ -14,13 +14,6 @@ from datetime import UTC, datetime
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
-from notify.core.fieldchecks import (
-    check_data,
-    check_instant,
-    check_labels,
-    check_text,
-    has_control,
-)
 from notify.core.recipients import RECIPIENT_CHECKS, read_recipient, unsubscribe_problem
 from notify.errors import InvalidNotification
 
@@ -35,6 +28,13 @@ _ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_:-]{0,127}")
 _FIELD = re.compile(r"[A-Za-z_][A-Za-z_-]{0,39}")
 _LINES = ("recipient", "subject", "unsubscribe", "template", "template_version")
 _TEXTS = (*_LINES, "body", "html")
+
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
+_LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+MAX_LABELS: Final = 20
+_MAX_LABEL_VALUE: Final = 256
+# Fewer than of a text with a notification in it (``nesting.LEVELS``).
+_MAX_DATA_DEPTH: Final = 300
 
 
 def new_id() -> str:
@@ -83,13 +83,13 @@ class Notification:
         _check_recipient(self.channel, self.recipient)
         _check_content(self)
         if self.data is not None:
-            object.__setattr__(self, "_data_size", check_data(self.data))
+            object.__setattr__(self, "_data_size", _check_data(self.data))
         _check_unsubscribe(self.channel, self.unsubscribe)
         if self.attachments != ():
             check_attachments(self.channel, self.attachments, self.html)
-        check_labels(self.labels)
-        check_instant("expires_at", self.expires_at, optional=True)
-        check_instant("created_at", self.created_at, optional=False)
+        _check_labels(self.labels)
+        _check_instant("expires_at", self.expires_at, optional=True)
+        _check_instant("created_at", self.created_at, optional=False)
 
     @property
     def digest(self) -> str:
@@ -267,3 +267,81 @@ def _check_unsubscribe(channel: str, url: str | None) -> None:
         problem = f"is not used by channel {channel}"
     if problem:
         raise InvalidNotification("unsubscribe", problem)
+
+
+def has_control(text: str) -> bool:
+    """Whether it has control characters or line breaks, none of which can be printed."""
+    return not text.isprintable() and _CONTROL.search(text) is not None
+
+
+def check_text(name: str, value: Any) -> None:
+    if value is None and name != "recipient":
+        return
+    if not isinstance(value, str):
+        raise InvalidNotification(name, "must be text")
+    if value.isprintable():
+        return  # neither what is refused here nor a control character
+    if "\x00" in value:
+        raise InvalidNotification(name, "must not contain NUL")
+    _check_encodable(name, value)
+
+
+def _check_encodable(name: str, value: str) -> None:
+    try:
+        value.encode()
+    except UnicodeEncodeError:
+        raise InvalidNotification(name, "contains an unpaired surrogate") from None
+
+
+def _check_data(data: Any) -> int:
+    """Checks that ``data`` is a JSON value, and returns the size of its JSON form in bytes."""
+    # The depth is counted first, level by level: ``json`` recurses, and may overflow the stack.
+    # A value that contains itself is too deep, too.
+    objects: list[dict[Any, Any]] = []
+    level = [data]
+    for _ in range(_MAX_DATA_DEPTH + 1):
+        containers = {id(each): each for each in level if isinstance(each, (dict, list, tuple))}
+        if not containers:
+            break
+        level = []
+        for container in containers.values():
+            if isinstance(container, dict):
+                objects.append(container)
+                level += container.values()
+            else:
+                level += container
+    else:
+        raise InvalidNotification("data", f"is nested more than {_MAX_DATA_DEPTH} levels deep")
+    try:
+        text = json.dumps(data, allow_nan=False, ensure_ascii=False)
+    except (TypeError, ValueError, RecursionError):
+        raise InvalidNotification("data", "must be a JSON value") from None
+    # JSON would turn other keys into text, and the worker would compute another digest.
+    if not all(isinstance(key, str) for each in objects for key in each):
+        raise InvalidNotification("data", "must have text for the names in objects")
+    _check_encodable("data", text)
+    return len(text.encode())
+
+
+def _check_labels(labels: Any) -> None:
+    if labels == {}:
+        return
+    if not isinstance(labels, Mapping) or len(labels) > MAX_LABELS:
+        raise InvalidNotification("labels", f"must be at most {MAX_LABELS} names with texts")
+    for name, value in labels.items():
+        if not isinstance(name, str) or not _LABEL.fullmatch(name):
+            raise InvalidNotification("labels", "a name has characters other than A-Z a-z 0-9 _.-")
+        if not isinstance(value, str) or len(value) > _MAX_LABEL_VALUE or has_control(value):
+            raise InvalidNotification(
+                "labels", f"{name} must be one line of at most {_MAX_LABEL_VALUE} characters"
+            )
+        _check_encodable("labels", value)
+
+
+def _check_instant(name: str, value: Any, *, optional: bool) -> None:
+    if value is None and optional:
+        return
+    if not isinstance(value, datetime):
+        raise InvalidNotification(name, "must be a date and time")
+    if value.utcoffset() is None:
+        raise InvalidNotification(name, "must have a UTC offset")

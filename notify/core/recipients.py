@@ -10,7 +10,7 @@ import unicodedata
 from typing import Final
 from urllib.parse import urlsplit
 
-from notify.core.texts import named
+from notify.core.segments import character_name
 from notify.errors import InvalidNotification
 
 _E164: Final = re.compile(r"\+[1-9][0-9]{6,14}")
@@ -48,7 +48,7 @@ _LOCAL_SIGNS: Final = frozenset("!#$%&'*+-/=?^_`{|}~.")
 # Joiners and the middle dots that IDNA allows in their places.
 _DOMAIN_SIGNS: Final = frozenset("-\u200c\u200d\u00b7\u30fb\u0375\u05f3\u05f4")
 _IDEOGRAPHIC_STOPS: Final = re.compile("[\u3002\uff0e\uff61]")
-UNSEEN: Final = "".join(
+INVISIBLE: Final = "".join(
     chr(code)
     for first, last in (
         *((0x00, 0x20), (0x7F, 0xA0), (0xAD, 0xAD), (0x34F, 0x34F), (0x61C, 0x61C)),
@@ -60,7 +60,7 @@ UNSEEN: Final = "".join(
     for code in range(first, last + 1)
 )
 """White space and what else leaves no mark: it comes along with copy and paste."""
-_UNSEEN_SIGN: Final = re.compile(f"[{re.escape(UNSEEN.replace(' ', ''))}]")
+_UNSEEN_SIGN: Final = re.compile(f"[{re.escape(INVISIBLE.replace(' ', ''))}]")
 _JOINERS: Final = "\u200c\u200d"
 _MAX_URL: Final = 2048
 # A URL in a header is not folded, and a line has at most 998 characters.
@@ -83,7 +83,7 @@ def read_recipient(channel: str, text: str) -> str:
     can be sent there, ``RECIPIENT_CHECKS`` tell.
     """
     if channel != "sms":
-        return text.strip(UNSEEN)
+        return text.strip(INVISIBLE)
     return text if _E164.fullmatch(text) else phone_digits(text)
 
 
@@ -186,7 +186,7 @@ def _unseen(text: str, joined: int = 0) -> str | None:
     character ``joined`` on it may have joiners."""
     for found in _UNSEEN_SIGN.finditer(text):
         if found[0] not in _JOINERS or found.start() < joined:
-            seen = f"after character {found.start()}: {named(found[0])}"
+            seen = f"after character {found.start()}: {character_name(found[0])}"
             return f"has something that cannot be seen {seen}"
     return None
 

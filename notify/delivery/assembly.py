@@ -4,14 +4,14 @@ import os
 import socket
 from collections.abc import Callable
 
-from notify.broker.publishcount import open_publisher
+from notify.broker.publisher import open_publisher
 from notify.config import AnyProvider, Settings
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.provider_health import ProviderHealth
 from notify.delivery.providers import Providers
 from notify.delivery.provision import ledger, limits, shared_redis, suppression_list
 from notify.providers import Provider, build_provider
-from notify.telemetry.metrics import Metrics
+from notify.telemetry.metrics import WorkerMetrics
 
 
 class Assembly:
@@ -23,7 +23,7 @@ class Assembly:
     def __init__(self, settings: Settings, pause: Callable[[float], bool]) -> None:
         self._settings = settings
         self._pause = pause
-        self.metrics = Metrics()
+        self.metrics = WorkerMetrics()
         redis = shared_redis(settings)
         self.ledger = ledger(settings, redis)
         self.publisher = open_publisher(settings, self.metrics)

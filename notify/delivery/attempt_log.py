@@ -10,8 +10,7 @@ from typing import Any
 from notify.core.message import Envelope
 from notify.ledger import AttemptRecord, NextStep
 from notify.telemetry.logs import event, mask
-from notify.telemetry.metrics import Metrics
-from notify.telemetry.metrics.labels import reason
+from notify.telemetry.metrics import WorkerMetrics, reason_label
 
 log = logging.getLogger("notify.deliver")
 
@@ -19,7 +18,7 @@ log = logging.getLogger("notify.deliver")
 class AttemptLog:
     """Thread-safe."""
 
-    def __init__(self, metrics: Metrics) -> None:
+    def __init__(self, metrics: WorkerMetrics) -> None:
         self._metrics = metrics
 
     def attempt(self, envelope: Envelope, record: AttemptRecord, step: NextStep | None) -> None:
@@ -48,7 +47,7 @@ class AttemptLog:
     def step(self, name: str, envelope: Envelope, **fields: Any) -> None:
         """``name`` is what was done; fields without a value are left out."""
         notification = envelope.notification
-        label = reason(fields.get("dead_reason") or fields.get("reason"))
+        label = reason_label(fields.get("dead_reason") or fields.get("reason"))
         self._metrics.notifications.labels(*envelope.queue, name, label).inc()
         log.info(
             name,

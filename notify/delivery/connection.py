@@ -4,7 +4,7 @@
   and takes it for any name; where it can be told a name, that is one for all URLs of a list.
 - A body that a header calls compressed is not unpacked. Kombu does that without a limit, before
   anybody has seen the message: 337 bytes of bzip2 are 0.9 GB (``kombu.message.Message``).
-- JSON that is nested too deeply is not parsed: see ``notify.core.nesting``.
+- JSON that is nested too deeply is not parsed: see ``notify.core.message``.
 """
 
 import ssl
@@ -17,8 +17,8 @@ from kombu.connection import Connection as KombuConnection
 from kombu.exceptions import DecodeError
 from kombu.transport import pyamqp
 
-from notify.config.certificates import distrust, verifying
-from notify.core.nesting import check_depth
+from notify.config.certificates import certificate_problem, verifying_context
+from notify.core.message import check_depth
 
 
 class Untrusted(OSError):
@@ -53,10 +53,10 @@ class TlsTransport(amqp.transport.SSLTransport):
         except ssl.SSLCertVerificationError as error:
             name = self.sslopts["name"]
             place = f"[{name}]" if ":" in name else name
-            raise Untrusted(distrust(error, f"{place}:{self.port}")) from error
+            raise Untrusted(certificate_problem(error, f"{place}:{self.port}")) from error
 
     def _wrap_socket(self, sock: Any, name: str, trusted: str | None) -> ssl.SSLSocket:
-        return verifying(trusted).wrap_socket(
+        return verifying_context(trusted).wrap_socket(
             sock, server_hostname=name, do_handshake_on_connect=False
         )
 

@@ -1,7 +1,6 @@
 """What a worker does with a heartbeat: all but the call to a provider."""
 
-from notify.core.heartbeat import KEPT
-from notify.core.message import Envelope
+from notify.core.message import HEARTBEAT_RETENTION, Envelope
 from notify.core.outcomes import Receipt
 from notify.delivery.outbox import PauseQueue
 from notify.delivery.pipeline import Pipeline
@@ -18,7 +17,7 @@ class Heartbeats:
 
     def __init__(self, pipeline: Pipeline) -> None:
         self._pipeline = pipeline
-        self._kept = max(KEPT, 2 * pipeline.settings.send.lease)
+        self._kept = max(HEARTBEAT_RETENTION, 2 * pipeline.settings.send.lease)
 
     def take(self, envelope: Envelope, *, redelivered: bool, on_trial: bool) -> str:
         """What was done with it, for the log. Raises ``PauseQueue``, as a notification would."""

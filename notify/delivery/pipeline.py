@@ -16,11 +16,13 @@ from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
 from notify.broker import Publisher
-from notify.broker.topology import straight
+from notify.broker.topology import direct_to_queue
 from notify.config import ChannelSettings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification, check_size
 from notify.core.outcomes import (
+    Dead,
+    Delivered,
     DeliveryFailure,
     Outcome,
     PermanentFailure,
@@ -28,8 +30,9 @@ from notify.core.outcomes import (
     Receipt,
     TemporaryFailure,
     UnknownOutcome,
+    decide,
+    delay_for,
 )
-from notify.core.policy import Dead, Delivered, decide, delay_for
 from notify.delivery.attempt_log import AttemptLog
 from notify.delivery.claims import Claims
 from notify.delivery.outbox import Outbox, PauseQueue, Requeue
@@ -50,7 +53,7 @@ from notify.ledger import (
 )
 from notify.ledger.suppression_list import Block, SuppressionList
 from notify.telemetry.logs import event
-from notify.telemetry.metrics import Metrics
+from notify.telemetry.metrics import WorkerMetrics
 
 log = logging.getLogger(__name__)
 
@@ -93,7 +96,7 @@ class Pipeline:
         publisher: Publisher,
         retry_delays: Sequence[int],
         pause: Callable[[float], bool],
-        metrics: Metrics | None = None,
+        metrics: WorkerMetrics | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
         draw: Callable[[], float] = random.random,
     ) -> None:
@@ -101,7 +104,7 @@ class Pipeline:
         self.settings = settings
         self.ledger = ledger
         self.providers = providers
-        self.metrics = Metrics() if metrics is None else metrics
+        self.metrics = WorkerMetrics() if metrics is None else metrics
         self.pause = pause
         self.now = now
         self.claims = Claims(ledger, settings, retry_delays[0])
@@ -439,7 +442,7 @@ class Pipeline:
         now = self.now()
         message = encode(Envelope(notification=report, first_queued=now), now=now)
         try:
-            self._publisher.publish(*straight(message))
+            self._publisher.publish(*direct_to_queue(message))
         except (Unavailable, PublishError) as error:
             log.warning("report not published", extra=event(id=report.id, error=str(error)))
         else:

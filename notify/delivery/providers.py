@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from notify.config import AnyProvider, ChannelSettings, ThrottleSettings
-from notify.config.matches import candidates
+from notify.config.providers import candidates
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome
 from notify.core.segments import count
@@ -25,7 +25,7 @@ from notify.errors import LedgerUnavailable
 from notify.ledger import Command
 from notify.limits import Account, Granted, Limits
 from notify.providers import Provider
-from notify.recipients.spelling import canonical
+from notify.recipients import canonical
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)

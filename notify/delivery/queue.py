@@ -11,9 +11,7 @@ from typing import Any, Final
 
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
 from notify.config import Settings
-from notify.core.message import Envelope, decode
-from notify.core.nesting import read_json
-from notify.core.origin import EXCHANGE, decode_published
+from notify.core.message import EXCHANGE, Envelope, decode, decode_published, read_json
 from notify.delivery.alone import deliver_alone
 from notify.delivery.heartbeats import Heartbeats
 from notify.delivery.outbox import PauseQueue, Requeue

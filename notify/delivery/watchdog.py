@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from notify.broker import Depth
+from notify.broker import QueueDepth
 from notify.delivery.probe import Probe
 from notify.delivery.queue import WorkQueue
 from notify.delivery.sending import GRACE
@@ -66,7 +66,7 @@ class Watchdog:
     def __init__(
         self,
         queues: Sequence[WorkQueue],
-        depth: Depth,
+        depth: QueueDepth,
         probe: Probe,
         stopping: threading.Event,
         clock: Callable[[], float] = time.monotonic,

@@ -19,7 +19,7 @@ from celery.exceptions import CPendingDeprecationWarning, SecurityWarning
 from celery.worker import state
 from celery.worker.control import Panel
 
-from notify.broker import Depth
+from notify.broker import QueueDepth
 from notify.config import WORKERS, Settings
 from notify.delivery.app import make_app
 from notify.delivery.assembly import Assembly
@@ -33,7 +33,7 @@ from notify.delivery.task import register
 from notify.delivery.watchdog import EXIT_NOT_ALIVE, Watchdog
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
 from notify.telemetry.logs import event, set_up_logging
-from notify.telemetry.metrics import Metrics
+from notify.telemetry.metrics import WorkerMetrics
 from notify.telemetry.systemd import supervised, tell_status
 
 log = logging.getLogger(__name__)
@@ -90,7 +90,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
         queues.append(WorkQueue(settings, each, priority, pipeline, stopping))
     probe = Probe(assembly.publisher, _PROBE_TIMEOUT)
     broker = settings.broker
-    depth = Depth(broker.urls, timeout=_PROBE_TIMEOUT, trusted=broker.ca_file)
+    depth = QueueDepth(broker.urls, timeout=_PROBE_TIMEOUT, trusted=broker.ca_file)
     watchdog = Watchdog(queues, depth, probe, stopping)
     watchdog.start()
     make_reloader(configured, [queue.pipeline for queue in queues], watchdog.resume).watch()
@@ -136,7 +136,7 @@ def check(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:
         raise error if isinstance(error, Unavailable) else Unavailable(str(error)) from error
 
 
-def show_metrics(metrics: Metrics, queues: Sequence[WorkQueue]) -> None:
+def show_metrics(metrics: WorkerMetrics, queues: Sequence[WorkQueue]) -> None:
     """What of each queue is looked at when Prometheus asks."""
     for queue in queues:
         labels, pipeline = (queue.channel, queue.priority), queue.pipeline

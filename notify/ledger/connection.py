@@ -12,7 +12,7 @@ from redis.retry import Retry
 from redis.sentinel import Sentinel, SentinelManagedConnection
 
 from notify.config.certificates import SINCE_PYTHON_313
-from notify.config.redisurl import read_sentinel_url
+from notify.config.types import read_sentinel_url
 from notify.errors import LedgerUnavailable
 
 # Any number of threads may want one at once.

@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Final
 
 from notify.broker.management import Management
-from notify.broker.publishcount import open_publisher
+from notify.broker.publisher import open_publisher
 from notify.broker.topology import DEAD, delay_queue, work_queue
 from notify.config import Settings
 from notify.core.notification import PRIORITIES

@@ -11,11 +11,10 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from notify.broker import Publisher
-from notify.broker.publishcount import outcome
-from notify.broker.topology import straight
+from notify.broker.publisher import publish_outcome
+from notify.broker.topology import direct_to_queue
 from notify.config import Settings
-from notify.core.heartbeat import KEPT, heartbeat
-from notify.core.message import encode
+from notify.core.message import HEARTBEAT_RETENTION, encode, heartbeat
 from notify.errors import NotifyError
 from notify.ledger import Ledger
 from notify.telemetry.logs import event
@@ -58,20 +57,20 @@ class HeartbeatMonitor:
             envelope = heartbeat(*queue, now, self._every)
             try:
                 self._publisher.publish(
-                    *straight(encode(envelope, now=now)), timeout=_CONFIRM_TIMEOUT
+                    *direct_to_queue(encode(envelope, now=now)), timeout=_CONFIRM_TIMEOUT
                 )
             except NotifyError as error:
                 fields = event(queue=".".join(queue), why=str(error))
                 log.warning("heartbeat not published", extra=fields)
-                self._metrics.heartbeats_sent.labels(*queue, outcome(error)).inc()
+                self._metrics.heartbeats_sent.labels(*queue, publish_outcome(error)).inc()
             else:
                 self._pending.setdefault(envelope.notification.id, (queue, now))
-                self._metrics.heartbeats_sent.labels(*queue, outcome(None)).inc()
+                self._metrics.heartbeats_sent.labels(*queue, publish_outcome(None)).inc()
 
     def collect(self) -> None:
         """Measures the heartbeats that workers have recorded, and gives up on those that are too
         old. Raises ``LedgerUnavailable``."""
-        oldest = self._ledger.now() - timedelta(seconds=KEPT)
+        oldest = self._ledger.now() - timedelta(seconds=HEARTBEAT_RETENTION)
         for id, (queue, published) in list(self._pending.items()):
             record = self._ledger.record(id)
             if record is not None and record.state == "sent":

@@ -10,8 +10,7 @@ from urllib.parse import urlsplit
 
 from notify.core.recipients import RECIPIENT_CHECKS, channel_of, read_recipient
 from notify.errors import InvalidInput, InvalidNotification
-from notify.recipients import phones
-from notify.recipients.spelling import canonical, digest
+from notify.recipients import canonical, digest, national_digits, normalise_phone
 
 ERASED: Final = "[erased]"
 # Separators between the digits of a number: too few to join two numbers into one.
@@ -67,7 +66,7 @@ def parse_person(recipient: str, region: str | None = None, channel: str | None 
     channel = channel or channel_of(recipient)
     if channel == "sms":
         try:
-            recipient = phones.normalise(recipient, region).number
+            recipient = normalise_phone(recipient, region).number
         except InvalidNotification as error:
             raise InvalidInput(f"recipient: {error.problem}") from None
     else:
@@ -90,7 +89,7 @@ def _number_patterns(number: str) -> Iterator[str]:
     """Matches the international form, after +, 00 or nothing, and the national form."""
     digits = number.removeprefix("+")
     yield rf"(?<!\d)(?:\+|00)?{_SEPARATORS.join(digits)}(?!\d)"
-    national = phones.national(number)
+    national = national_digits(number)
     if len(national) >= 7:
         yield rf"(?<![\d+]){_SEPARATORS.join(national)}(?!\d)"
 

@@ -15,7 +15,7 @@ from notify.ledger import Record
 from notify.ledger.suppressions import Suppression
 from notify.operations.dead_letters import export_facts
 from notify.operations.person import Person
-from notify.recipients.spelling import digest
+from notify.recipients import digest
 from notify.schedules.store import Entry, Schedules
 
 UNREACHABLE: Final[Mapping[str, str]] = {

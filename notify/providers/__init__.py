@@ -16,8 +16,13 @@ standardwebhooks. It never touches RabbitMQ, Redis or the archive.
 from typing import Any, Protocol, cast
 
 from notify.config import AttachmentSettings
-from notify.config.plugins import load_class
-from notify.config.providers import AnyProvider, ProfileProvider, PythonProvider, SmtpProvider
+from notify.config.providers import (
+    AnyProvider,
+    ProfileProvider,
+    PythonProvider,
+    SmtpProvider,
+    load_class,
+)
 from notify.core.notification import Notification
 from notify.core.outcomes import Receipt
 from notify.errors import ConfigError

@@ -13,8 +13,8 @@ from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Final
 
-from notify.config.profiles import REASONS, Answers, Code
-from notify.core.nesting import read_json
+from notify.config.profiles import REASONS
+from notify.core.message import read_json
 from notify.core.outcomes import (
     DeliveryFailure,
     PermanentFailure,

@@ -5,7 +5,7 @@ from http import HTTPStatus
 from typing import Final, NamedTuple
 
 from notify.config import Settings
-from notify.config.profiles import Answers
+from notify.config.profiles import ResponseSpec
 from notify.config.providers import ProfileProvider
 from notify.core.outcomes import Reason
 
@@ -42,7 +42,7 @@ def meaning(settings: Settings, channel: str | None, provider: str, code: str) -
     return listed or (smtp_meaning(code) if channel == "email" else http_meaning(code))
 
 
-def listed_meaning(answers: Answers, code: str) -> str:
+def listed_meaning(answers: ResponseSpec, code: str) -> str:
     """Return the meaning of the profile's first entry for a code.
 
     If the status or text of the response selected a later entry, the attempt's detail has that

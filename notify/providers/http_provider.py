@@ -17,7 +17,7 @@ from time import monotonic
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
-from notify.config.profiles import OF_RECIPIENT, PLACEHOLDER, PLACEHOLDERS, TOKEN, Text
+from notify.config.profiles import OF_RECIPIENT, PLACEHOLDER, PLACEHOLDERS, TOKEN, TextSpec
 from notify.config.providers import HTTP, ProfileProvider
 from notify.core.notification import Notification
 from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt, TemporaryFailure
@@ -308,14 +308,14 @@ class RequestComposer:
         raise PermanentFailure(Reason.INVALID, problem)
 
 
-def _fits(text: str, rules: Text) -> bool:
+def _fits(text: str, rules: TextSpec) -> bool:
     characters, size = rules.max_characters, rules.max_bytes
     return (characters is None or len(text) <= characters) and (
         size is None or len(text.encode()) <= size
     )
 
 
-def _truncate(text: str, rules: Text) -> str:
+def _truncate(text: str, rules: TextSpec) -> str:
     """Shorten a text that is too long, ending it with an ellipsis."""
     if _fits(text, rules):
         return text

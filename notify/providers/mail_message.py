@@ -21,8 +21,7 @@ from notify.config.dkim import DkimSettings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
 from notify.config.providers import SmtpProvider
 from notify.core.attachments import Attachment
-from notify.core.fieldchecks import has_control
-from notify.core.notification import Notification
+from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import ConfigError
 

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 import certifi
 
 from notify.config import AttachmentSettings
-from notify.config.certificates import tls_reason, verifying
+from notify.config.certificates import tls_reason, verifying_context
 from notify.config.providers import SmtpProvider
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure
@@ -103,7 +103,7 @@ class SmtpPool:
         self._settings = settings
         hostname = socket.gethostname()
         self._helo_name = hostname if "." in hostname and hostname.isascii() else sender_domain
-        self._tls = verifying(settings.ca_file)
+        self._tls = verifying_context(settings.ca_file)
         # Some mail servers have their name only in the certificate's common name.
         self._tls.hostname_checks_common_name = True
         if settings.ca_file is None:

@@ -17,9 +17,9 @@ from typing import Final
 from urllib.parse import urlencode
 
 from notify.config import profiles
-from notify.config.profiles import Answers
+from notify.config.profiles import ResponseSpec
 from notify.config.providers import OAuth2Settings
-from notify.core.nesting import read_json
+from notify.core.message import read_json
 from notify.core.outcomes import (
     DeliveryFailure,
     PermanentFailure,
@@ -122,7 +122,7 @@ def _copy(failure: TemporaryFailure) -> TemporaryFailure:
 def fetch_token(
     client: HttpClient,
     request: Request,
-    settings: profiles.Token,
+    settings: profiles.TokenSpec,
     secrets: Collection[str],
     deadline: float,
 ) -> Token:
@@ -140,7 +140,7 @@ def fetch_token(
         unknown = isinstance(error, UnknownOutcome)
         reason = Reason.CONNECTION_FAILED if unknown else error.reason
         raise TemporaryFailure(reason, f"no token: {error.detail}") from None
-    answers = Answers(code=settings.code, success=settings.success)
+    answers = ResponseSpec(code=settings.code, success=settings.success)
     failure = classify(
         response,
         answers,
@@ -190,7 +190,7 @@ def access_tokens(settings: OAuth2Settings) -> TokenCache:
         "scope": settings.scope,
     }
     form = {name: text for name, text in fields.items() if text is not None}
-    endpoint = profiles.Token(
+    endpoint = profiles.TokenSpec(
         url=settings.token_url or "", code=("error",), lifetime=settings.lifetime
     )
     request = Request(

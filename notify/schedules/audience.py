@@ -25,7 +25,7 @@ from notify.batches.engine import run
 from notify.batches.preview import preview
 from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import FileFormat, RecipientFile
-from notify.client import OwnClient
+from notify.client import InternalClient
 from notify.config import Settings, state_directory
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError
@@ -107,7 +107,7 @@ def run_audience(
     """
     name = batch_name(schedule.name, planned)
     snapshot = _snapshot_path(settings, name)
-    with open_batches(settings) as batches, OwnClient(settings) as client:
+    with open_batches(settings) as batches, InternalClient(settings) as client:
         batches.purge(datetime.now(UTC) - _RETENTION)
         batch = batches.find(name)
         if batch is not None:

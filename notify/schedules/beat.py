@@ -28,8 +28,8 @@ from celery.beat import Service
 from redbeat import RedBeatScheduler
 from redis.exceptions import LockError
 
-from notify.broker.publishcount import outcome
-from notify.client import OwnClient, Sent
+from notify.broker.publisher import publish_outcome
+from notify.client import InternalClient, Sent
 from notify.config import Settings
 from notify.core.notification import Notification
 from notify.delivery.app import make_app
@@ -315,7 +315,7 @@ class Scheduler(RedBeatScheduler):
             self._reporter.status(f"waiting: {problem}")
 
 
-class CountedClient(OwnClient):
+class CountedClient(InternalClient):
     """Counts publishes by RabbitMQ's answer. Invalid notifications never reach RabbitMQ."""
 
     def __init__(self, settings: Settings, metrics: ProcessMetrics) -> None:
@@ -327,7 +327,7 @@ class CountedClient(OwnClient):
     ) -> Iterator[Sent]:
         for sent in super().send_many(notifications, window=window):
             if not isinstance(sent.error, InvalidNotification):
-                self._metrics.publishes.labels(outcome(sent.error)).inc()
+                self._metrics.publishes.labels(publish_outcome(sent.error)).inc()
             yield sent
 
 

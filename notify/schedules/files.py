@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from notify.config import Settings, state_directory
-from notify.core.nesting import read_json
+from notify.core.message import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
 from notify.ledger.connection import translated
 from notify.schedules.private_file import private_file

@@ -11,9 +11,7 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import BeforeValidator, Field, ValidationError, field_validator, model_validator
 from pydantic_core import PydanticSerializationError, to_json
 
-from notify.client import prepare
-from notify.client.rendering import from_texts
-from notify.client.text_messages import recipient
+from notify.client import from_texts, normalise_recipient, prepare
 from notify.config import Settings
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
@@ -252,7 +250,7 @@ def read_schedule(
         schedule = Schedule.model_validate_json(schedule.model_dump_json(exclude_defaults=True))
         if schedule.recipient is not None and schedule.channel is not None:
             schedule = schedule.evolve(
-                recipient=recipient(schedule.channel, schedule.recipient, settings)
+                recipient=normalise_recipient(schedule.channel, schedule.recipient, settings)
             )
         problems = [*schedule.problems(now)] or [*_problems(schedule, settings, templates, now)]
     except ValidationError as error:

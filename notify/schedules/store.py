@@ -26,9 +26,8 @@ from pydantic import ValidationError
 from redis.exceptions import ResponseError
 
 from notify.config import Settings
-from notify.core.message import TASK
+from notify.core.message import TASK, check_id
 from notify.core.notification import Notification
-from notify.core.origin import check_id
 from notify.errors import (
     InvalidInput,
     InvalidNotification,

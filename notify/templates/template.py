@@ -12,9 +12,8 @@ from typing import Any, Final
 
 from pydantic import Field, TypeAdapter, ValidationError, field_validator
 
-from notify.config.problems import causes, message
-from notify.config.types import Strict
-from notify.core.nesting import read_json
+from notify.config.types import Strict, describe_error, root_causes
+from notify.core.message import read_json
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import TemplateEnvironment
@@ -81,9 +80,9 @@ class Template:
         try:
             self._values.validate_python(self.samples)
         except ValidationError as error:
-            for item in causes(error.errors()):
+            for item in root_causes(error.errors()):
                 key = _key(("variables", item["loc"][0], "sample", *item["loc"][1:]))
-                problems.append(f"{path}: {key}: {message(item)}")
+                problems.append(f"{path}: {key}: {describe_error(item)}")
         problems.extend(self._check_files(folder))
         if problems:
             raise ConfigError(problems)
@@ -293,7 +292,9 @@ def _read_declaration(path: Path, text: str) -> TemplateDeclaration:
     except (tomllib.TOMLDecodeError, RecursionError, ArithmeticError) as error:
         raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
     except ValidationError as error:
-        problems = [f"{path}: {_key(item['loc'])}: {message(item)}" for item in error.errors()]
+        problems = [
+            f"{path}: {_key(item['loc'])}: {describe_error(item)}" for item in error.errors()
+        ]
         raise ConfigError(problems) from None
 
 

@@ -28,8 +28,7 @@ from pydantic import (
 )
 from pydantic import Strict as StrictType
 
-from notify.config.problems import message
-from notify.config.types import Strict, Whole
+from notify.config.types import Strict, Whole, describe_error
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 # These names have a meaning in Jinja2.
@@ -112,7 +111,7 @@ class ValueSpec(Strict):
             try:
                 TypeAdapter(self.value_type).validate_python(self.default)
             except ValidationError as error:
-                raise ValueError(f"default: {message(error.errors()[0])}") from None
+                raise ValueError(f"default: {describe_error(error.errors()[0])}") from None
         return self
 
     @property

@@ -5,8 +5,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from notify.core.deadletter import DeadLetter
-from notify.core.deadletter.value import fingerprint
+from notify.core.deadletter import DeadLetter, fingerprint
 from notify.core.outcomes import Reason
 
 LAST: Final = datetime(2027, 3, 1, 12, tzinfo=UTC)

@@ -11,7 +11,7 @@ import pytest
 from notify.archive import ArchivedLetter, Filter, Store
 from notify.archive.search import COUNTABLE, INDEXES, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
-from notify.recipients.spelling import canonical
+from notify.recipients import canonical
 from tests.archive.letters import ATTEMPT, NOW, dead, replayed
 
 _LETTERS: Final = 150

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from notify.batches.replay import Replays
-from notify.broker import Outgoing, Publisher, Result
+from notify.broker import Outgoing, Publisher, PublishResult
 from tests.batches.rig import Killed
 
 
@@ -53,7 +53,7 @@ class KillablePublisher(Publisher):
 
     def publish_many(
         self, items: Iterable[Outgoing], *, window: int = 500, timeout: float | None = None
-    ) -> Iterator[Result]:
+    ) -> Iterator[PublishResult]:
         def until_killed() -> Iterator[Outgoing]:
             for item in items:
                 self._switch.step("publish")

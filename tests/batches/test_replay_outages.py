@@ -12,7 +12,7 @@ from notify.batches.batch import PUBLISHED, RUNNING
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
-from notify.broker import Outgoing, Publisher, Result
+from notify.broker import Outgoing, Publisher, PublishResult
 from notify.errors import (
     LedgerUnavailable,
     NotifyError,
@@ -71,11 +71,11 @@ class Refusing(Publisher):
 
     def publish_many(
         self, items: Iterable[Outgoing], *, window: int = 500, timeout: float | None = None
-    ) -> Iterator[Result]:
+    ) -> Iterator[PublishResult]:
         for result in self._own.publish_many(items, window=window, timeout=timeout):
             self.calls += 1
             failed = self.calls in self._at
-            yield Result(key=result.key, error=self._error()) if failed else result
+            yield PublishResult(key=result.key, error=self._error()) if failed else result
 
 
 def dead_letter_some(deployment: Deployment) -> list[str]:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import pytest
 
-from notify.broker import Outgoing, Publisher, Result
+from notify.broker import Outgoing, Publisher, PublishResult
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import Rabbit, outgoing
 from tests.deployment import sms
@@ -22,7 +22,7 @@ def longer_than_patience() -> None:
     eventually(lambda: time.monotonic() > end, "more than the patience")
 
 
-def errors(results: Iterable[Result]) -> list[object]:
+def errors(results: Iterable[PublishResult]) -> list[object]:
     return [result.error for result in results]
 
 

@@ -9,7 +9,7 @@ import certifi
 import pytest
 
 from notify.archive.consumer import connect as archiver_connects
-from notify.broker import Depth, Publisher, consumers, declare, reach
+from notify.broker import Publisher, QueueDepth, consumers, declare, reach
 from notify.broker.topology import DEAD
 from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, BrokerUntrusted
@@ -185,7 +185,9 @@ def test_where_all_fail_each_is_named(front: Fronts, caplog: pytest.LogCaptureFi
 def test_a_depth_that_cannot_be_asked(front: Fronts) -> None:
     wrong, right = front("DNS:other.test"), front("IP:127.0.0.1")
     for place, expected in ((wrong, None), (right, 0)):
-        with closing(Depth([place.url("127.0.0.1")], timeout=5, trusted=front.trusted)) as depth:
+        with closing(
+            QueueDepth([place.url("127.0.0.1")], timeout=5, trusted=front.trusted)
+        ) as depth:
             assert depth.ready(QUEUE) == expected
 
 

@@ -7,7 +7,7 @@ import certifi
 import pytest
 
 from notify.config import BrokerSettings, Settings
-from notify.config.certificates import verifying
+from notify.config.certificates import verifying_context
 from notify.delivery.provision import management
 from notify.errors import ManagementUnavailable
 from tests.providers.peers import OK, Peer, answering, make_certificate, server_side
@@ -77,6 +77,6 @@ def test_a_file_of_ones_own_replaces_all_others(
 
 def test_a_common_name_is_no_name() -> None:
     authority = Path(certifi.where()).read_text(encoding="utf-8")
-    for context in (verifying(), verifying(authority)):
+    for context in (verifying_context(), verifying_context(authority)):
         assert context.check_hostname
         assert not context.hostname_checks_common_name

@@ -4,7 +4,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from notify.broker import Depth
+from notify.broker import QueueDepth
 from notify.config import Settings
 from tests.deployment import Deployment
 
@@ -21,7 +21,7 @@ class ClusterDeployment(Deployment):
 
     def depth(self, queue: str) -> int:
         """Of whichever node answers; -1 where none does."""
-        with closing(Depth(self.servers.broker_urls, timeout=5)) as depth:
+        with closing(QueueDepth(self.servers.broker_urls, timeout=5)) as depth:
             ready = depth.ready(queue)
         return -1 if ready is None else ready
 

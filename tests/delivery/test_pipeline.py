@@ -10,9 +10,15 @@ import pytest
 
 from notify.config import ChannelSettings
 from notify.core.message import PROVIDER, RATE_LIMITED, REFUSALS, Envelope, Message
-from notify.core.outcomes import DeliveryFailure, Outcome, Reason, Receipt, TemporaryFailure
+from notify.core.outcomes import (
+    DEFAULT_RETRY_DELAYS,
+    DeliveryFailure,
+    Outcome,
+    Reason,
+    Receipt,
+    TemporaryFailure,
+)
 from notify.core.outcomes import UnknownOutcome as Unknown
-from notify.core.policy import DEFAULT_RETRY_DELAYS
 from notify.delivery.outbox import Requeue
 from notify.delivery.pipeline import EXPIRED, Pipeline
 from notify.delivery.providers import Reservation

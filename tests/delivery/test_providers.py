@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from notify.config import AnyProvider, LimitSettings, ThrottleSettings
-from notify.config.matches import Match
+from notify.config.profiles import Match
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure, UnknownOutcome
 from notify.delivery.provider_health import Consuming, ProviderHealth

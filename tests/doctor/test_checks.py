@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from notify.broker import topology
-from notify.config.secretfiles import secret_files
+from notify.config.secrets import secret_files
 from notify.operations.doctor import archive, host, rabbitmq, redis_server
 from notify.operations.doctor.checks import ALL_CHECKS, Finding, Severity, worst
 

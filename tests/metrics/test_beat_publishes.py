@@ -7,7 +7,7 @@ import pytest
 
 from notify.broker.topology import work_queue
 from notify.config import PROCESSES
-from notify.telemetry.metrics.process import PUBLISHED
+from notify.telemetry.metrics import PUBLISHED
 from tests.amqpclient import connect, drop
 from tests.cli.conftest import shell_of
 from tests.deployment import Deployment

@@ -6,21 +6,21 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from notify.core.outcomes import Reason
-from notify.telemetry.metrics.children import Counter, Histogram
+from notify.telemetry.metrics import CachedCounter, CachedHistogram
 
 
 @pytest.fixture
-def counter() -> Counter:
-    return Counter("notify_x", "x", ["who", "reason"], registry=CollectorRegistry())
+def counter() -> CachedCounter:
+    return CachedCounter("notify_x", "x", ["who", "reason"], registry=CollectorRegistry())
 
 
-def totals(counter: Counter) -> dict[str, float]:
+def totals(counter: CachedCounter) -> dict[str, float]:
     (family,) = counter.collect()
     samples = [sample for sample in family.samples if sample.name.endswith("_total")]
     return {sample.labels["who"]: sample.value for sample in samples}
 
 
-def test_they_are_found_by_whatever_is_the_same_text(counter: Counter) -> None:
+def test_they_are_found_by_whatever_is_the_same_text(counter: CachedCounter) -> None:
     one = counter.labels("a", "refused")
     assert counter.labels("a", "refused") is one
     assert counter.labels("a", Reason.REFUSED) is one
@@ -34,7 +34,7 @@ def test_they_are_found_by_whatever_is_the_same_text(counter: Counter) -> None:
 
 def test_what_is_counted_is_counted_for_ever() -> None:
     """A child that somebody holds would count on, unseen."""
-    seconds = Histogram("notify_x", "x", ["who"], registry=CollectorRegistry())
+    seconds = CachedHistogram("notify_x", "x", ["who"], registry=CollectorRegistry())
     seconds.labels("a").observe(1)
     with pytest.raises(NotImplementedError):
         seconds.remove("a")
@@ -44,7 +44,7 @@ def test_what_is_counted_is_counted_for_ever() -> None:
         seconds.clear()
 
 
-def test_one_name_is_one_child_for_all_threads(counter: Counter) -> None:
+def test_one_name_is_one_child_for_all_threads(counter: CachedCounter) -> None:
     barrier = threading.Barrier(8)
 
     def count() -> None:

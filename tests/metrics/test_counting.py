@@ -13,13 +13,12 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from notify.archive.archiver import CountedArchive
-from notify.broker import Outgoing, Publisher, Result
-from notify.broker.publishcount import CountedPublisher, outcome
+from notify.broker import Outgoing, Publisher, PublishResult
+from notify.broker.publisher import CountedPublisher, publish_outcome
 from notify.config import WORKERS, Settings
 from notify.config.settings import MetricsSettings
 from notify.core.deadletter import DeadLetter
-from notify.core.heartbeat import heartbeat
-from notify.core.message import HEARTBEAT, Message, decode, encode_parts
+from notify.core.message import HEARTBEAT, Message, decode, encode_parts, heartbeat
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
 from notify.core.recipients import NULL_RECIPIENTS, RECIPIENT_CHECKS
 from notify.errors import (
@@ -38,14 +37,16 @@ from notify.ledger import Health
 from notify.operations.exporter import Sampler
 from notify.schedules.beat import CountedClient
 from notify.telemetry.metrics import (
+    PUBLISHED,
     ArchiverMetrics,
     BeatMetrics,
     ExporterMetrics,
-    Metrics,
+    OwnProcess,
     ProcessMetrics,
+    WorkerMetrics,
+    fingerprint,
     folded,
 )
-from notify.telemetry.metrics.process import PUBLISHED, OwnProcess, fingerprint
 from tests.metrics.scrapes import Sample, value
 
 NOW = datetime(2027, 1, 1, 12, 0, tzinfo=UTC)
@@ -188,7 +189,7 @@ def test_publishes_are_counted_by_the_answer(
             publisher.publish(exchange, message)
         except NotifyError as raised:
             assert raised is error
-    assert outcome(error) == name
+    assert publish_outcome(error) == name
     assert name in PUBLISHED
     assert value(shown(metrics), "notify_publishes_total", outcome=name) == 1
 
@@ -198,9 +199,9 @@ def test_what_a_beat_publishes_is_counted_once_by_the_answer(
 ) -> None:
     answers = [None, None, *(each for each in ERRORS if each is not None)]
 
-    def publish_many(_: object, items: Iterable[Outgoing], **__: object) -> Iterator[Result]:
+    def publish_many(_: object, items: Iterable[Outgoing], **__: object) -> Iterator[PublishResult]:
         for item, error in zip(items, answers, strict=True):
-            yield Result(key=item.key, error=error)
+            yield PublishResult(key=item.key, error=error)
 
     monkeypatch.setattr(Publisher, "publish_many", publish_many)
     provider = {
@@ -370,7 +371,7 @@ def test_losses_and_evictions_are_counted(sampled: tuple[Look, Redis, Broker]) -
 
 
 def test_a_worker_shows_zeros_before_anything_happens() -> None:
-    metrics = Metrics()
+    metrics = WorkerMetrics()
     metrics.begin("sms", "urgent", ["texts"])
     labels = {"channel": "sms", "priority": "urgent", "provider": "texts"}
     lost = {"outcome": "unknown", "reason": "connection_lost"}

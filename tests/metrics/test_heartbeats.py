@@ -7,11 +7,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify.archive.search import Filter
-from notify.broker.publishcount import open_publisher
+from notify.broker.publisher import open_publisher
 from notify.broker.topology import DEAD
 from notify.config import PROCESSES
-from notify.core.heartbeat import heartbeat
-from notify.core.message import Envelope, Message, encode
+from notify.core.message import Envelope, Message, encode, heartbeat
 from notify.core.notification import Notification
 from notify.core.recipients import NULL_RECIPIENTS
 from tests.deployment import Deployment, sms

@@ -11,7 +11,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from notify.config import PROCESSES
-from notify.telemetry.metrics import ArchiverMetrics, BeatMetrics, ExporterMetrics, Metrics
+from notify.telemetry.metrics import ArchiverMetrics, BeatMetrics, ExporterMetrics, WorkerMetrics
 from tests.alerts.promtool import RULES
 from tests.deployment import Deployment
 from tests.metrics.scrapes import names, until_shown
@@ -72,7 +72,7 @@ def test_expressions_were_found() -> None:
 
 def declared() -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
-    for kind in (Metrics, ArchiverMetrics, BeatMetrics, ExporterMetrics):
+    for kind in (WorkerMetrics, ArchiverMetrics, BeatMetrics, ExporterMetrics):
         registry: CollectorRegistry = kind().registry
         for name, collector in registry._names_to_collectors.items():
             found.setdefault(name, set()).update(getattr(collector, "_labelnames", ()))

@@ -8,8 +8,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from notify.telemetry.metrics import process
-from notify.telemetry.metrics.process import ProcessMetrics, Scrape
+from notify.telemetry.metrics import MAX_SCRAPES, ProcessMetrics, Scrape
 from tests.ports import first_of
 from tests.unit.configs import load
 from tests.waiting import eventually
@@ -29,7 +28,7 @@ def test_many_who_say_nothing_hold_neither_threads_nor_prometheus(port: int) -> 
         for _ in range(200):
             strangers.enter_context(socket.create_connection(("127.0.0.1", port), 10))
         eventually(
-            lambda: threading.active_count() - before <= process._MOST_SCRAPES + 1,
+            lambda: threading.active_count() - before <= MAX_SCRAPES + 1,
             "few threads",
         )
         with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as answer:

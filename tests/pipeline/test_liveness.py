@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.broker import Depth, consumers
+from notify.broker import QueueDepth, consumers
 from notify.testing.local import PrivateServers
 from tests.broker.proxy import Proxy
 from tests.deployment import Deployment, sms
@@ -121,7 +121,7 @@ def test_a_frozen_broker_is_survived(deployment: Deployment, restartable: Privat
 
 
 def answers(deployment: Deployment) -> bool:
-    depth = Depth([deployment.vhost_url], timeout=1)
+    depth = QueueDepth([deployment.vhost_url], timeout=1)
     try:
         return depth.ready(QUEUE) is not None
     finally:

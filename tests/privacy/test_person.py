@@ -4,7 +4,7 @@ import pytest
 
 from notify.errors import InvalidInput
 from notify.operations.person import parse_person
-from notify.recipients.spelling import digest
+from notify.recipients import digest
 
 NUMBER = "+4915112345678"
 ADDRESS = "ada.lovelace@example.com"

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from notify.config.profiles import Answers
+from notify.config.profiles import ResponseSpec
 from notify.core.outcomes import (
     DeliveryFailure,
     PermanentFailure,
@@ -171,10 +171,12 @@ def test_a_success_that_nobody_can_read_is_unknown(body: str) -> None:
 
 
 def test_what_is_set_for_one_provider_comes_first() -> None:
-    profile = Answers.model_validate(
+    profile = ResponseSpec.model_validate(
         {"code": "c", "success": [0], "codes": [{"code": 1, "outcome": "permanent"}]}
     )
-    own = Answers.model_validate({"success": [0, 5], "codes": [{"code": 1, "outcome": "sent"}]})
+    own = ResponseSpec.model_validate(
+        {"success": [0, 5], "codes": [{"code": 1, "outcome": "sent"}]}
+    )
     both = profile.after(own)
     assert (both.code, both.success, len(both.codes)) == (("c",), (0, 5), 2)
     assert both.codes[0].outcome == "sent"
@@ -198,7 +200,7 @@ def test_what_is_set_for_one_provider_comes_first() -> None:
 )
 def test_the_provider_s_own_id(answer: Any, path: str, found: str) -> None:
     response = Response(status=200, body=json.dumps(answer).encode(), whole=True)
-    assert read_body(response, Answers(id=path)).id == found
+    assert read_body(response, ResponseSpec(id=path)).id == found
 
 
 MARK = codecs.BOM_UTF8

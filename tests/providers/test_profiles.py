@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from notify.config.profiles import Action, Code, shipped, shipped_names
+from notify.config.profiles import Action, CodeRule, shipped, shipped_names
 from notify.core.outcomes import DeliveryFailure, TemporaryFailure
 from notify.providers.answers import ParsedBody, lookup, read_body
 from notify.providers.http import Response
@@ -102,7 +102,7 @@ def _keeps_nothing_private(error: DeliveryFailure, name: str) -> None:
 @pytest.mark.parametrize("name", NAMES)
 def test_every_listed_code_is_in_the_contract_and_the_other_way_round(name: str) -> None:
     answers = shipped(name).answers
-    found: list[Code | None] = []
+    found: list[CodeRule | None] = []
     for case in contract(name)["failures"]:
         answer = Response(status=case["status"], body=case["body"].encode(), whole=True)
         listed = lookup(answers, case["status"], read_body(answer, answers))
@@ -120,7 +120,7 @@ def test_no_code_hides_another(name: str) -> None:
     assert len(set(map(_condition, answers.codes))) == len(answers.codes)
 
 
-def _condition(code: Code) -> tuple[object, ...]:
+def _condition(code: CodeRule) -> tuple[object, ...]:
     return code.code, code.status, code.contains
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from pydantic import SecretStr
 
-from notify.config import plugins
+from notify.config import providers
 from notify.config.providers import PythonProvider
 from notify.errors import ConfigError
 from notify.providers import build_provider
@@ -48,19 +48,19 @@ def test_a_class_by_entry_point(monkeypatch: pytest.MonkeyPatch) -> None:
     def found(group: str, name: str) -> EntryPoints:
         every = EntryPoints(
             [
-                EntryPoint("pigeon", f"{HERE}:Pigeon", plugins.GROUP),
-                EntryPoint("twice", f"{HERE}:Pigeon", plugins.GROUP),
-                EntryPoint("twice", f"{HERE}:Mute", plugins.GROUP),
+                EntryPoint("pigeon", f"{HERE}:Pigeon", providers.GROUP),
+                EntryPoint("twice", f"{HERE}:Pigeon", providers.GROUP),
+                EntryPoint("twice", f"{HERE}:Mute", providers.GROUP),
                 EntryPoint("pigeon", "elsewhere:X", "other.group"),
             ]
         )
         return every.select(group=group, name=name)
 
-    monkeypatch.setattr(plugins, "entry_points", found)
+    monkeypatch.setattr(providers, "entry_points", found)
     assert build_provider(settings(**{"class": "pigeon"})).name == "birds"
     for name, problem in (("dove", "no package has an"), ("twice", "two packages have an")):
         with pytest.raises(ValueError, match=f"{problem} entry point {name} in notify.providers"):
-            plugins.load_class(name)
+            providers.load_class(name)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from packaging.requirements import Requirement
 from notify.broker.topology import DEAD, EXCHANGE, RETURN_EXCHANGE, build, work_queue
 from notify.config import load_settings
 from notify.core.notification import CHANNELS, PRIORITIES
-from notify.core.policy import DEFAULT_RETRY_DELAYS
+from notify.core.outcomes import DEFAULT_RETRY_DELAYS
 from notify.delivery import watchdog
 from notify.delivery.provision import stop_problem
 from notify.errors import ConfigError, UsageError

@@ -13,9 +13,8 @@ from notify.config import (
     Settings,
     load_settings,
 )
-from notify.config.redisurl import SentinelUrl, read_sentinel_url
 from notify.config.reference import reference
-from notify.config.types import parse_duration
+from notify.config.types import SentinelUrl, parse_duration, read_sentinel_url
 from notify.core.notification import Notification
 from notify.errors import ConfigError
 from tests.unit.configs import EMAIL, SMS, WEBHOOK, load, problems

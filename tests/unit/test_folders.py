@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from notify.client.attaching import attach, check_attached
+from notify.client import attach, check_attached
 from notify.config import AttachmentSettings, EmailSettings, Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
 from notify.config.providers import SmtpProvider

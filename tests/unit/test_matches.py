@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from notify.config.matches import Match, accepts, candidates
+from notify.config.profiles import Match
+from notify.config.providers import accepts, candidates
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from tests.providers.contracts import described

@@ -7,8 +7,7 @@ from typing import Any
 
 import pytest
 
-from notify.core.message import TASK, decode_body
-from notify.core.nesting import LEVELS, TooDeep, read_json
+from notify.core.message import MAX_JSON_DEPTH, TASK, TooDeep, decode_body, read_json
 from notify.core.notification import Notification
 from notify.delivery.connection import read_properties
 from notify.errors import InvalidNotification, MessageError
@@ -62,7 +61,7 @@ def test_data_that_is_nested_as_deep_as_it_may_be_travels() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "[" * (LEVELS + 1),
+        "[" * (MAX_JSON_DEPTH + 1),
         '{"a":' * 9_500 + "1" + "}" * 9_500,
         '["\\"", ' * 9_500 + "1" + "]" * 9_500,
         "[]," * 500 + "[" * 9_500,
@@ -77,7 +76,13 @@ def test_json_that_is_not_parsed(text: str | bytes) -> None:
 
 @pytest.mark.parametrize(
     "value",
-    [nested(LEVELS), [[]] * 5_000, "[" * 5_000, ['"[{\\', "{" * 500, "\\" * 501], {"[" * 500: 1}],
+    [
+        nested(MAX_JSON_DEPTH),
+        [[]] * 5_000,
+        "[" * 5_000,
+        ['"[{\\', "{" * 500, "\\" * 501],
+        {"[" * 500: 1},
+    ],
     ids=["deepest", "many", "text", "quotes", "name"],
 )
 def test_json_that_only_looks_deep(value: Any) -> None:

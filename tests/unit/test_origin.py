@@ -7,9 +7,7 @@ import pytest
 from notify.batches import check_name
 from notify.client import Client
 from notify.config import Settings
-from notify.core.heartbeat import heartbeat
-from notify.core.message import Envelope, encode_parts
-from notify.core.origin import check_id, decode_published
+from notify.core.message import Envelope, check_id, decode_published, encode_parts, heartbeat
 from notify.errors import InvalidNotification, MessageError
 from notify.schedules.schedule import batch_name, occurrence_id
 from tests.deployment import sms

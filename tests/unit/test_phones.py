@@ -8,7 +8,7 @@ from phonenumbers import PhoneNumberFormat, PhoneNumberType
 
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
-from notify.recipients.phones import Phone, is_region, normalise
+from notify.recipients import Phone, is_region, normalise_phone
 
 GERMAN = "+491701234567"
 
@@ -167,18 +167,18 @@ REFUSED = [
 
 @pytest.mark.parametrize("text", WRITTEN)
 def test_however_it_is_written(text: str) -> None:
-    assert normalise(text, "DE") == Phone(number=GERMAN, region="DE", kind="mobile")
+    assert normalise_phone(text, "DE") == Phone(number=GERMAN, region="DE", kind="mobile")
 
 
 @pytest.mark.parametrize(("text", "region", "number"), ELSEWHERE)
 def test_in_other_countries(text: str, region: str | None, number: str) -> None:
-    assert normalise(text, region).number == number
+    assert normalise_phone(text, region).number == number
 
 
 @pytest.mark.parametrize(("text", "region", "problem"), REFUSED)
 def test_what_is_refused_and_why(text: str, region: str | None, problem: str) -> None:
     with pytest.raises(InvalidNotification) as caught:
-        normalise(text, region)
+        normalise_phone(text, region)
     assert caught.value.field == "recipient"
     assert caught.value.problem.startswith(problem)
     assert caught.value.__cause__ is None
@@ -189,21 +189,21 @@ def test_what_is_refused_and_why(text: str, region: str | None, problem: str) ->
 @given(st.from_regex(r"\+(1|44|49|61|971|358)0{0,3}[0-9]{5,11}", fullmatch=True))
 def test_what_was_read_once_is_read_as_the_same(text: str) -> None:
     try:
-        number = normalise(text).number
+        number = normalise_phone(text).number
     except InvalidNotification:
         return
-    assert normalise(number).number == number
+    assert normalise_phone(number).number == number
 
 
 def test_possible_is_the_gate_and_valid_a_warning() -> None:
-    new_range = normalise("+1 555 000 0001")
+    new_range = normalise_phone("+1 555 000 0001")
     assert (new_range.number, new_range.region, new_range.valid) == ("+15550000001", "", False)
     assert "no range" in new_range.warning
-    landline = normalise("+49 30 1234567")
+    landline = normalise_phone("+49 30 1234567")
     assert (landline.kind, landline.valid) == ("fixed line", True)
     assert landline.warning == "is no mobile number (fixed line): texts may not arrive"
-    assert normalise("+1 202 555 0123").warning == ""
-    assert normalise(GERMAN).warning == ""
+    assert normalise_phone("+1 202 555 0123").warning == ""
+    assert normalise_phone(GERMAN).warning == ""
 
 
 def test_regions() -> None:
@@ -221,8 +221,8 @@ def test_every_country_s_mobile_numbers(region: str) -> None:
     number = phonenumbers.format_number(example, PhoneNumberFormat.E164)
     at_home = phonenumbers.format_number(example, PhoneNumberFormat.NATIONAL)
     abroad = phonenumbers.format_number(example, PhoneNumberFormat.INTERNATIONAL)
-    found = normalise(number)
-    assert found == normalise(at_home, region) == normalise(abroad, "US")
+    found = normalise_phone(number)
+    assert found == normalise_phone(at_home, region) == normalise_phone(abroad, "US")
     assert found.number == number
     assert found.valid
     assert Notification(channel="sms", recipient=found.number, body="x").recipient == number
@@ -237,7 +237,7 @@ def test_every_country_s_mobile_numbers(region: str) -> None:
 
 def read_or_refused(text: str, region: str) -> str | None:
     try:
-        return normalise(text, region).number
+        return normalise_phone(text, region).number
     except InvalidNotification:
         return None
 
@@ -249,19 +249,19 @@ REGIONS = st.sampled_from([None, "DE", "US", "IT", "AR", "MX", "CN", "GL"])
 @given(st.text(SIGNS | st.characters(), max_size=80), REGIONS)
 def test_any_text_is_a_number_or_refused(text: str, region: str | None) -> None:
     try:
-        found = normalise(text, region)
+        found = normalise_phone(text, region)
     except InvalidNotification:
         return
     assert Notification(channel="sms", recipient=found.number, body="x").recipient == found.number
-    assert normalise(found.number, region) == found
-    assert normalise(found.number) == found
+    assert normalise_phone(found.number, region) == found
+    assert normalise_phone(found.number) == found
 
 
 @given(st.from_regex(r"\+[1-9][0-9]{6,14}", fullmatch=True))
 def test_a_number_in_e164_stays_that_country_s(text: str) -> None:
     try:
-        found = normalise(text)
+        found = normalise_phone(text)
     except InvalidNotification:
         return
-    assert found == normalise(text, "US")
+    assert found == normalise_phone(text, "US")
     assert text.startswith(found.number[:2])

@@ -11,20 +11,18 @@ from hypothesis import strategies as st
 
 from notify.config.channels import RetrySettings
 from notify.core.outcomes import (
-    DeliveryFailure,
-    PermanentFailure,
-    Reason,
-    Receipt,
-    TemporaryFailure,
-    UnknownOutcome,
-)
-from notify.core.policy import (
     DEFAULT_RETRY_DELAYS,
     Dead,
     Decision,
     Delivered,
+    DeliveryFailure,
+    PermanentFailure,
+    Reason,
+    Receipt,
     Retry,
     RetryPolicy,
+    TemporaryFailure,
+    UnknownOutcome,
     backoff,
     decide,
     delay_for,

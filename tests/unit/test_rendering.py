@@ -9,7 +9,7 @@ import pytest
 
 from notify import Client, Templates, load_settings
 from notify.batches.recipient_file import STDIN, FileFormat, open_recipient_file
-from notify.client.rendering import from_template
+from notify.client import from_template
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification
 from tests.unit.test_config import SHIPPED

@@ -10,7 +10,7 @@ from notify.core.notification import Notification
 from notify.errors import InvalidNotification
 from notify.providers.redaction import excerpt, private_to
 from notify.providers.smtp_replies import SmtpStage, readable, refusal
-from notify.recipients.phones import normalise
+from notify.recipients import normalise_phone
 from notify.templates.variables import ValueSpec
 
 # So long that a search that begins anew at each character takes seconds.
@@ -44,7 +44,7 @@ def _fill_in(text: str) -> None:
 
 def _dial(text: str) -> None:
     with pytest.raises(InvalidNotification):
-        normalise(text + "!", "DE")
+        normalise_phone(text + "!", "DE")
 
 
 @pytest.mark.parametrize("unit", UNITS)

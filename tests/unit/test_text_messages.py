@@ -8,11 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.client.text_messages import prepare_sms, preview_sms, recipient
+from notify.client import normalise_recipient, prepare_sms, preview_sms
 from notify.config import Settings, SmsSettings
 from notify.core.notification import Notification
-from notify.core.segments import count
-from notify.core.texts import prepare
+from notify.core.segments import count, prepare_text
 from notify.errors import InvalidNotification
 from tests.unit.configs import EMAIL, SMS, load
 
@@ -42,12 +41,12 @@ def refused(notification: Notification, settings: Settings) -> InvalidNotificati
 
 def test_recipients_as_people_write_them() -> None:
     german = configured(default_region="DE")
-    assert recipient("sms", "0170 1234567", german) == PHONE
-    assert recipient("email", " Ada@example.com\u200b", german) == "Ada@example.com"
-    assert recipient("webhook", "0170 1234567", german) == "0170 1234567"
+    assert normalise_recipient("sms", "0170 1234567", german) == PHONE
+    assert normalise_recipient("email", " Ada@example.com\u200b", german) == "Ada@example.com"
+    assert normalise_recipient("webhook", "0170 1234567", german) == "0170 1234567"
     with pytest.raises(InvalidNotification, match="no default region is configured"):
-        recipient("sms", "0170 1234567", configured())
-    assert recipient("sms", "+49 170 1234567", Settings()) == PHONE
+        normalise_recipient("sms", "0170 1234567", configured())
+    assert normalise_recipient("sms", "+49 170 1234567", Settings()) == PHONE
 
 
 def test_the_same_text_has_the_same_digest_however_it_was_written() -> None:
@@ -184,7 +183,7 @@ def test_a_plain_text_is_let_through_as_a_close_look_would(
     if "\x00" in body:
         return
     settings, text = configured(max_segments=segments, transliterate=transliterate), sms(body)
-    close = prepare(body, transliterate=transliterate)
+    close = prepare_text(body, transliterate=transliterate)
     if close.segments.segments > segments:
         refused(text, settings)
     else:

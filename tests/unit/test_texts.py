@@ -6,8 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.core.segments import count
-from notify.core.texts import TABLE, named, prepare
+from notify.core.segments import TRANSLITERATIONS, character_name, count, prepare_text
 
 # text, and how it is written where that is wanted
 WRITTEN = [
@@ -42,27 +41,27 @@ KEPT = [
 
 @pytest.mark.parametrize(("text", "written"), WRITTEN)
 def test_typography_is_written_in_plain_characters(text: str, written: str) -> None:
-    prepared = prepare(text, transliterate=True)
+    prepared = prepare_text(text, transliterate=True)
     assert prepared.text == written
     assert prepared.segments == count(written)
     assert [c for c, _ in prepared.replaced] == list(count(text).forced_by)
-    assert all(TABLE[c] == by for c, by in prepared.replaced)
-    as_it_was = prepare(text, transliterate=False)
+    assert all(TRANSLITERATIONS[c] == by for c, by in prepared.replaced)
+    as_it_was = prepare_text(text, transliterate=False)
     assert (as_it_was.text, as_it_was.replaced) == (text, ())
 
 
 @pytest.mark.parametrize("text", KEPT)
 @pytest.mark.parametrize("transliterate", [True, False])
 def test_what_would_not_fit_anyway_stays_as_it_is(text: str, transliterate: bool) -> None:
-    prepared = prepare(text, transliterate=transliterate)
+    prepared = prepare_text(text, transliterate=transliterate)
     assert (prepared.text, prepared.replaced) == (text, ())
     assert prepared.segments == count(text)
 
 
 def test_a_text_is_not_made_longer() -> None:
     """In UCS-2 it is one segment, in GSM 7-bit it would be two."""
-    assert prepare("\u2026" * 70, transliterate=True).text == "\u2026" * 70
-    assert prepare("\u2026" * 53, transliterate=True).text == "..." * 53
+    assert prepare_text("\u2026" * 70, transliterate=True).text == "\u2026" * 70
+    assert prepare_text("\u2026" * 53, transliterate=True).text == "..." * 53
 
 
 @pytest.mark.parametrize(
@@ -77,49 +76,54 @@ def test_a_text_is_not_made_longer() -> None:
     ],
 )
 def test_letters_and_their_marks_become_one(text: str, composed: str) -> None:
-    prepared = prepare(text, transliterate=False)
+    prepared = prepare_text(text, transliterate=False)
     assert (prepared.text, prepared.replaced) == (composed, ())
     assert prepared.segments == count(composed)
 
 
-@pytest.mark.parametrize("character", TABLE, ids=named)
+@pytest.mark.parametrize("character", TRANSLITERATIONS, ids=character_name)
 def test_the_table_leads_to_gsm_and_from_elsewhere(character: str) -> None:
     assert len(character) == 1
     assert count(character).forced_by == (character,)
-    assert not count(TABLE[character]).forced_by
+    assert not count(TRANSLITERATIONS[character]).forced_by
 
 
 def test_names() -> None:
-    assert named("\u2019") == "U+2019 RIGHT SINGLE QUOTATION MARK"
-    assert named("\U0001f60e") == "U+1F60E SMILING FACE WITH SUNGLASSES"
-    assert named("\x85") == "U+0085"
+    assert character_name("\u2019") == "U+2019 RIGHT SINGLE QUOTATION MARK"
+    assert character_name("\U0001f60e") == "U+1F60E SMILING FACE WITH SUNGLASSES"
+    assert character_name("\x85") == "U+0085"
 
 
-TYPICAL = st.sampled_from([*TABLE, *"aA1 \n\u20ac[e\u0301\u0308\u212b\u0958\ufa19\u6751\u2026"])
+TYPICAL = st.sampled_from(
+    [*TRANSLITERATIONS, *"aA1 \n\u20ac[e\u0301\u0308\u212b\u0958\ufa19\u6751\u2026"]
+)
 TEXTS = st.text(TYPICAL | st.characters(), max_size=400)
 
 
 @given(TEXTS, st.booleans())
 def test_never_more_segments_and_only_once(text: str, transliterate: bool) -> None:
-    prepared = prepare(text, transliterate=transliterate)
+    prepared = prepare_text(text, transliterate=transliterate)
     before, after = count(text), prepared.segments
     assert after == count(prepared.text)
     assert after.segments <= before.segments
     assert not (after.forced_by and not before.forced_by)
-    again = prepare(prepared.text, transliterate=transliterate)
+    again = prepare_text(prepared.text, transliterate=transliterate)
     assert (again.text, again.replaced) == (prepared.text, ())
     if transliterate:
-        assert prepare(prepare(text, transliterate=False).text, transliterate=True) == prepared
+        assert (
+            prepare_text(prepare_text(text, transliterate=False).text, transliterate=True)
+            == prepared
+        )
     if prepared.replaced:
         assert not after.forced_by
 
 
 @given(st.text(st.sampled_from([*"abc \u20ac\u00e4\n[]{}\u00c7\u00e9\f\r@$"]), max_size=400))
 def test_what_is_gsm_already_is_not_changed(text: str) -> None:
-    assert prepare(text, transliterate=True).text == text
+    assert prepare_text(text, transliterate=True).text == text
 
 
 @given(st.text(st.characters(), max_size=60))
 def test_without_a_wish_only_what_unicode_calls_equal_changes(text: str) -> None:
-    prepared = prepare(text, transliterate=False).text
+    prepared = prepare_text(text, transliterate=False).text
     assert unicodedata.normalize("NFC", prepared) == unicodedata.normalize("NFC", text)

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from notify.config import EndpointSettings, ProfileProvider
-from notify.config.matches import accepts, candidates
+from notify.config.providers import accepts, candidates
 from notify.core.notification import Notification
 from tests.unit.configs import EMAIL, SMS, WEBHOOK, load, problems
 

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from notify.core.deadletter import form
+from notify.core import deadletter
 from notify.core.message import Envelope, Message, decode_body, encode
 from notify.core.notification import Notification
 from notify.errors import MessageError
@@ -97,18 +97,18 @@ def test_where_nothing_new_is_used_nothing_new_is_written() -> None:
 
 def test_a_dead_letter_is_read_and_written_as_ever() -> None:
     message = golden("dead")
-    letter = form.decode(json.dumps(message["body"]).encode())
+    letter = deadletter.decode(json.dumps(message["body"]).encode())
     assert letter.reason == "retries_exhausted"
     assert letter.attempts[0]["provider"] == "first"
-    assert as_golden(form.encode(letter, now=NOW)) == message
+    assert as_golden(deadletter.encode(letter, now=NOW)) == message
 
 
 def test_a_dead_letter_of_a_later_version_keeps_what_is_known() -> None:
     body = golden("dead")["body"]
-    known = form.decode(json.dumps(body).encode())
+    known = deadletter.decode(json.dumps(body).encode())
     body |= {"later": [1], "reason": "a_later_reason"}
     body["attempts"][0]["later"] = 1
-    letter = form.decode(json.dumps(body).encode())
+    letter = deadletter.decode(json.dumps(body).encode())
     assert letter.evolve(reason=known.reason, attempts=known.attempts) == known
     assert letter.reason == "a_later_reason"
 

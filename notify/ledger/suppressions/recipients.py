@@ -2,7 +2,7 @@
 
 from notify.core.recipients import RECIPIENT_CHECKS
 from notify.errors import InvalidInput
-from notify.recipients.spelling import canonical, digest
+from notify.recipients import canonical, digest
 
 __all__ = ["canonical", "check", "digest"]
 

@@ -10,7 +10,7 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from notify.config import Settings, load_settings, settings_directory
-from notify.config.secretfiles import secret_files
+from notify.config.secrets import secret_files
 from notify.config.types import is_loopback
 from notify.errors import ConfigError, NotifyError, Unavailable
 from notify.operations.doctor import archive, host, rabbitmq, redis_server

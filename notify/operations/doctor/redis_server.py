@@ -10,8 +10,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from notify.config import Settings
-from notify.config.redisurl import read_sentinel_url, redis_hosts
-from notify.config.types import is_loopback
+from notify.config.types import is_loopback, read_sentinel_url, redis_hosts
 from notify.delivery import provision
 from notify.errors import LedgerUnavailable
 from notify.ledger.connection import open_redis, translated

@@ -22,6 +22,10 @@
 
 What a provider raises about a delivery (temporary, permanent, unknown) is not an
 error of this package but an outcome: see ``notify.core.outcomes``.
+
+Called by every room.
+
+Touches nothing.
 """
 
 from collections.abc import Sequence
@@ -30,7 +34,8 @@ from collections.abc import Sequence
 class NotifyError(Exception):
     """Something went wrong in Notify.
 
-    ``id`` is the notification's, where ``Client`` could not publish one.
+    When ``Client`` fails to publish a notification, it sets ``id`` to that notification's id. The
+    first line of a class's docstring is its default message.
     """
 
     id: str | None = None

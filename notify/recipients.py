@@ -1,4 +1,14 @@
-"""When two recipients are the same one, however they are written."""
+"""One spelling for each recipient, so that two ways to write it count as the same.
+
+The client converts a phone number to E.164 before publishing (``normalise_phone``). Addresses and
+URLs are sent as they were given; ``canonical`` spells them uniformly for suppressions, limits and
+searches.
+
+Called by every room except ``core``.
+
+Touches no server and no file. Uses ``idna`` and ``phonenumbers``. The latter is imported on first
+use, because workers do not need the numbering plans and should not pay their memory.
+"""
 
 import hashlib
 import unicodedata
@@ -13,7 +23,55 @@ import idna
 from notify.core.recipients import NUMBER_LIKE, phone_digits
 from notify.errors import InvalidNotification
 
-_PORTS: Final = {"http": 80, "https": 443}
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+
+
+def canonical(channel: str, recipient: str) -> str:
+    """The spelling that all forms of a recipient share. Never raises."""
+    if channel == "email":
+        return _canonical_address(recipient)
+    return _canonical_url(recipient) if channel == "webhook" else recipient
+
+
+def digest(channel: str, recipient: str) -> str:
+    """A 128-bit hash that replaces the recipient in keys, since keys get logged and dumped."""
+    spelling = canonical(channel, recipient)
+    content = f"{channel}\0{spelling}".encode(errors="replace")
+    return hashlib.sha256(content).hexdigest()[:32]
+
+
+def _canonical_address(address: str) -> str:
+    """All lower case: a person who opted out as Ada@ must not get mail for ada@.
+
+    The standard allows mailboxes that differ by case alone, but nobody runs them.
+    """
+    local, _, domain = unicodedata.normalize("NFC", address).rpartition("@")
+    return f"{local.lower()}@{_canonical_domain(domain)}"
+
+
+@lru_cache(maxsize=4096)
+def _canonical_domain(domain: str) -> str:
+    try:
+        name = idna.encode(domain, uts46=True).decode()
+    except (idna.IDNAError, UnicodeError):
+        name = domain
+    return name.lower().rstrip(".")
+
+
+def _canonical_url(url: str) -> str:
+    """Scheme and host in lower case, without default port and fragment."""
+    try:
+        parts = urlsplit(url)
+        host, port = parts.hostname or "", parts.port
+    except ValueError:
+        return url
+    netloc = f"[{host}]" if ":" in host else _canonical_domain(host)
+    if port is not None and port != _DEFAULT_PORTS.get(parts.scheme):
+        netloc = f"{netloc}:{port}"
+    return urlunsplit((parts.scheme, netloc, parts.path or "/", parts.query, ""))
+
+
+# Phone numbers
 
 _CODE_NEEDED: Final = (
     "must be a phone number with its country code, like +491701234567:"
@@ -24,7 +82,6 @@ _LONG: Final = "is too long for a phone number"
 # E.164 allows 15 digits with the country code; below 7 there is nothing to send to.
 _DIGITS: Final = range(7, 16)
 _SHORT_CODE: Final = 6
-
 # By the names in phonenumbers' ValidationResult.
 _IMPOSSIBLE: Final = {
     "IS_POSSIBLE_LOCAL_ONLY": "must have its area code",
@@ -47,58 +104,22 @@ _KINDS: Final = {
     "UAN": "company number",
     "VOICEMAIL": "voicemail",
 }
-_TEXTED: Final = ("mobile", "fixed line or mobile", "personal number", "pager", "voice over IP")
-
-
-def digest(channel: str, recipient: str) -> str:
-    """128 bits that stand for a recipient in keys, which are shown, logged and dumped."""
-    same = canonical(channel, recipient)
-    content = f"{channel}\0{same}".encode(errors="replace")
-    return hashlib.sha256(content).hexdigest()[:32]
-
-
-def canonical(channel: str, recipient: str) -> str:
-    """One spelling for all that reach the same recipient. Never raises."""
-    if channel == "email":
-        return _address(recipient)
-    return _url(recipient) if channel == "webhook" else recipient
-
-
-def _address(address: str) -> str:
-    """Lower case throughout: who opted out as Ada@ must not get what is sent to ada@.
-
-    Mailboxes that differ by case alone are allowed, but nobody runs them.
-    """
-    local, _, domain = unicodedata.normalize("NFC", address).rpartition("@")
-    return f"{local.lower()}@{_domain(domain)}"
-
-
-@lru_cache(maxsize=4096)
-def _domain(domain: str) -> str:
-    try:
-        name = idna.encode(domain, uts46=True).decode()
-    except (idna.IDNAError, UnicodeError):
-        name = domain
-    return name.lower().rstrip(".")
-
-
-def _url(url: str) -> str:
-    """Scheme and host in lower case, without a port that goes without saying or a fragment."""
-    try:
-        parts = urlsplit(url)
-        host, port = parts.hostname or "", parts.port
-    except ValueError:
-        return url
-    shown = f"[{host}]" if ":" in host else _domain(host)
-    if port is not None and port != _PORTS.get(parts.scheme):
-        shown = f"{shown}:{port}"
-    return urlunsplit((parts.scheme, shown, parts.path or "/", parts.query, ""))
+_RECEIVE_TEXTS: Final = (
+    "mobile",
+    "fixed line or mobile",
+    "personal number",
+    "pager",
+    "voice over IP",
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Phone:
-    """A possible number: ``number`` in E.164, ``region`` as in ISO 3166 (empty where it is
-    not known or no country's), and what ``kind`` of line it is."""
+    """A possible phone number.
+
+    ``number`` is in E.164. ``region`` is its ISO 3166 code, empty if it is unknown or the number
+    belongs to no country. ``kind`` is the type of line.
+    """
 
     number: str
     region: str
@@ -106,49 +127,31 @@ class Phone:
 
     @property
     def valid(self) -> bool:
-        """Whether the numbering plan, as far as it is known, has assigned its range."""
+        """Whether the number is in a range that is known to be assigned."""
         return self.kind != "unknown"
 
     @property
     def warning(self) -> str:
-        """Why a text may not arrive; empty where nothing is known against it."""
+        """A reason why a text may not arrive, or ""."""
         if not self.valid:
             return "is in no range that its numbering plan is known to use"
-        texted = self.kind in _TEXTED
-        return "" if texted else f"is no mobile number ({self.kind}): texts may not arrive"
-
-
-def is_region(code: str) -> bool:
-    """Whether ``code`` is a country or territory of ISO 3166 (two letters) with numbers."""
-    import phonenumbers
-
-    return code in phonenumbers.SUPPORTED_REGIONS
-
-
-def national_digits(number: str) -> str:
-    """The digits of a number in E.164 as it is dialled within its country."""
-    import phonenumbers
-
-    parsed = phonenumbers.parse(number)
-    written = phonenumbers.format_number(parsed, phonenumbers.PhoneNumberFormat.NATIONAL)
-    return "".join(filter(str.isdigit, written))
+        receives_texts = self.kind in _RECEIVE_TEXTS
+        return "" if receives_texts else f"is no mobile number ({self.kind}): texts may not arrive"
 
 
 def normalise_phone(text: str, region: str | None = None) -> Phone:
-    """Reads a number as people write it; ``region`` is where it is written without country.
+    """Reads a number as people write it; one without a country code is in ``region``.
 
-    Raises ``InvalidNotification`` for field ``recipient``.
+    The number must be possible but need not be ``valid``, because networks open new ranges before
+    the metadata knows them. Raises ``InvalidNotification`` for field ``recipient``, without quoting
+    the number.
     """
     digits = phone_digits(text)
-    return _read(digits, None if digits.startswith("+") else region)
-
-
-def _refused(problem: str) -> InvalidNotification:
-    return InvalidNotification("recipient", problem)
+    return _look_up(digits, None if digits.startswith("+") else region)
 
 
 @lru_cache(maxsize=1024)
-def _read(digits: str, region: str | None) -> Phone:
+def _look_up(digits: str, region: str | None) -> Phone:
     """Looks up a number, with or without a leading +, in the numbering plans."""
     import phonenumbers
     from phonenumbers import NumberParseException, PhoneNumberType, ValidationResult
@@ -166,7 +169,7 @@ def _read(digits: str, region: str | None) -> Phone:
         else:
             return parsed, phonenumbers.format_number(parsed, phonenumbers.PhoneNumberFormat.E164)
         needs_region = region is None and "+" not in text and text != ""
-        raise _refused(_CODE_NEEDED if needs_region else problem)
+        raise _invalid(_CODE_NEEDED if needs_region else problem)
 
     # Without this, numbers of many countries take 20 times longer: Python caches 512 patterns.
     phonenumbers.enable_pattern_cache()
@@ -174,21 +177,41 @@ def _read(digits: str, region: str | None) -> Phone:
     kind = _KINDS.get(PhoneNumberType.to_string(phonenumbers.number_type(parsed)), "unknown")
     national = "+" not in digits
     if national and kind == "unknown" and len(digits) <= _SHORT_CODE:
-        raise _refused(_SHORT)
+        raise _invalid(_SHORT)
     result = phonenumbers.is_possible_number_with_reason(parsed)
     if result != ValidationResult.IS_POSSIBLE:
-        raise _refused(_IMPOSSIBLE.get(ValidationResult.to_string(result), NUMBER_LIKE))
+        raise _invalid(_IMPOSSIBLE.get(ValidationResult.to_string(result), NUMBER_LIKE))
     if len(number) - 1 not in _DIGITS:
-        raise _refused(_SHORT if len(number) <= _DIGITS.start else _LONG)
+        raise _invalid(_SHORT if len(number) <= _DIGITS.start else _LONG)
 
     # Spreadsheets drop the plus, and the remaining digits may be another number of this country.
     if national and f"+{digits}" != number and digits.startswith(str(parsed.country_code)):
         with suppress(NumberParseException):
             if phonenumbers.is_valid_number(phonenumbers.parse(f"+{digits}")):
-                raise _refused("can be read in two ways: write it with + and its country code")
+                raise _invalid("can be read in two ways: write it with + and its country code")
     # The next program that reads the number would drop a surplus prefix (+49 00 170).
     if digits != number and parse(number, None)[1] != number:
-        raise _refused("has a prefix after its country code that is dialled within it only")
+        raise _invalid("has a prefix after its country code that is dialled within it only")
 
     code = phonenumbers.region_code_for_number(parsed) or ""
     return Phone(number=number, region=code if code.isalpha() else "", kind=kind)
+
+
+def _invalid(problem: str) -> InvalidNotification:
+    return InvalidNotification("recipient", problem)
+
+
+def is_region(code: str) -> bool:
+    """Whether ``code`` is a country or territory of ISO 3166 (two letters) with numbers."""
+    import phonenumbers
+
+    return code in phonenumbers.SUPPORTED_REGIONS
+
+
+def national_digits(number: str) -> str:
+    """The digits of a number in E.164 as it is dialled within its country."""
+    import phonenumbers
+
+    parsed = phonenumbers.parse(number)
+    written = phonenumbers.format_number(parsed, phonenumbers.PhoneNumberFormat.NATIONAL)
+    return "".join(filter(str.isdigit, written))

@@ -1,4 +1,6 @@
-"""Notification, message, outcome, retry policy, dead letter: values and pure decisions.
+"""Values and pure decisions: notification, message, outcome, retry policy, dead letter.
 
-Standard library only. Everybody may import it.
+Called by every room.
+
+Touches no server and no file, and imports the standard library only.
 """

@@ -1,7 +1,7 @@
-"""A file that goes with an email: where it lies, and what it was when the email was published.
+"""An email's attachment: the path of a file, and its hash at the time of publishing.
 
-Only the place travels. Whoever sends reads the file again, and sends it only if it is still
-the same.
+The message carries no file content. The worker reads the file again, and sends it only if the hash
+is unchanged.
 """
 
 import re
@@ -19,12 +19,12 @@ _MAX_NAME: Final = 200
 _SHA256: Final = re.compile(r"[0-9a-f]{64}")
 # Parts of these types have rules of their own, and must not be encoded.
 _TYPE: Final = re.compile(r"(?!message/|multipart/)[a-z]{1,20}/[a-z0-9][a-z0-9.+-]{0,99}")
-# In a URL (cid:) and in a header alike it stands for itself.
+# These characters need no escaping, neither in a cid: URL nor in a header.
 _INLINE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]*")
-# Control characters, those that turn the reading direction so that "exe" looks like "pdf", and
-# what is no character.
-_UNSAFE_NAMES: Final = frozenset({"Cc", "Cs", "Zl", "Zp"})
-_TURNS: Final = frozenset(
+# Control characters, surrogates, line separators, and the characters that reverse the reading
+# direction so that "exe" looks like "pdf".
+_UNSAFE_CATEGORIES: Final = frozenset({"Cc", "Cs", "Zl", "Zp"})
+_BIDI_CONTROLS: Final = frozenset(
     "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069"
 )
 
@@ -46,19 +46,19 @@ class Attachment:
     def __post_init__(self) -> None:
         check_path(self.folder, self.file)
         if not _matches(_SHA256, self.sha256):
-            raise _wrong("sha256 must be 64 hexadecimal digits")
+            raise _invalid("sha256 must be 64 hexadecimal digits")
         if isinstance(self.size, bool) or not isinstance(self.size, int) or self.size < 0:
-            raise _wrong("size must be a number of bytes")
+            raise _invalid("size must be a number of bytes")
         if not _matches(_TYPE, self.type):
-            raise _wrong("type must be a media type like application/pdf, for one file")
+            raise _invalid("type must be a media type like application/pdf, for one file")
         if not isinstance(self.inline, bool):
-            raise _wrong("inline must be true or false")
+            raise _invalid("inline must be true or false")
         if self.inline and not (_matches(_INLINE, self.file) and self.type.startswith("image/")):
-            raise _wrong("inline is for images with a name of letters, digits and . _ - only")
+            raise _invalid("inline is for images with a name of letters, digits and . _ - only")
 
     @property
     def name(self) -> str:
-        """How the recipient sees it."""
+        """The file name that the recipient sees."""
         return self.file.rpartition("/")[2]
 
     def to_dict(self) -> dict[str, Any]:
@@ -73,49 +73,48 @@ class Attachment:
         """Reads the JSON form. Raises ``InvalidNotification``."""
         known = {item.name for item in fields(cls)}
         if not isinstance(values, Mapping) or not known - {"inline"} <= values.keys() <= known:
-            raise _wrong("each must be an object with folder, file, sha256, size, type, inline")
+            raise _invalid("each must be an object with folder, file, sha256, size, type, inline")
         return cls(**values)
 
 
 def check_path(folder: Any, file: Any) -> None:
-    """Whether that is the name of a folder, and a path below it that cannot lead out of it."""
+    """Checks that ``folder`` is a folder's name and that ``file`` cannot lead out of it."""
     if not _matches(FOLDER, folder):
-        raise _wrong("folder must be the name of a declared folder")
+        raise _invalid("folder must be the name of a declared folder")
     if not isinstance(file, str) or not 1 <= len(file) <= _MAX_PATH:
-        raise _wrong(f"file must be a path of at most {_MAX_PATH} characters")
-    if any(unicodedata.category(each) in _UNSAFE_NAMES or each in _TURNS for each in file):
-        raise _wrong("file has characters that no file name should have")
+        raise _invalid(f"file must be a path of at most {_MAX_PATH} characters")
+    if any(
+        unicodedata.category(each) in _UNSAFE_CATEGORIES or each in _BIDI_CONTROLS for each in file
+    ):
+        raise _invalid("file has characters that no file name should have")
     parts = file.split("/")
-    if len(parts[-1]) > _MAX_NAME or not all(map(_is_name, parts)):
-        raise _wrong("file must be a path below the folder, without hidden names")
-
-
-def _is_name(part: str) -> bool:
-    """What begins with a full stop is hidden, or leads upwards; spaces around get lost."""
-    return bool(part) and not part.startswith(".") and part == part.strip()
+    # A name with a leading full stop is hidden or leads upwards; spaces around a name get lost.
+    plain = all(part and not part.startswith(".") and part == part.strip() for part in parts)
+    if len(parts[-1]) > _MAX_NAME or not plain:
+        raise _invalid("file must be a path below the folder, without hidden names")
 
 
 def check_attachments(channel: str, attachments: Any, html: str | None) -> None:
-    """Whether a notification can have these attachments."""
+    """Raises ``InvalidNotification`` unless a notification can have these attachments."""
     if not isinstance(attachments, tuple) or not all(
         isinstance(each, Attachment) for each in attachments
     ):
-        raise _wrong("must be a tuple of Attachment")
+        raise _invalid("must be a tuple of Attachment")
     if attachments and channel != "email":
-        raise _wrong(f"is not used by channel {channel}")
+        raise _invalid(f"is not used by channel {channel}")
     if len(attachments) > MAX_ATTACHMENTS:
-        raise _wrong(f"must be at most {MAX_ATTACHMENTS}")
-    shown = [each.file for each in attachments if each.inline]
-    if shown and not html:
-        raise _wrong("inline needs html that shows it")
-    if len(set(shown)) < len(shown):
-        raise _wrong("two inline images have the same file")
+        raise _invalid(f"must be at most {MAX_ATTACHMENTS}")
+    inline = [each.file for each in attachments if each.inline]
+    if inline and not html:
+        raise _invalid("inline needs html that shows it")
+    if len(set(inline)) < len(inline):
+        raise _invalid("two inline images have the same file")
 
 
 def read_attachments(values: Any) -> tuple[Attachment, ...]:
     """Reads the JSON form. Raises ``InvalidNotification``."""
     if not isinstance(values, list | tuple):
-        raise _wrong("must be a list of objects")
+        raise _invalid("must be a list of objects")
     return tuple(
         each if isinstance(each, Attachment) else Attachment.from_dict(each) for each in values
     )
@@ -125,5 +124,5 @@ def _matches(pattern: re.Pattern[str], value: Any) -> bool:
     return isinstance(value, str) and pattern.fullmatch(value) is not None
 
 
-def _wrong(problem: str) -> InvalidNotification:
+def _invalid(problem: str) -> InvalidNotification:
     return InvalidNotification("attachments", problem)

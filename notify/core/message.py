@@ -1,8 +1,13 @@
 """The wire format: a notification as a Celery task message (protocol 2, JSON only).
 
-Any program can publish it; ``ops/guides/other-languages.md`` shows the exact message. Protocol 2
-is described in Celery's documentation, "Task Messages". ``argsrepr`` and ``kwargsrepr`` are set by
-us because Celery logs them and shows them to ``inspect``: they must not hold the content.
+Any program can publish such a message; ``ops/guides/other-languages.md`` shows one, and Celery's
+documentation describes the protocol under "Task Messages".
+
+A worker does not trust everything in a message. Publishers may write to the exchange ``notify``
+only. Notify's own processes publish directly to a queue (``topology.direct_to_queue``), and retries
+come back through ``notify.return``. The exchange therefore tells who published a message, whatever
+its headers claim, and even if all share one RabbitMQ user. ``decode_published`` reads a publisher's
+message, and ``decode`` one of our own.
 """
 
 import json
@@ -23,56 +28,44 @@ from notify.errors import InvalidNotification, MessageError
 
 TASK: Final = "notify.deliver"
 CONTENT_TYPE: Final = "application/json"
+EXCHANGE: Final = "notify"
 
+# The headers that carry an envelope.
 ID: Final = "notify-id"
 ATTEMPT: Final = "notify-attempt"
 GENERATION: Final = "notify-generation"
 FIRST_QUEUED: Final = "notify-first-queued"
 REASON: Final = "notify-reason"
-DETAIL: Final = "notify-detail"
-ATTEMPTS: Final = "notify-attempts"
 TRACE: Final = "traceparent"
 ALONE: Final = "notify-alone"
 PROVIDER: Final = "notify-provider"
 RATE_LIMITED: Final = "notify-rate-limited"
 REFUSALS: Final = "notify-refusals"
 HEARTBEAT: Final = "notify-heartbeat"
-HEARTBEAT_ID: Final = "heartbeat:"
 
-EXCHANGE: Final = "notify"
 
-_OWN_HEADER: Final = "notify-"
-# Firings, the rows of a firing to many, heartbeats, notices: whoever could take such an id before
-# Notify does would keep that notification from its recipient.
-_OWN_ID: Final = re.compile(
+_HEADER_PREFIX: Final = "notify-"
+# The ids of schedule occurrences, their rows, heartbeats and notices. A publisher that used such an
+# id first would keep Notify's notification from its recipient.
+_RESERVED_ID: Final = re.compile(
     r"(?:schedule|heartbeat|endpoint-disabled):"
     r"|schedule-[A-Za-z0-9_-]+-[0-9]{8}T[0-9]{6,12}Z:"
 )
 
-# How long the ledger remembers one: until whoever published it has seen what became of it.
-HEARTBEAT_RETENTION: Final = 600.0
-
-MAX_JSON_DEPTH: Final = 400
-"""Of any JSON text. It leaves room for what is written around a notification."""
-
-# Strings, and whatever else is no bracket. A string that is not closed reaches to the end.
-_NO_BRACKETS: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[^\[\]{}"]+', re.DOTALL)
-_STEPS: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Envelope:
-    """A notification on its way: which attempt of which generation, and since when.
+    """A notification together with the state of its delivery.
 
-    A generation begins when the notification is published or replayed; its attempts count
-    from 1. ``first_queued`` is the start of the generation, from which retries are limited.
-    ``alone`` asks for a process of its own: it may have killed a worker. ``provider`` is the
-    one that may have had it already, and can tell a repeat. A ``heartbeat`` goes all the way
-    but to a provider.
+    A generation begins when the notification is published or replayed; its attempts count from 1.
+    ``first_queued`` is the start of the generation, from which the time for retries is measured.
+    ``alone`` asks for a separate process, because the message may have killed a worker.
+    ``provider`` names the provider that may have received it already and can recognise a repeat. A
+    ``heartbeat`` passes through the whole pipeline but is not given to a provider.
 
-    ``rate_limited`` attempts of this generation ended because somebody got too much, the last
-    ``refusals`` of them in a row. They use up no retry. Versions that do not know the two lose
-    them, and count all attempts.
+    ``rate_limited`` counts the attempts of this generation that ended with a rate limit, and
+    ``refusals`` how many of the latest attempts did so in a row. Such attempts use up no retry.
+    Older workers drop both headers and count every attempt.
     """
 
     notification: Notification
@@ -101,8 +94,11 @@ class Envelope:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Message:
-    """What is handed to the broker. ``common`` are those headers that many messages share, one
-    value for all of them: their encoding is kept."""
+    """An AMQP message, ready to publish.
+
+    ``common`` is the part of ``headers`` that many messages share as one object, so that the
+    connection can reuse its encoding.
+    """
 
     body: bytes
     headers: dict[str, Any]
@@ -111,7 +107,7 @@ class Message:
     common: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        # Its confirm is told from others' by this.
+        # The connection matches a returned message with its confirm by this id.
         if "correlation_id" not in self.properties:
             self.properties["correlation_id"] = str(uuid.uuid4())
 
@@ -120,42 +116,13 @@ class Message:
         return str(self.properties["correlation_id"])
 
 
-def encode(envelope: Envelope, *, now: datetime) -> Message:
-    """The message for the next attempt, with a task id of its own."""
-    task_id = _new_task_id()
-    return Message(
-        body=f"{_BEFORE}{_json(envelope.notification.to_dict())}{_AFTER}".encode(),
-        headers=_COMMON | _task_headers(task_id, envelope) | _own_headers(envelope),
-        properties=_properties(task_id, envelope, now),
-        routing_key=envelope.routing_key,
-        common=_COMMON,
-    )
+# Encoding
 
-
-def _new_task_id() -> str:
-    """A random UUID (version 4); ``uuid`` asks the kernel for each, and others run meanwhile."""
-    pid = os.getpid()
-    chance = _chances.get(pid) or _chances.setdefault(pid, random.Random())
-    digits = f"{chance.getrandbits(128) & _RANDOM | _VERSION_4:032x}"
-    return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
-
-
-def encode_parts(envelope: Envelope) -> tuple[dict[str, Any], dict[str, Any]]:
-    """What ``decode`` takes: our headers, and the notification's JSON form."""
-    return _own_headers(envelope), envelope.notification.to_dict()
-
-
-# RFC 9562: all bits are random but for four that tell the version and two that tell the variant.
-_RANDOM: Final = ~(0xF << 76 | 0x3 << 62)
-_VERSION_4: Final = 0x4 << 76 | 0x2 << 62
-# By process: a child must not go on where its parent is, and some servers (uwsgi) fork without
-# telling Python. Nobody else seeds these.
-_chances: Final[dict[int, random.Random]] = {}
 _json: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 # The body around the notification: no arguments, one keyword, and nothing that Celery embeds.
-_BEFORE: Final = '[[],{"notification":'
-_AFTER: Final = '},{"callbacks":null,"errbacks":null,"chain":null,"chord":null}]'
-_COMMON: Final[dict[str, Any]] = {
+_BODY_START: Final = '[[],{"notification":'
+_BODY_END: Final = '},{"callbacks":null,"errbacks":null,"chain":null,"chord":null}]'
+_COMMON_HEADERS: Final[dict[str, Any]] = {
     "lang": "py",
     "task": TASK,
     "parent_id": None,
@@ -170,15 +137,38 @@ _COMMON: Final[dict[str, Any]] = {
 }
 
 
-def _task_headers(task_id: str, envelope: Envelope) -> dict[str, Any]:
-    return {
+def encode(envelope: Envelope, *, now: datetime) -> Message:
+    """Builds the message for the envelope's attempt, with a new task id."""
+    notification, task_id = envelope.notification, _new_task_id()
+    task_headers = {
         "id": task_id,
         "root_id": task_id,
-        "kwargsrepr": f"{{'id': '{envelope.notification.id}'}}",
+        # Celery logs this and shows it to ``inspect``, so it must not hold the content.
+        "kwargsrepr": f"{{'id': '{notification.id}'}}",
     }
+    return Message(
+        body=f"{_BODY_START}{_json(notification.to_dict())}{_BODY_END}".encode(),
+        headers=_COMMON_HEADERS | task_headers | _envelope_headers(envelope),
+        properties={
+            "content_type": CONTENT_TYPE,
+            "content_encoding": "utf-8",
+            "correlation_id": task_id,
+            "message_id": notification.id,
+            "delivery_mode": 2,
+            "timestamp": int(now.timestamp()),
+            "type": TASK,
+        },
+        routing_key=envelope.routing_key,
+        common=_COMMON_HEADERS,
+    )
 
 
-def _own_headers(envelope: Envelope) -> dict[str, Any]:
+def encode_parts(envelope: Envelope) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The arguments for ``decode``: the envelope's headers and the notification's JSON form."""
+    return _envelope_headers(envelope), envelope.notification.to_dict()
+
+
+def _envelope_headers(envelope: Envelope) -> dict[str, Any]:
     headers: dict[str, Any] = {
         ID: envelope.notification.id,
         ATTEMPT: envelope.attempt,
@@ -198,25 +188,32 @@ def _own_headers(envelope: Envelope) -> dict[str, Any]:
     return headers
 
 
-def _properties(task_id: str, envelope: Envelope, now: datetime) -> dict[str, Any]:
-    return {
-        "content_type": CONTENT_TYPE,
-        "content_encoding": "utf-8",
-        "correlation_id": task_id,
-        "message_id": envelope.notification.id,
-        "delivery_mode": 2,
-        "timestamp": int(now.timestamp()),
-        "type": TASK,
-    }
+# RFC 9562: all bits are random but for four that tell the version and two that tell the variant.
+_RANDOM: Final = ~(0xF << 76 | 0x3 << 62)
+_VERSION_4: Final = 0x4 << 76 | 0x2 << 62
+# One generator for each process id: a child must not repeat its parent's numbers, and some servers
+# (uwsgi) fork without telling Python. The application cannot seed these generators.
+_generators: Final[dict[int, random.Random]] = {}
+
+
+def _new_task_id() -> str:
+    """A random UUID (version 4), without the system call and thread switch of ``uuid4``."""
+    pid = os.getpid()
+    generator = _generators.get(pid) or _generators.setdefault(pid, random.Random())
+    digits = f"{generator.getrandbits(128) & _RANDOM | _VERSION_4:032x}"
+    return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
+
+
+# Decoding
 
 
 def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
-    """Reads what a worker received. Raises ``MessageError`` saying what is wrong.
+    """Builds the envelope from a message's headers and notification. Raises ``MessageError``.
 
-    A publisher that is not ours may leave our headers out: then it is a first attempt.
+    A message without our headers is a first attempt.
     """
     try:
-        # A new id would be made up for each delivery, and each would be sent.
+        # Otherwise each redelivery would get a new id, and be sent again.
         if isinstance(notification, Mapping) and "id" not in notification:
             raise InvalidNotification("id", "is missing")
         value = Notification.from_dict(notification)
@@ -226,12 +223,13 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
             raise InvalidNotification(FIRST_QUEUED, "must have a UTC offset")
     except InvalidNotification as error:
         raise MessageError(str(error)) from error
+    trace = headers.get(TRACE)
     return Envelope(
         notification=value,
         attempt=_counter(headers, ATTEMPT),
         generation=_counter(headers, GENERATION),
         first_queued=first_queued,
-        trace=_trace(headers),
+        trace=trace if isinstance(trace, str) and len(trace) <= 128 else None,
         alone=headers.get(ALONE) is True,
         provider=pinned_provider(headers),
         heartbeat=is_heartbeat(headers, value.id, value.channel, value.recipient),
@@ -240,16 +238,41 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
     )
 
 
-def decode_body(headers: Mapping[str, Any], body: bytes) -> Envelope:
-    """Reads a raw work message. Raises ``MessageError``."""
-    if headers.get("task") != TASK:
-        raise MessageError("is not a notification")
+def decode_published(
+    headers: Mapping[str, Any], notification: Any, published: int | None
+) -> Envelope:
+    """Decodes a publisher's message, which is always a first attempt.
+
+    ``published`` is the message's timestamp in epoch seconds. Raises ``MessageError``.
+    """
+    envelope = decode(publishers_headers(headers), notification)
     try:
-        _, keywords, _ = read_json(body)
-        notification = keywords["notification"]
-    except (ValueError, TypeError, KeyError):
-        raise MessageError("body is not a task message in JSON") from None
-    return decode(headers, notification)
+        check_id(envelope.notification.id)
+    except InvalidNotification as error:
+        raise MessageError(str(error)) from error
+    # The time for retries starts at publishing, which may be long after the notification was
+    # created. A timestamp in the future would prolong that time, and is ignored.
+    if published is None or not envelope.first_queued.timestamp() < published <= time.time():
+        return envelope
+    return envelope.evolve(first_queued=datetime.fromtimestamp(published, UTC))
+
+
+def check_id(id: str) -> None:
+    """Raises ``InvalidNotification`` for an id that is reserved for Notify's own notifications."""
+    found = _RESERVED_ID.match(id)
+    if found:
+        raise InvalidNotification(
+            "id", f"must not begin with {found[0]}, as those that Notify makes itself"
+        )
+
+
+def publishers_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
+    """The headers that a publisher may set: all but those that hold the state of a delivery."""
+    return {
+        name: value
+        for name, value in headers.items()
+        if name == ID or not str(name).startswith(_HEADER_PREFIX)
+    }
 
 
 def _counter(headers: Mapping[str, Any], name: str) -> int:
@@ -260,72 +283,29 @@ def _counter(headers: Mapping[str, Any], name: str) -> int:
 
 
 def header_count(headers: Mapping[str, Any], name: str) -> int:
-    """How many there were of something; 0 where the header is missing or no such number."""
+    """The count in an optional header; 0 if the header is missing or invalid."""
     value = headers.get(name)
     return value if type(value) is int and 0 <= value < 2**31 else 0
 
 
 def pinned_provider(headers: Mapping[str, Any]) -> str:
-    """The provider that may have had it already."""
+    """The provider that may have received the notification already, or ""."""
     value = headers.get(PROVIDER)
     return value if isinstance(value, str) and len(value) <= 32 else ""
 
 
-def is_heartbeat(
-    headers: Mapping[str, Any], id: str | None, channel: str | None, recipient: str | None
-) -> bool:
-    """Only where all of it says so: the header alone must not keep anything from its recipient,
-    nor settle another notification's id."""
-    null, known = NULL_RECIPIENTS.get(channel or ""), (id or "").startswith(HEARTBEAT_ID)
-    return headers.get(HEARTBEAT) is True and known and null is not None and recipient == null
+# Heartbeats
 
-
-def _trace(headers: Mapping[str, Any]) -> str | None:
-    value = headers.get(TRACE)
-    return value if isinstance(value, str) and len(value) <= 128 else None
-
-
-def check_id(id: str) -> None:
-    """Raises ``InvalidNotification`` for an id that only Notify itself gives."""
-    found = _OWN_ID.match(id)
-    if found:
-        raise InvalidNotification(
-            "id", f"must not begin with {found[0]}, as those that Notify makes itself"
-        )
-
-
-def publishers_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
-    """Without those in which Notify notes what it has done: from a publisher they mean nothing."""
-    return {
-        name: value
-        for name, value in headers.items()
-        if name == ID or not str(name).startswith(_OWN_HEADER)
-    }
-
-
-def decode_published(
-    headers: Mapping[str, Any], notification: Any, published: int | None
-) -> Envelope:
-    """``decode`` for what a publisher has sent: always a first attempt.
-
-    ``published`` is the message's timestamp in epoch seconds. Raises ``MessageError``.
-    """
-    envelope = decode(publishers_headers(headers), notification)
-    try:
-        check_id(envelope.notification.id)
-    except InvalidNotification as error:
-        raise MessageError(str(error)) from error
-    # A notification may have been made long before it is sent, and retries have their time from
-    # then on; a clock that is ahead would prolong it.
-    if published is None or not envelope.first_queued.timestamp() < published <= time.time():
-        return envelope
-    return envelope.evolve(first_queued=datetime.fromtimestamp(published, UTC))
+HEARTBEAT_ID: Final = "heartbeat:"
+# Seconds for which the ledger keeps a heartbeat: long enough for the exporter to see the result.
+HEARTBEAT_RETENTION: Final = 600.0
 
 
 def heartbeat(channel: str, priority: str, now: datetime, every: float) -> Envelope:
-    """The one of this queue for the stretch of ``every`` seconds that ``now`` is in.
+    """Builds a queue's heartbeat for the interval of ``every`` seconds that contains ``now``.
 
-    It has the same id and content whoever publishes it, and is worth nothing after that long.
+    All exporters build the same id and content for an interval. The heartbeat expires after
+    ``every`` seconds.
     """
     slot = int(now.timestamp() / every)
     notification = Notification(
@@ -341,15 +321,33 @@ def heartbeat(channel: str, priority: str, now: datetime, every: float) -> Envel
     return Envelope(notification=notification, first_queued=now, heartbeat=True)
 
 
-class TooDeep(ValueError):
-    """Is nested deeper than is read."""
+def is_heartbeat(
+    headers: Mapping[str, Any], id: str | None, channel: str | None, recipient: str | None
+) -> bool:
+    """Whether header, id and recipient all mark the message as a heartbeat.
 
-    def __init__(self, levels: int = MAX_JSON_DEPTH) -> None:
-        super().__init__(f"nested more than {levels} levels deep")
+    The header alone must neither keep a notification from its recipient nor use up another
+    notification's id.
+    """
+    null, has_prefix = NULL_RECIPIENTS.get(channel or ""), (id or "").startswith(HEARTBEAT_ID)
+    return headers.get(HEARTBEAT) is True and has_prefix and null is not None and recipient == null
+
+
+# JSON from outside
+
+MAX_JSON_DEPTH: Final = 400
+"""Deep enough for the deepest valid notification and the message around it."""
+# Matches strings and everything else but brackets. An unclosed string reaches to the end.
+_NO_BRACKETS: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[^\[\]{}"]+', re.DOTALL)
+_DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
+
+
+class TooDeep(ValueError):
+    """A JSON text is nested deeper than ``MAX_JSON_DEPTH``."""
 
 
 def read_json(text: str | bytes, **options: Any) -> Any:
-    """``json.loads``. Raises ``ValueError``, which is ``TooDeep`` where that is the reason."""
+    """``json.loads`` for untrusted text. Raises ``ValueError``, or its subclass ``TooDeep``."""
     if not isinstance(text, str):
         text = text.decode(json.detect_encoding(text), "surrogatepass")
     check_depth(text)
@@ -357,9 +355,14 @@ def read_json(text: str | bytes, **options: Any) -> Any:
 
 
 def check_depth(text: str) -> None:
-    """Raises ``TooDeep`` for JSON that must not be parsed."""
-    # Nearly all have fewer brackets than levels are allowed.
+    """Raises ``TooDeep`` for JSON that is too deeply nested to be parsed safely.
+
+    Python's parser recurses in C. Python 3.13 allows it 10,000 levels, which overflow a thread's
+    stack and end the process without an exception. This function counts the depth without
+    recursion.
+    """
+    # Nearly all texts have too few brackets to exceed the limit.
     if text.count("[") + text.count("{") > MAX_JSON_DEPTH:
         brackets = _NO_BRACKETS.sub("", text)
-        if max(accumulate(map(_STEPS.__getitem__, brackets)), default=0) > MAX_JSON_DEPTH:
-            raise TooDeep
+        if max(accumulate(map(_DEPTH_CHANGE.__getitem__, brackets)), default=0) > MAX_JSON_DEPTH:
+            raise TooDeep(f"nested more than {MAX_JSON_DEPTH} levels deep")

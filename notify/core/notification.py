@@ -1,7 +1,7 @@
-"""The notification: what a caller asks to be delivered, as one frozen value.
+"""The notification: one message for one recipient, as a frozen value.
 
-Everything that can be known to be wrong without asking anybody is refused here, so that
-a notification that exists can be encoded, stored and sent.
+The constructor makes every check that needs neither the configuration nor a server. A notification
+that exists can therefore be encoded, stored and sent.
 """
 
 import hashlib
@@ -20,30 +20,34 @@ from notify.errors import InvalidNotification
 VERSION: Final = 1
 CHANNELS: Final = ("sms", "email", "webhook")
 PRIORITIES: Final = ("urgent", "normal", "bulk")
-"""The one whose turn comes first is first; ``bulk`` is what batches send."""
+"""From the highest to the lowest. Batches send with ``bulk``."""
 
 # Safe in Redis keys, AMQP and HTTP headers, and in signed content, where Standard Webhooks
 # separates the id from what follows by a full stop.
-_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_:-]{0,127}")
-_FIELD = re.compile(r"[A-Za-z_][A-Za-z_-]{0,39}")
-_LINES = ("recipient", "subject", "unsubscribe", "template", "template_version")
-_TEXTS = (*_LINES, "body", "html")
+ID_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_:-]{0,127}")
+_FIELD_NAME = re.compile(r"[A-Za-z_][A-Za-z_-]{0,39}")
+_ONE_LINE_FIELDS = ("recipient", "subject", "unsubscribe", "template", "template_version")
+_TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html")
 
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 MAX_LABELS: Final = 20
 _MAX_LABEL_VALUE: Final = 256
-# Fewer than of a text with a notification in it (``nesting.LEVELS``).
+# Less than ``message.MAX_JSON_DEPTH``, to leave room for the message around the data.
 _MAX_DATA_DEPTH: Final = 300
+_UNUSED_CONTENT = {
+    "sms": ("data", "html", "subject"),
+    "email": ("data",),
+    "webhook": ("html",),
+}
+_canonical_json: Final = json.JSONEncoder(
+    sort_keys=True, ensure_ascii=False, separators=(",", ":")
+).encode
 
 
 def new_id() -> str:
     """A new unique notification id."""
     return uuid.uuid4().hex
-
-
-def _now() -> datetime:
-    return datetime.now(UTC)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -72,41 +76,53 @@ class Notification:
     template_version: str | None = None
     expires_at: datetime | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
-    created_at: datetime = field(default_factory=_now)
+    created_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     _digest: str = field(default="", init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        if self.channel in CHANNELS and isinstance(self.recipient, str):
+        # An error names the field and never quotes its value, which may be personal data.
+        if self.channel not in CHANNELS:
+            raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
+        if isinstance(self.recipient, str):
             object.__setattr__(self, "recipient", read_recipient(self.channel, self.recipient))
-        _check_scalars(self)
-        _check_recipient(self.channel, self.recipient)
+        if self.priority not in PRIORITIES:
+            raise InvalidNotification("priority", f"must be one of {', '.join(PRIORITIES)}")
+        if not isinstance(self.id, str) or not ID_PATTERN.fullmatch(self.id):
+            raise InvalidNotification("id", "must be 1 to 128 letters, digits, '_', ':' or '-'")
+        _check_texts(self)
+        if problem := RECIPIENT_CHECKS[self.channel](self.recipient):
+            raise InvalidNotification("recipient", problem)
         _check_content(self)
         if self.data is not None:
             object.__setattr__(self, "_data_size", _check_data(self.data))
-        _check_unsubscribe(self.channel, self.unsubscribe)
+        if self.unsubscribe is not None:
+            if self.channel != "email":
+                raise InvalidNotification("unsubscribe", f"is not used by channel {self.channel}")
+            if problem := unsubscribe_problem(self.unsubscribe):
+                raise InvalidNotification("unsubscribe", problem)
         if self.attachments != ():
             check_attachments(self.channel, self.attachments, self.html)
-        _check_labels(self.labels)
-        _check_instant("expires_at", self.expires_at, optional=True)
-        _check_instant("created_at", self.created_at, optional=False)
+        if self.labels != {}:
+            _check_labels(self.labels)
+        if self.expires_at is not None:
+            _check_instant("expires_at", self.expires_at)
+        _check_instant("created_at", self.created_at)
 
     @property
     def digest(self) -> str:
-        """128 bits over what the recipient would get: channel, recipient and content."""
-        if not self._digest:
-            # Each worker asks several times.
-            object.__setattr__(self, "_digest", self._digested())
-        return self._digest
-
-    def _digested(self) -> str:
+        """A 128-bit hash of channel, recipient and content. Cached: a worker reads it often."""
+        if self._digest:
+            return self._digest
         content = [self.channel, self.recipient, self.subject, self.body, self.html, self.data]
-        # What came later is left out where there is none: digests outlive a release.
+        # Newer fields count only when they are set, because stored digests outlive a release.
         files = [each.to_dict() for each in self.attachments]
         if files or self.unsubscribe:
-            later = {"attachments": files, "unsubscribe": self.unsubscribe}
-            content.append({name: value for name, value in later.items() if value})
-        return hashlib.sha256(_canonical(content).encode()).hexdigest()[:32]
+            newer = {"attachments": files, "unsubscribe": self.unsubscribe}
+            content.append({name: value for name, value in newer.items() if value})
+        digest = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
+        object.__setattr__(self, "_digest", digest)
+        return digest
 
     def expired(self, now: datetime) -> bool:
         return self.expires_at is not None and now >= self.expires_at
@@ -117,19 +133,19 @@ class Notification:
 
     @property
     def size(self) -> int:
-        """Bytes of its JSON form."""
+        """The size of the JSON form in bytes."""
         return len(json.dumps(self.to_dict(), ensure_ascii=False).encode())
 
     @property
     def size_at_most(self) -> int:
-        """Not less than its ``size``; cheap where there is no file."""
+        """An upper bound of ``size``, which is cheap to compute unless there are attachments."""
         if self.attachments:
             return self.size
-        texts = [getattr(self, name) or "" for name in _TEXTS]
+        texts = [getattr(self, name) or "" for name in _TEXT_FIELDS]
         for label in self.labels.items():
             texts += label
         # No character takes more than a control character, which JSON writes as \u001f.
-        return _SIZE_AROUND + self._data_size + 8 * len(texts) + 6 * sum(map(len, texts))
+        return _JSON_OVERHEAD + self._data_size + 8 * len(texts) + 6 * sum(map(len, texts))
 
     def to_dict(self) -> dict[str, Any]:
         """The versioned JSON form; fields without a value are left out."""
@@ -138,26 +154,37 @@ class Notification:
             value = getattr(self, name)
             if value is not None:
                 values[name] = value
-        self._write_compound(values)
-        return values
-
-    def _write_compound(self, values: dict[str, Any]) -> None:
-        """Those that JSON has in another form, in their places."""
         values["created_at"] = self.created_at.isoformat()
         if self.expires_at is not None:
             values["expires_at"] = self.expires_at.isoformat()
-        for name in ("labels", "attachments"):
-            if not getattr(self, name):
-                del values[name]
         if self.labels:
             values["labels"] = dict(self.labels)
+        else:
+            del values["labels"]
         if self.attachments:
             values["attachments"] = [each.to_dict() for each in self.attachments]
+        else:
+            del values["attachments"]
+        return values
 
     @classmethod
     def from_dict(cls, values: Any) -> Self:
         """Reads the JSON form. Raises ``InvalidNotification``, naming the field."""
-        _check_names(values)
+        if type(values) is not dict and not isinstance(values, Mapping):
+            raise InvalidNotification("notification", "must be an object")
+        if values.get("v") != VERSION:
+            raise InvalidNotification("v", f"must be {VERSION}")
+        for name in values:
+            if name in _JSON_KEYS:
+                continue
+            # A key that does not look like a field name may be personal data, and is not quoted.
+            if isinstance(name, str) and _FIELD_NAME.fullmatch(name):
+                raise InvalidNotification(name, "is not a field of a notification")
+            raise InvalidNotification("notification", "has a name that is no field's")
+        for name in ("channel", "recipient"):
+            if name not in values:
+                raise InvalidNotification(name, "is missing")
+
         present = {name: value for name, value in values.items() if name != "v"}
         for name in ("expires_at", "created_at"):
             if name in present:
@@ -168,27 +195,9 @@ class Notification:
 
 
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
-_KNOWN: Final = frozenset((*_FIELDS, "v"))
-# The names with what JSON writes around them and their values; the id; two times; what is short.
-_SIZE_AROUND: Final = sum(len(name) + 8 for name in _KNOWN) + 128 + 2 * 48 + 64
-
-
-def _check_names(values: Any) -> None:
-    if type(values) is not dict and not isinstance(values, Mapping):
-        raise InvalidNotification("notification", "must be an object")
-    if values.get("v") != VERSION:
-        raise InvalidNotification("v", f"must be {VERSION}")
-    for name in values:
-        if name not in _KNOWN:
-            # Shown only where it can be nothing but a name.
-            shown = isinstance(name, str) and _FIELD.fullmatch(name)
-            raise InvalidNotification(
-                name if shown else "notification",
-                "is not a field of a notification" if shown else "has a name that is no field's",
-            )
-    for name in ("channel", "recipient"):
-        if name not in values:
-            raise InvalidNotification(name, "is missing")
+_JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
+# Keys and punctuation, the id, two timestamps, and the short fields.
+_JSON_OVERHEAD: Final = sum(len(name) + 8 for name in _JSON_KEYS) + 128 + 2 * 48 + 64
 
 
 def parse_instant(field_name: str, value: Any) -> datetime:
@@ -212,85 +221,46 @@ def check_size(notification: Notification, limit: int) -> None:
         )
 
 
-_canonical: Final = json.JSONEncoder(
-    sort_keys=True, ensure_ascii=False, separators=(",", ":")
-).encode
+def has_control(text: str) -> bool:
+    """Whether the text contains a control character or a line break."""
+    return not text.isprintable() and _CONTROL.search(text) is not None
 
 
-def _check_scalars(n: Notification) -> None:
-    if n.channel not in CHANNELS:
-        raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
-    if n.priority not in PRIORITIES:
-        raise InvalidNotification("priority", f"must be one of {', '.join(PRIORITIES)}")
-    if not isinstance(n.id, str) or not _ID.fullmatch(n.id):
-        raise InvalidNotification("id", "must be 1 to 128 letters, digits, '_', ':' or '-'")
-    for name in _TEXTS:
-        check_text(name, getattr(n, name))
-    for name in _LINES:
-        value = getattr(n, name)
+def _check_texts(notification: Notification) -> None:
+    """Checks that every text can be encoded, and that those used in headers are one line."""
+    for name in _TEXT_FIELDS:
+        value = getattr(notification, name)
+        if value is None and name != "recipient":
+            continue
+        if not isinstance(value, str):
+            raise InvalidNotification(name, "must be text")
+        if not value.isprintable():
+            if "\x00" in value:
+                raise InvalidNotification(name, "must not contain NUL")
+            _check_encodable(name, value)
+    for name in _ONE_LINE_FIELDS:
+        value = getattr(notification, name)
         if value and has_control(value):
             raise InvalidNotification(name, "must not contain control characters or line breaks")
 
 
-def _check_recipient(channel: str, recipient: str) -> None:
-    problem = RECIPIENT_CHECKS[channel](recipient)
-    if problem:
-        raise InvalidNotification("recipient", problem)
-
-
-_UNUSED_CONTENT = {
-    "sms": ("data", "html", "subject"),
-    "email": ("data",),
-    "webhook": ("html",),
-}
-
-
-def _check_content(n: Notification) -> None:
-    for name in _UNUSED_CONTENT[n.channel]:
-        if getattr(n, name) is not None:
-            raise InvalidNotification(name, f"is not used by channel {n.channel}")
-    if n.channel == "sms" and not n.body:
+def _check_content(notification: Notification) -> None:
+    """Checks that the content fields are those that the channel needs."""
+    channel = notification.channel
+    for name in _UNUSED_CONTENT[channel]:
+        if getattr(notification, name) is not None:
+            raise InvalidNotification(name, f"is not used by channel {channel}")
+    if channel == "sms" and not notification.body:
         raise InvalidNotification("body", "is required for sms")
-    if n.channel == "email" and not n.subject:
+    if channel == "email" and not notification.subject:
         raise InvalidNotification("subject", "is required for email")
-    if n.channel == "email" and not (n.body or n.html):
+    if channel == "email" and not (notification.body or notification.html):
         raise InvalidNotification("body", "body or html is required for email")
-    if n.channel == "webhook" and n.subject is n.body is n.data is None:
+    if (
+        channel == "webhook"
+        and notification.subject is notification.body is notification.data is None
+    ):
         raise InvalidNotification("data", "data or body is required for webhook")
-
-
-def _check_unsubscribe(channel: str, url: str | None) -> None:
-    if url is None:
-        return
-    problem = unsubscribe_problem(url)
-    if channel != "email":
-        problem = f"is not used by channel {channel}"
-    if problem:
-        raise InvalidNotification("unsubscribe", problem)
-
-
-def has_control(text: str) -> bool:
-    """Whether it has control characters or line breaks, none of which can be printed."""
-    return not text.isprintable() and _CONTROL.search(text) is not None
-
-
-def check_text(name: str, value: Any) -> None:
-    if value is None and name != "recipient":
-        return
-    if not isinstance(value, str):
-        raise InvalidNotification(name, "must be text")
-    if value.isprintable():
-        return  # neither what is refused here nor a control character
-    if "\x00" in value:
-        raise InvalidNotification(name, "must not contain NUL")
-    _check_encodable(name, value)
-
-
-def _check_encodable(name: str, value: str) -> None:
-    try:
-        value.encode()
-    except UnicodeEncodeError:
-        raise InvalidNotification(name, "contains an unpaired surrogate") from None
 
 
 def _check_data(data: Any) -> int:
@@ -324,8 +294,6 @@ def _check_data(data: Any) -> int:
 
 
 def _check_labels(labels: Any) -> None:
-    if labels == {}:
-        return
     if not isinstance(labels, Mapping) or len(labels) > MAX_LABELS:
         raise InvalidNotification("labels", f"must be at most {MAX_LABELS} names with texts")
     for name, value in labels.items():
@@ -338,10 +306,15 @@ def _check_labels(labels: Any) -> None:
         _check_encodable("labels", value)
 
 
-def _check_instant(name: str, value: Any, *, optional: bool) -> None:
-    if value is None and optional:
-        return
+def _check_instant(name: str, value: Any) -> None:
     if not isinstance(value, datetime):
         raise InvalidNotification(name, "must be a date and time")
     if value.utcoffset() is None:
         raise InvalidNotification(name, "must have a UTC offset")
+
+
+def _check_encodable(name: str, value: str) -> None:
+    try:
+        value.encode()
+    except UnicodeEncodeError:
+        raise InvalidNotification(name, "contains an unpaired surrogate") from None

@@ -1,7 +1,9 @@
-"""What can come of one attempt to deliver, in one vocabulary for all channels.
+"""The outcome of an attempt to deliver, and the decision that follows from it.
 
-A provider returns a ``Receipt`` or raises one of three failures. Reasons come from one
-closed set: they are the metric label, the archive's filter and the runbook's heading.
+A provider returns a ``Receipt`` or raises one of three failures. Each failure has a ``Reason`` from
+a closed set, which is also the metric label, the archive's filter and the runbook's heading.
+``decide`` turns the outcome into ``Delivered``, ``Retry`` or ``Dead``. It does no I/O: time and
+randomness are arguments.
 """
 
 import math
@@ -53,8 +55,8 @@ class Reason(StrEnum):
     POISON = "poison"
 
 
-# Another provider may do better, and many of these mean that this one is down. Whatever is not
-# here is about one message or one recipient.
+# After these failures another provider may succeed, and many of them open the breaker. All other
+# reasons concern one message or one recipient.
 PROVIDER_FAULTS: Final = frozenset(
     {
         Reason.CONNECTION_FAILED,
@@ -83,9 +85,9 @@ class Receipt:
 class DeliveryFailure(Exception):
     """An attempt failed. ``detail`` must not contain personal data or secrets.
 
-    ``retry_after`` is in seconds; ``slow_down`` says that the provider gets more than it
-    takes; ``suppress`` that this recipient must get nothing more through this channel;
-    ``answer`` is the start of what it said, for the record of the attempt only.
+    ``retry_after`` is in seconds. ``slow_down`` means that we send faster than the provider allows.
+    ``suppress`` puts the recipient on this channel's suppression list. ``answer`` is the start of
+    the provider's response, and is kept in the attempt's record only.
     """
 
     kind = "failure"
@@ -117,8 +119,9 @@ class DeliveryFailure(Exception):
 
     @property
     def rate_limited(self) -> bool:
-        """Whether nothing is wrong with the message, and its provider or receiver only gets too
-        much. A mail server that closes the connection with 421 (RFC 5321, 3.8) means that, too.
+        """Whether the attempt failed only because the provider or receiver is overloaded.
+
+        That includes a mail server that closes the connection with 421 (RFC 5321, 3.8).
         """
         closing = self.reason is Reason.PROVIDER_BUSY and self.code == "421"
         return isinstance(self, TemporaryFailure) and (self.slow_down or closing)
@@ -143,7 +146,12 @@ class UnknownOutcome(DeliveryFailure):
 
 
 Outcome = Receipt | DeliveryFailure
+
+
+# The decision
+
 DEFAULT_RETRY_DELAYS: Final = (5, 10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600)
+
 # Greylisting servers want the same client back after some minutes; RFC 6647 section 2.1
 # speaks of delays from one minute to a day, five minutes being the common setting.
 MINIMUM_DELAY: Final = {Reason.GREYLISTED: 300.0}
@@ -174,7 +182,7 @@ class Delivered:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Retry:
-    """Try again in ``seconds``; after a rate limit that uses up none of ``max_retries``."""
+    """Try again in ``seconds``. A ``rate_limited`` attempt does not count for ``max_retries``."""
 
     seconds: float
     rate_limited: bool = False
@@ -202,10 +210,10 @@ def decide(
     random: float,
     refusals: int = 0,
 ) -> Decision:
-    """What follows from an attempt's outcome. ``random`` is uniform in [0, 1).
+    """Decides what follows an attempt. ``random`` is uniform in [0, 1).
 
-    ``attempt`` counts from 1, without those that ended with a rate limit; ``refusals`` is how
-    many of these came just before this one, in a row.
+    ``attempt`` counts from 1 and leaves out rate-limited attempts. ``refusals`` is the number of
+    rate-limited attempts directly before this one.
     """
     if not isinstance(outcome, DeliveryFailure):
         return Delivered()
@@ -215,17 +223,17 @@ def decide(
         return Dead(reason=Reason.UNKNOWN_OUTCOME, detail=f"last: {outcome.reason}")
     limited = outcome.rate_limited
     if limited:
-        delay = patience(policy, refusals + 1, random, outcome)
+        delay = _rate_limit_delay(policy, refusals + 1, random, outcome)
     else:
         delay = backoff(policy, attempt, random, outcome)
-    then = now + timedelta(seconds=delay)
-    if expires_at is not None and then >= expires_at:
+    next_attempt = now + timedelta(seconds=delay)
+    if expires_at is not None and next_attempt >= expires_at:
         return Dead(reason=Reason.EXPIRED, detail=f"last: {outcome.reason}")
     retries_used_up = (
         not limited and policy.max_retries is not None and attempt > policy.max_retries
     )
     # Subtracted, not added: a foreign message may claim a first_queued at the end of time.
-    too_late = then - first_queued > timedelta(seconds=policy.give_up_after)
+    too_late = next_attempt - first_queued > timedelta(seconds=policy.give_up_after)
     if retries_used_up or too_late:
         return Dead(reason=Reason.RETRIES_EXHAUSTED, detail=f"last: {outcome.reason}")
     return Retry(seconds=delay, rate_limited=limited)
@@ -234,33 +242,36 @@ def decide(
 def backoff(policy: RetryPolicy, attempt: int, random: float, failure: DeliveryFailure) -> float:
     """Seconds to wait after ``attempt`` (from 1) failed.
 
-    ``Retry-After`` counts between the policy's own next delay and its cap.
+    ``Retry-After`` can lengthen the policy's delay up to its cap, but cannot shorten it.
     """
     # The exponent is bounded so that a large attempt number cannot overflow a float.
     base = min(policy.first * policy.factor ** min(attempt - 1, 64), policy.cap)
-    least = max(MINIMUM_DELAY.get(failure.reason, 0.0), _asked(policy, failure))
-    if least > base:
-        return least * (1.0 + policy.jitter * random)
-    return max(least, base * (1.0 + policy.jitter * (2.0 * random - 1.0)))
+    minimum = max(MINIMUM_DELAY.get(failure.reason, 0.0), _retry_after(policy, failure))
+    if minimum > base:
+        return minimum * (1.0 + policy.jitter * random)
+    return max(minimum, base * (1.0 + policy.jitter * (2.0 * random - 1.0)))
 
 
-def patience(policy: RetryPolicy, refusals: int, random: float, failure: DeliveryFailure) -> float:
+def _rate_limit_delay(
+    policy: RetryPolicy, refusals: int, random: float, failure: DeliveryFailure
+) -> float:
     """Seconds to wait after the ``refusals``-th rate limit in a row (from 1).
 
-    That is what was asked for; without that, what the policy has for so many failures. A
-    sixteenth of this is the least: who asks for a second all day is not asked each second.
+    The delay is the provider's ``Retry-After``, or else the usual backoff. It is at least a
+    sixteenth of that backoff, so that a provider that answers "in one second" all day is not called
+    every second.
     """
-    grown = backoff(policy, refusals, random, TemporaryFailure(failure.reason))
-    asked = _asked(policy, failure)
-    return max(asked * (1.0 + policy.jitter * random), grown / 16) if asked > 0 else grown
+    usual = backoff(policy, refusals, random, TemporaryFailure(failure.reason))
+    requested = _retry_after(policy, failure)
+    return max(requested * (1.0 + policy.jitter * random), usual / 16) if requested > 0 else usual
 
 
-def _asked(policy: RetryPolicy, failure: DeliveryFailure) -> float:
+def _retry_after(policy: RetryPolicy, failure: DeliveryFailure) -> float:
     """The wait that the provider asked for, at most the policy's cap; 0 without one."""
     wanted = failure.retry_after or 0.0
     return max(0.0, min(wanted, policy.cap)) if math.isfinite(wanted) else 0.0
 
 
 def delay_for(seconds: float, retry_delays: Sequence[int]) -> int:
-    """The shortest delay that is at least ``seconds``; the longest where none is."""
+    """The shortest delay queue that waits at least ``seconds``, or else the longest one."""
     return next((delay for delay in retry_delays if delay >= seconds), retry_delays[-1])

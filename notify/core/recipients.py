@@ -1,8 +1,9 @@
-"""What can be a recipient, for each channel, as far as nobody needs to be asked. Pure.
+"""The syntax of recipients: phone numbers, email addresses and URLs.
 
-``read_recipient`` reads recipients wherever they enter: in Python, from a command, a file or a
-schedule. Of a phone number it tells the digits; what they are in a country's numbering plan,
-``notify.recipients.phones`` knows.
+Every recipient passes through ``read_recipient``, whether it comes from Python, a command, a file
+or a schedule. ``RECIPIENT_CHECKS`` then has a function for each channel that returns the problem
+with a recipient, or None. Whether a number exists in its country's numbering plan is checked by
+``notify.recipients``.
 """
 
 import re
@@ -13,41 +14,6 @@ from urllib.parse import urlsplit
 from notify.core.segments import character_name
 from notify.errors import InvalidNotification
 
-_E164: Final = re.compile(r"\+[1-9][0-9]{6,14}")
-NUMBER_LIKE: Final = "must be a phone number like +491701234567"
-_LONGEST_NUMBER: Final = 64
-_DASHES: Final = "\u2212\u30fc\uff70"
-_QUOTES: Final = dict.fromkeys("\u2018\u2019\u00b4`", "'") | dict.fromkeys(
-    "\u201c\u201d\u201e", '"'
-)
-# From here on text is displayed backwards: nobody sees the number that it is.
-_BACKWARDS: Final = "\u202e"
-# What programs put around a number to keep it text: '+49170, ="+49170", "+49170", tel:+49170.
-_WRAPPED: Final = re.compile(r"""=?["' ]*(?:tel:)?(.*?)["' ]*""", re.IGNORECASE)
-_SIGNS: Final = re.compile(r"\(?\+?[0-9 ().\-/]*")
-_EXTENSION: Final = re.compile(
-    r"[0-9][\s.()]*[;,]?\s*(?:[#;,x]|ext)[^0-9+]*[0-9]{1,6}[\s)]*$", re.IGNORECASE
-)
-_IN_BRACKETS: Final = re.compile(r".*[0-9][^0-9()]*\([0-9]{1,4}\)")
-_ROUNDED: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)?E[+-]?[0-9]+", re.IGNORECASE)
-# Digits that were taken for a number: 1701234506.0, 1,701,234,506.00, 1 701 234 506,0.
-_NUMBER: Final = re.compile(
-    r"(\+?[0-9]{4,}|\+?[1-9][0-9]{0,2}(?:([.,'])[0-9]{3})(?:\2[0-9]{3})+"
-    r"|[1-9][0-9]{0,2}(?: [0-9]{3}){2,}(?=,))(?:(?!\2)[.,]0+)?"
-)
-# Behind the only full stop so few digits, or zeros alone, are no group of a number.
-_DECIMALS: Final = re.compile(r"[^.]+\.(?:[0-9]{1,2}|0+)|.*\.[0-9]|\+?[0-9]{10,}\.[0-9]+")
-_NATIONAL_ZERO: Final = re.compile(r"\( *0 *\)")
-# In Italy, San Marino and the Vatican the zero belongs to the number, also from abroad.
-_WITH_ZERO: Final = ("39", "378", "379")
-
-_MAX_ADDRESS: Final = 254
-# What RFC 5322 allows without quotes. Beyond ASCII (RFC 6531) letters, marks and digits only:
-# other signs are what a word processor made of an apostrophe, and no server knows the address.
-_LOCAL_SIGNS: Final = frozenset("!#$%&'*+-/=?^_`{|}~.")
-# Joiners and the middle dots that IDNA allows in their places.
-_DOMAIN_SIGNS: Final = frozenset("-\u200c\u200d\u00b7\u30fb\u0375\u05f3\u05f4")
-_IDEOGRAPHIC_STOPS: Final = re.compile("[\u3002\uff0e\uff61]")
 INVISIBLE: Final = "".join(
     chr(code)
     for first, last in (
@@ -59,15 +25,11 @@ INVISIBLE: Final = "".join(
     )
     for code in range(first, last + 1)
 )
-"""White space and what else leaves no mark: it comes along with copy and paste."""
-_UNSEEN_SIGN: Final = re.compile(f"[{re.escape(INVISIBLE.replace(' ', ''))}]")
+"""White space and other invisible characters, which come along with copy and paste."""
+_INVISIBLE_SIGN: Final = re.compile(f"[{re.escape(INVISIBLE.replace(' ', ''))}]")
 _JOINERS: Final = "\u200c\u200d"
-_MAX_URL: Final = 2048
-# A URL in a header is not folded, and a line has at most 998 characters.
-_MAX_HEADER_URL: Final = 900
-_HEADER_URL: Final = re.compile(r"https://[!#-;=?-\[\]_a-z~]+")
 
-# Where heartbeats go, and nobody is: RFC 2606 keeps the name free, and no country has the code.
+# The recipients of heartbeats do not exist: RFC 2606 reserves the name; no country has the code.
 NULL_RECIPIENTS: Final = {
     "sms": "+9990000000",
     "email": "heartbeat@notify.invalid",
@@ -76,11 +38,11 @@ NULL_RECIPIENTS: Final = {
 
 
 def read_recipient(channel: str, text: str) -> str:
-    """A recipient as a notification has it, without what nobody sees at its ends.
+    """Cleans up a recipient as a person wrote it; does not check that it is valid.
 
-    A phone number becomes its digits, with + where it has its country code. Raises
-    ``InvalidNotification`` for a number that can be read in several ways. Whether a notification
-    can be sent there, ``RECIPIENT_CHECKS`` tell.
+    An address or URL loses the invisible characters at its ends. A phone number is reduced to its
+    digits, after a + if it has a country code. Raises ``InvalidNotification`` for an ambiguous
+    number.
     """
     if channel != "sms":
         return text.strip(INVISIBLE)
@@ -88,53 +50,105 @@ def read_recipient(channel: str, text: str) -> str:
 
 
 def channel_of(recipient: str) -> str:
-    """The channel that a recipient is for, as it looks."""
+    """Guesses the channel from the form of a recipient."""
     if "://" in recipient:
         return "webhook"
     return "email" if "@" in recipient else "sms"
 
 
-def phone_digits(text: str) -> str:
-    """The digits of a number as people and spreadsheets write it, perhaps after a +.
+def _invisible_problem(text: str, joiners_from: int = 0) -> str | None:
+    """Names the first invisible character in an address or URL, and its position.
 
-    What is dialled must be what a person sees: where a digit may be no part of the number,
-    ``InvalidNotification`` is raised for field ``recipient``. It never quotes the number.
+    Joiners are allowed from index ``joiners_from`` on.
     """
-    if len(text) > _LONGEST_NUMBER:
-        raise _refused("is too long for a phone number")
-    plain = "".join(map(_plain, text)).strip()
+    for found in _INVISIBLE_SIGN.finditer(text):
+        if found[0] not in _JOINERS or found.start() < joiners_from:
+            position = f"after character {found.start()}: {character_name(found[0])}"
+            return f"has something that cannot be seen {position}"
+    return None
+
+
+# Phone numbers
+
+_E164: Final = re.compile(r"\+[1-9][0-9]{6,14}")
+NUMBER_LIKE: Final = "must be a phone number like +491701234567"
+_MAX_NUMBER: Final = 64
+_DASHES: Final = "\u2212\u30fc\uff70"
+_QUOTES: Final = dict.fromkeys("\u2018\u2019\u00b4`", "'") | dict.fromkeys(
+    "\u201c\u201d\u201e", '"'
+)
+# The text after this character is displayed backwards, so a person sees another number.
+_RIGHT_TO_LEFT_OVERRIDE: Final = "\u202e"
+# Programs wrap a number to keep it text: '+49170, ="+49170", "+49170", tel:+49170.
+_WRAPPED: Final = re.compile(r"""=?["' ]*(?:tel:)?(.*?)["' ]*""", re.IGNORECASE)
+_SIGNS: Final = re.compile(r"\(?\+?[0-9 ().\-/]*")
+_EXTENSION: Final = re.compile(
+    r"[0-9][\s.()]*[;,]?\s*(?:[#;,x]|ext)[^0-9+]*[0-9]{1,6}[\s)]*$", re.IGNORECASE
+)
+_IN_BRACKETS: Final = re.compile(r".*[0-9][^0-9()]*\([0-9]{1,4}\)")
+_ROUNDED: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)?E[+-]?[0-9]+", re.IGNORECASE)
+# A spreadsheet's number formats: 1701234506.0, 1,701,234,506.00, 1 701 234 506,0.
+_NUMBER: Final = re.compile(
+    r"(\+?[0-9]{4,}|\+?[1-9][0-9]{0,2}(?:([.,'])[0-9]{3})(?:\2[0-9]{3})+"
+    r"|[1-9][0-9]{0,2}(?: [0-9]{3}){2,}(?=,))(?:(?!\2)[.,]0+)?"
+)
+# Very few digits, or only zeros, after a single full stop are decimals and not a digit group.
+_DECIMALS: Final = re.compile(r"[^.]+\.(?:[0-9]{1,2}|0+)|.*\.[0-9]|\+?[0-9]{10,}\.[0-9]+")
+_NATIONAL_ZERO: Final = re.compile(r"\( *0 *\)")
+# In Italy, San Marino and the Vatican the zero belongs to the number, also from abroad.
+_WITH_ZERO: Final = ("39", "378", "379")
+
+
+def phone_problem(recipient: str) -> str | None:
+    """What is wrong with a phone number."""
+    return None if _E164.fullmatch(recipient) else NUMBER_LIKE
+
+
+def phone_digits(text: str) -> str:
+    """Extracts the digits, and a leading +, from a number as people and spreadsheets write it.
+
+    We must dial the number that a person sees. If any digit may not belong to that number, this
+    raises ``InvalidNotification`` for field ``recipient``, without quoting the number.
+    """
+    if len(text) > _MAX_NUMBER:
+        raise _invalid("is too long for a phone number")
+    plain = "".join(map(_to_ascii, text)).strip()
     if wrapped := _WRAPPED.fullmatch(plain):
         plain = wrapped[1]
     if _ROUNDED.fullmatch(plain):
-        raise _refused(
+        raise _invalid(
             "has lost digits: a spreadsheet took it for a number; format its column as text and"
             " enter the number again"
         )
     if number := _NUMBER.fullmatch(plain):
         plain = re.sub("[,.' ]", "", number[1])
     if not _SIGNS.fullmatch(plain) or _IN_BRACKETS.fullmatch(plain):
-        raise _refused(_why_not(plain))
+        if _EXTENSION.search(plain) or _IN_BRACKETS.fullmatch(plain):
+            raise _invalid("must not have an extension: texts cannot be sent to one")
+        if any(map(str.isalpha, plain)):
+            raise _invalid("must not have letters: write the digits")
+        raise _invalid(NUMBER_LIKE)
     if _DECIMALS.fullmatch(plain):
-        raise _refused("has decimal places: format its column as text, not as a number")
+        raise _invalid("has decimal places: format its column as text, not as a number")
     plain = _without_national_zero(plain)
     if _may_be_two(plain):
-        raise _refused("may be two phone numbers: write one, without / in it")
+        raise _invalid("may be two phone numbers: write one, without / in it")
     digits = "".join(filter(str.isdigit, plain))
     return f"+{digits}" if "+" in plain else digits
 
 
-def _refused(problem: str) -> InvalidNotification:
+def _invalid(problem: str) -> InvalidNotification:
     return InvalidNotification("recipient", problem)
 
 
-def _plain(character: str) -> str:
-    """In ASCII, or nothing where nothing is seen."""
+def _to_ascii(character: str) -> str:
+    """The ASCII equivalent of a character, if it has one; "" for an invisible character."""
     if character.isascii():
         return " " if character.isspace() else _QUOTES.get(character, character)
     category = unicodedata.category(character)
     if category == "Nd":
         return str(unicodedata.decimal(character))
-    if category == "Cf" and character != _BACKWARDS:
+    if category == "Cf" and character != _RIGHT_TO_LEFT_OVERRIDE:
         return ""
     if category == "Pd" or character in _DASHES:
         return "-"
@@ -143,16 +157,8 @@ def _plain(character: str) -> str:
     return " " if character.isspace() else _QUOTES.get(character, character)
 
 
-def _why_not(plain: str) -> str:
-    if _EXTENSION.search(plain) or _IN_BRACKETS.fullmatch(plain):
-        return "must not have an extension: texts cannot be sent to one"
-    if any(map(str.isalpha, plain)):
-        return "must not have letters: write the digits"
-    return NUMBER_LIKE
-
-
 def _without_national_zero(plain: str) -> str:
-    """Without the (0) that is dialled within a country only, where the country code is there."""
+    """Removes the (0) after a country code, which is dialled within that country only."""
     zero = _NATIONAL_ZERO.search(plain)
     before = "".join(filter(str.isdigit, plain[: zero.start()])) if zero else ""
     if zero is None or not ("+" in plain or before.startswith(("00", "011"))):
@@ -161,14 +167,14 @@ def _without_national_zero(plain: str) -> str:
         return f"{plain[: zero.start()]} {plain[zero.end() :]}"
     if plain[zero.end() :].strip().startswith("3"):
         # A mobile number, which has no zero, or one of the areas that begin with 03.
-        raise _refused("can be read in two ways: write it without (0)")
+        raise _invalid("can be read in two ways: write it without (0)")
     return plain
 
 
 def _may_be_two(plain: str) -> bool:
-    """Whether another number, or what replaces the last digits of this one, follows a sign.
+    """Whether a separator is followed by a second number, or by alternative last digits.
 
-    0170 1234567/8 are two numbers, 0170/1234567 is one: a slash stands behind an area code.
+    0170 1234567/8 are two numbers. 0170/1234567 is one, because the slash follows an area code.
     """
     country = 2 if "+" in plain else 4 if plain.startswith("00") else 0
     for gap in re.finditer("[^0-9+]+", plain):
@@ -181,26 +187,22 @@ def _may_be_two(plain: str) -> bool:
     return False
 
 
-def _unseen(text: str, joined: int = 0) -> str | None:
-    """What is wrong with an address or URL in which something cannot be seen, and where; from
-    character ``joined`` on it may have joiners."""
-    for found in _UNSEEN_SIGN.finditer(text):
-        if found[0] not in _JOINERS or found.start() < joined:
-            seen = f"after character {found.start()}: {character_name(found[0])}"
-            return f"has something that cannot be seen {seen}"
-    return None
+# Email addresses
 
-
-def phone_problem(recipient: str) -> str | None:
-    """What is wrong with a phone number."""
-    return None if _E164.fullmatch(recipient) else NUMBER_LIKE
+_MAX_ADDRESS: Final = 254
+# What RFC 5322 allows without quotes. Beyond ASCII (RFC 6531) letters, marks and digits only:
+# other signs are what a word processor made of an apostrophe, and no server knows the address.
+_LOCAL_SIGNS: Final = frozenset("!#$%&'*+-/=?^_`{|}~.")
+# Joiners and the middle dots that IDNA allows in their places.
+_DOMAIN_SIGNS: Final = frozenset("-\u200c\u200d\u00b7\u30fb\u0375\u05f3\u05f4")
+_IDEOGRAPHIC_STOPS: Final = re.compile("[\u3002\uff0e\uff61]")
 
 
 def address_problem(recipient: str) -> str | None:
     """What is wrong with an email address."""
     local, _, domain = recipient.rpartition("@")
-    if unseen := _unseen(recipient, len(local)):
-        return unseen
+    if problem := _invisible_problem(recipient, len(local)):
+        return problem
     if len(recipient) <= _MAX_ADDRESS and _is_local_part(local) and _is_domain(domain):
         return None
     return "must be an email address like name@example.com"
@@ -228,24 +230,29 @@ def _is_domain(domain: str) -> bool:
 def _is_label(label: str) -> bool:
     if not 1 <= len(label) <= 63 or label[0] == "-" or label[-1] == "-":
         return False
-    if label[:4].lower() == "xn--" and not _is_punycode(label[4:]):
-        return False
+    if label[:4].lower() == "xn--":
+        punycode = label[4:].lower()
+        try:
+            decoded = punycode.encode("ascii").decode("punycode")
+            if decoded.isascii() or decoded.encode("punycode").decode("ascii") != punycode:
+                return False
+        except ValueError:
+            return False
     return all(_is_word(each) or each in _DOMAIN_SIGNS for each in label)
 
 
-def _is_punycode(encoded: str) -> bool:
-    try:
-        decoded = encoded.lower().encode("ascii").decode("punycode")
-        again = decoded.encode("punycode").decode("ascii")
-    except ValueError:
-        return False
-    return again == encoded.lower() and not decoded.isascii()
+# URLs
+
+_MAX_URL: Final = 2048
+# A URL in a header is not folded, and a line has at most 998 characters.
+_MAX_HEADER_URL: Final = 900
+_HEADER_URL: Final = re.compile(r"https://[!#-;=?-\[\]_a-z~]+")
 
 
 def url_problem(recipient: str) -> str | None:
     """What is wrong with the URL of a webhook."""
-    if unseen := _unseen(recipient):
-        return unseen
+    if problem := _invisible_problem(recipient):
+        return problem
     try:
         parts = urlsplit(recipient)
         port_ok = parts.port is None or parts.port > 0

@@ -13,16 +13,27 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.core.message import TASK, Envelope, Message, decode, decode_body, encode
+from notify.core import deadletter
+from notify.core.message import TASK, Envelope, Message, decode, encode
 from notify.errors import MessageError
 from tests.unit.values import CREATED, INSTANTS, VALID, make, notifications
 
 NOW = datetime(2027, 3, 1, 9, 0, 5, tzinfo=UTC)
 
 
-def on_the_wire(message: Message) -> tuple[dict[str, Any], bytes]:
-    """Headers and body as another process gets them; the headers hold JSON values only."""
-    return json.loads(json.dumps(message.headers)), message.body
+def on_the_wire(message: Message) -> tuple[dict[str, Any], Any]:
+    """The headers and the notification, as a worker gets them."""
+    return json.loads(json.dumps(message.headers)), json.loads(message.body)[1]["notification"]
+
+
+def archived(headers: dict[str, Any], body: bytes) -> deadletter.DeadLetter:
+    """What the archiver makes of a message that a worker rejected."""
+    headers = headers | {"x-death": [{"queue": "notify.sms.normal", "reason": "rejected"}]}
+    letter = deadletter.read(
+        body=body, headers=headers, content_type=None, routing_key="sms.normal", now=NOW
+    )
+    assert "could not be read" not in letter.detail, "another exception than MessageError"
+    return letter
 
 
 @given(
@@ -39,7 +50,7 @@ def on_the_wire(message: Message) -> tuple[dict[str, Any], bytes]:
 )
 def test_what_is_encoded_reads_back_the_same(envelope: Envelope) -> None:
     message = encode(envelope, now=NOW)
-    assert decode_body(*on_the_wire(message)) == envelope
+    assert decode(*on_the_wire(message)) == envelope
     notification = envelope.notification
     assert message.routing_key == f"{notification.channel}.{notification.priority}"
 
@@ -135,15 +146,14 @@ def test_no_header_or_property_holds_content(notification: Any) -> None:
     """Celery logs argsrepr and kwargsrepr, and shows them to ``inspect``."""
     marked = notification.evolve(body="Geheimwort 271828")
     message = encode(Envelope(notification=marked), now=NOW)
-    beside = json.dumps([message.headers, message.properties], ensure_ascii=False)
-    assert "Geheimwort" not in beside
-    assert marked.recipient not in beside
+    metadata = json.dumps([message.headers, message.properties], ensure_ascii=False)
+    assert "Geheimwort" not in metadata
+    assert marked.recipient not in metadata
 
 
 def test_a_foreign_publisher_may_leave_our_headers_out() -> None:
     values = {"v": 1, "id": "order-7", "created_at": CREATED.isoformat(), **VALID["sms"]}
-    body = json.dumps([[], {"notification": values}, {}]).encode()
-    envelope = decode_body({"task": TASK, "id": "any"}, body)
+    envelope = decode({"task": TASK, "id": "any"}, values)
     assert (envelope.attempt, envelope.generation) == (1, 1)
     assert envelope.first_queued == CREATED
     assert envelope.notification == make(id="order-7", created_at=CREATED)
@@ -199,8 +209,7 @@ def test_a_notification_that_is_none_is_refused_by_field(values: Any, named: str
 @pytest.mark.parametrize("task", [None, "other.task", "", 5, ["notify.deliver"]])
 def test_a_message_for_another_task_is_not_ours(task: Any) -> None:
     message = encode(Envelope(notification=make()), now=NOW)
-    with pytest.raises(MessageError, match="not a notification"):
-        decode_body(message.headers | {"task": task}, message.body)
+    assert "not a notification" in archived(message.headers | {"task": task}, message.body).detail
 
 
 @given(
@@ -209,8 +218,7 @@ def test_a_message_for_another_task_is_not_ours(task: Any) -> None:
     | st.builds(json.dumps, st.lists(st.text(), min_size=3, max_size=3)).map(str.encode)
 )
 def test_any_bytes_are_refused_in_one_way(body: bytes) -> None:
-    with pytest.raises(MessageError):
-        decode_body({"task": TASK}, body)
+    assert archived({"task": TASK}, body).reason in ("unparseable", "invalid")
 
 
 @pytest.mark.parametrize(
@@ -229,5 +237,4 @@ def test_any_bytes_are_refused_in_one_way(body: bytes) -> None:
     ids=["deep", "long number", "NaN", "infinity", "surrogate", "object", "list"],
 )
 def test_hostile_json_is_refused_in_the_same_way(body: bytes) -> None:
-    with pytest.raises(MessageError):
-        decode_body({"task": TASK}, body)
+    assert archived({"task": TASK}, body).reason in ("unparseable", "invalid")

@@ -7,10 +7,12 @@ from typing import Any
 
 import pytest
 
-from notify.core.message import MAX_JSON_DEPTH, TASK, TooDeep, decode_body, read_json
+from notify.core import deadletter
+from notify.core.message import MAX_JSON_DEPTH, TASK, TooDeep, decode, read_json
 from notify.core.notification import Notification
 from notify.delivery.connection import read_properties
-from notify.errors import InvalidNotification, MessageError
+from notify.errors import InvalidNotification
+from tests.unit.values import CREATED
 
 HOOK: dict[str, Any] = {"channel": "webhook", "recipient": "https://example.com/hook"}
 
@@ -55,7 +57,7 @@ def test_a_notification_whose_data_is_nested_too_deep(data: Any) -> None:
 def test_data_that_is_nested_as_deep_as_it_may_be_travels() -> None:
     sent = Notification(**HOOK, data=nested(300), id="deep")
     body = json.dumps([[], {"notification": sent.to_dict()}, {}]).encode()
-    assert decode_body({"task": TASK}, body).notification == sent
+    assert decode({}, read_json(body)[1]["notification"]).notification == sent
 
 
 @pytest.mark.parametrize(
@@ -90,10 +92,12 @@ def test_json_that_only_looks_deep(value: Any) -> None:
 
 
 def test_a_message_that_is_nested_too_deep_is_none() -> None:
-    with pytest.raises(MessageError):
-        decode_body(
-            {"task": TASK}, b'[[],{"notification":' + b"[" * 9_500 + b"]" * 9_500 + b"},{}]"
-        )
+    body = b'[[],{"notification":' + b"[" * 9_500 + b"]" * 9_500 + b"},{}]"
+    letter = deadletter.read(
+        body=body, headers={"task": TASK}, content_type=None, routing_key="sms.normal", now=CREATED
+    )
+    assert letter.reason == "unparseable"
+    assert letter.detail == "body is nested more than 400 levels deep"
 
 
 def test_headers_that_are_nested_too_deep_cost_a_message_its_headers_only() -> None:

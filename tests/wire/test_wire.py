@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from notify.core import deadletter
-from notify.core.message import Envelope, Message, decode_body, encode
+from notify.core.message import Envelope, Message, decode, encode
 from notify.core.notification import Notification
 from notify.errors import MessageError
 from notify.ledger.values import NextStep
@@ -34,7 +34,7 @@ def golden(name: str) -> dict[str, Any]:
 
 def read(name: str, **more_headers: Any) -> Envelope:
     message = golden(name)
-    return decode_body(message["headers"] | more_headers, json.dumps(message["body"]).encode())
+    return decode(message["headers"] | more_headers, message["body"][1]["notification"])
 
 
 def as_golden(message: Message) -> dict[str, Any]:
@@ -83,7 +83,7 @@ def test_a_field_of_a_later_version_is_refused_by_its_name() -> None:
     message = golden("work-least")
     message["body"][1]["notification"]["reply_to"] = "+491701234568"
     with pytest.raises(MessageError, match="reply_to: is not a field"):
-        decode_body(message["headers"], json.dumps(message["body"]).encode())
+        decode(message["headers"], message["body"][1]["notification"])
 
 
 def test_where_nothing_new_is_used_nothing_new_is_written() -> None:

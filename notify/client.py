@@ -1,47 +1,39 @@
-"""Publishing from Python: ``Client``."""
+"""``Client``: checks a notification against the configuration, and publishes it.
+
+Called by applications (as ``notify.Client``), and by ``batches``, ``schedules``, ``testing`` and
+``cli``.
+
+Touches RabbitMQ through ``broker``, and reads templates and attached files. Imports no third-party
+package itself.
+"""
 
 import hashlib
 import mimetypes
 import re
-import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from types import TracebackType
 from typing import Any, Final, Self
 
 from notify.broker import Outgoing
 from notify.broker.publisher import open_publisher
 from notify.broker.topology import EXCHANGE, direct_to_queue
-from notify.config import Settings, TextSettings
+from notify.config import Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
 from notify.core.attachments import Attachment, check_path
 from notify.core.message import Envelope, Message, check_id, encode
 from notify.core.notification import Notification, check_size
 from notify.core.recipients import read_recipient
-from notify.core.segments import PreparedText, Segments, character_name, prepare_text
+from notify.core.segments import character_name, prepare_text
 from notify.errors import ConfigError, InvalidNotification, NotifyError
-from notify.recipients import normalise_phone
+from notify.recipients import load_numbering_plans, normalise_phone
 from notify.telemetry.logs import mask
 from notify.templates import Templates
-
-_CHANNEL: Final = "sms"
-# Of ASCII what GSM 7-bit has, each in one septet, of which a joined segment has so many.
-_PLAIN: Final = re.compile(r"[\n\r -Z_a-z]+")
-_JOINED: Final = 153
-_NAMED: Final = 5
-
-_CONTENT: Final = ("subject", "body", "html", "data", "template_version")
-
-# The types that Python knows: those of the machine would differ from host to host.
-_TYPES: Final = mimetypes.MimeTypes()
-_PACKED: Final = {"gzip": "application/gzip", "bzip2": "application/x-bzip2"}
-_UNKNOWN: Final = "application/octet-stream"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Sent:
-    """What became of one of many: ``error`` is None when RabbitMQ has confirmed it."""
+    """One result of ``send_many``. ``error`` is None if RabbitMQ confirmed the notification."""
 
     id: str
     error: NotifyError | None = None
@@ -58,6 +50,8 @@ class Client:
         self._settings = settings
         self._publisher = open_publisher(settings)
         self._templates = Templates(settings.templates)
+        # Not in the first send: a fork during an import in another thread can hang the child.
+        load_numbering_plans()
 
     def send(self, notification: Notification, *, timeout: float | None = None) -> str:
         """Returns the id once a majority of brokers has the notification.
@@ -90,9 +84,9 @@ class Client:
         of ``texts.default_region``. Raises ``InvalidNotification``, for a
         variable as ``variables.NAME``; ``ConfigError`` for a template that is not valid.
         """
-        channel, written = fields.get("channel"), fields.get("recipient")
-        if isinstance(channel, str) and isinstance(written, str):
-            fields["recipient"] = normalise_recipient(channel, written, self._settings)
+        channel, recipient = fields.get("channel"), fields.get("recipient")
+        if isinstance(channel, str) and isinstance(recipient, str):
+            fields["recipient"] = normalise_recipient(channel, recipient, self._settings)
         return from_template(self._templates, name, variables, **fields)
 
     def send_many(
@@ -103,14 +97,24 @@ class Client:
         Results come as the confirms do, not in the order given. An invalid notification is
         reported like a failed one; the others go on.
         """
-        refused: list[Sent] = []
-        for result in self._publisher.publish_many(
-            self._valid(notifications, refused), window=window
-        ):
+        invalid: list[Sent] = []
+
+        def messages() -> Iterator[Outgoing]:
+            for notification in notifications:
+                try:
+                    yield self._outgoing(notification)
+                except (ConfigError, InvalidNotification) as error:
+                    error.id = notification.id
+                    invalid.append(Sent(id=notification.id, error=error))
+
+        for result in self._publisher.publish_many(messages(), window=window):
             error = result.error
-            yield Sent(id=result.key, error=None if error is None else _about(result.key, error))
-            yield from _drained(refused)
-        yield from _drained(refused)
+            yield Sent(
+                id=result.key, error=None if error is None else _copy_with_id(result.key, error)
+            )
+            yield from invalid
+            invalid.clear()
+        yield from invalid
 
     def close(self) -> None:
         self._publisher.close()
@@ -118,23 +122,8 @@ class Client:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self.close()
-
-    def _valid(
-        self, notifications: Iterable[Notification], refused: list[Sent]
-    ) -> Iterator[Outgoing]:
-        for notification in notifications:
-            try:
-                yield self._outgoing(notification)
-            except (ConfigError, InvalidNotification) as error:
-                error.id = notification.id
-                refused.append(Sent(id=notification.id, error=error))
 
     def _outgoing(self, notification: Notification) -> Outgoing:
         check_id(notification.id)
@@ -148,25 +137,41 @@ class Client:
 
 
 class InternalClient(Client):
-    """Publishes what Notify itself sends, under the ids that are its own, where publishers may not:
-    it needs the rights of a worker."""
+    """Publishes Notify's own notifications, which have reserved ids, directly to their queues.
+
+    Its RabbitMQ user needs the permissions of a worker.
+    """
 
     def _outgoing(self, notification: Notification) -> Outgoing:
         exchange, message = direct_to_queue(self._message(notification))
         return Outgoing(key=notification.id, exchange=exchange, message=message)
 
 
-def prepare(notification: Notification, settings: Settings, now: datetime) -> Notification:
-    """The notification as it is to be published: a text's number and words made uniform.
+def _copy_with_id(id: str, error: NotifyError) -> NotifyError:
+    """Copies the error and sets its id: the publisher may report one object for many messages."""
+    copy = type(error).__new__(type(error), *error.args)
+    vars(copy).update(vars(error), id=id)
+    copy.__cause__ = error.__cause__
+    return copy
 
-    Raises ``InvalidNotification`` for what this configuration would never deliver, and
-    ``ConfigError`` where the file of its channel is wrong.
+
+# Checks that depend on the configuration
+
+# The ASCII characters that take one septet in GSM 7-bit, and the room in a concatenated segment.
+_PLAIN: Final = re.compile(r"[\n\r -Z_a-z]+")
+_SEPTETS_PER_SEGMENT: Final = 153
+
+
+def prepare(notification: Notification, settings: Settings, now: datetime) -> Notification:
+    """Checks the notification against the settings, and returns it as it will be published.
+
+    Raises ``InvalidNotification`` if this configuration could never deliver it, and ``ConfigError``
+    if its channel's file is invalid.
     """
     try:
         channel = settings.channel(notification.channel)
     except KeyError:
-        problem = f"{notification.channel} is not configured"
-        raise InvalidNotification("channel", problem) from None
+        raise InvalidNotification("channel", f"{notification.channel} is not configured") from None
     if notification.expired(now):
         raise InvalidNotification("expires_at", "is in the past")
     check_size(notification, channel.send.max_bytes)
@@ -175,61 +180,36 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     return prepare_sms(notification, settings)
 
 
-def _about(id: str, error: NotifyError) -> NotifyError:
-    """The error with the notification's id: what RabbitMQ says may be one object for many."""
-    own = type(error).__new__(type(error), *error.args)
-    vars(own).update(vars(error), id=id)
-    own.__cause__ = error.__cause__
-    return own
-
-
-def _drained(refused: list[Sent]) -> Iterator[Sent]:
-    yield from refused
-    refused.clear()
-
-
-def normalise_recipient(channel: str, text: str, settings: Settings) -> str:
-    """A recipient as a notification takes it, from what a person wrote.
-
-    Raises ``InvalidNotification`` for field ``recipient``.
-    """
-    if channel != _CHANNEL:
-        return read_recipient(channel, text)
-    return normalise_phone(text, settings.texts.default_region).number
-
-
 def prepare_sms(notification: Notification, settings: Settings) -> Notification:
-    """The notification as it will be sent; one for another channel is returned as it is.
+    """Normalises the number and the body of a text message; other channels are left unchanged.
 
-    A second time changes nothing. Raises ``InvalidNotification`` for a number that is not
-    possible, and for a text of more segments than are allowed.
+    This happens before the digest is computed, so that a repeated publish has the same digest
+    however it was written, and the worker sends exactly what was published. It is idempotent.
+    Raises ``InvalidNotification`` for an impossible number or too many segments.
     """
-    if notification.channel != _CHANNEL:
+    if notification.channel != "sms":
         return notification
     number = normalise_phone(notification.recipient).number
     texts = settings.texts
-    if number == notification.recipient and _is_plain(notification.body, texts.max_segments):
+    body = notification.body or ""
+    # Most texts are short and plain, and need neither counting nor rewriting.
+    plain = len(body) <= texts.max_segments * _SEPTETS_PER_SEGMENT and _PLAIN.fullmatch(body)
+    if plain and number == notification.recipient:
         return notification
-    prepared = _prepared(notification, texts)
-    problem = _problem(prepared.segments, texts.max_segments)
-    if problem:
+    prepared = prepare_text(body, transliterate=texts.transliterate)
+    if problem := prepared.segments.problem(texts.max_segments):
         raise InvalidNotification("body", problem)
     if (number, prepared.text) == (notification.recipient, notification.body):
         return notification
     return notification.evolve(recipient=number, body=prepared.text)
 
 
-def _is_plain(text: str | None, segments: int) -> bool:
-    """Whether a look tells that it stays as it is and fits: most texts are so."""
-    return text is not None and len(text) <= segments * _JOINED and bool(_PLAIN.fullmatch(text))
-
-
 def preview_sms(
     notification: Notification, settings: Settings, *, reveal: bool = False
 ) -> dict[str, Any]:
-    """What a text would take and where it would go; ``problem`` says why it is refused."""
+    """Describes a text's recipient and segments; ``problem`` says why it would be refused."""
     phone = normalise_phone(notification.recipient)
-    prepared = _prepared(notification, settings.texts)
+    prepared = prepare_text(notification.body or "", transliterate=settings.texts.transliterate)
     segments = prepared.segments
     return {
         "recipient": phone.number if reveal else mask(phone.number),
@@ -244,38 +224,26 @@ def preview_sms(
         "units_left": segments.left,
         "forced_by": [character_name(character) for character in segments.forced_by],
         "replaced": [{"character": character_name(c), "by": text} for c, text in prepared.replaced],
-        "problem": _problem(segments, settings.texts.max_segments),
+        "problem": segments.problem(settings.texts.max_segments),
     }
 
 
-def _prepared(notification: Notification, settings: TextSettings) -> PreparedText:
-    return prepare_text(notification.body or "", transliterate=settings.transliterate)
+def normalise_recipient(channel: str, text: str, settings: Settings) -> str:
+    """Converts a recipient as a person wrote it to the form that ``Notification`` accepts.
+
+    Raises ``InvalidNotification`` for field ``recipient``.
+    """
+    if channel != "sms":
+        return read_recipient(channel, text)
+    return normalise_phone(text, settings.texts.default_region).number
 
 
-def _problem(segments: Segments, most: int) -> str:
-    if segments.segments <= most:
-        return ""
-    return f"needs {segments.segments} segments, at most {most} are allowed{_why(segments)}"
+# Content from templates and files
 
-
-def _why(segments: Segments) -> str:
-    """Names signs; letters are content, and an error may stand in a log."""
-    signs = [character_name(c) for c in segments.forced_by if _is_sign(c)]
-    letters = len(segments.forced_by) - len(signs)
-    causes = signs[:_NAMED]
-    if len(signs) > _NAMED:
-        causes.append(f"{len(signs) - _NAMED} other signs")
-    if letters:
-        causes.append(f"{letters} {'letter' if letters == 1 else 'different letters'}")
-    *most, last = causes or [""]
-    listed = f"{', '.join(most)} and {last}" if most else last
-    return f"; UCS-2 because of {listed}" if listed else ""
-
-
-def _is_sign(character: str) -> bool:
-    if unicodedata.category(character)[0] in "PSZC":
-        return True
-    return unicodedata.name(character, "").startswith(("COMBINING ", "VARIATION SELECTOR"))
+_CONTENT: Final = ("subject", "body", "html", "data", "template_version")
+# Python's built-in table only: the machine's would differ from host to host.
+_MEDIA_TYPES: Final = mimetypes.MimeTypes()
+_COMPRESSED_TYPES: Final = {"gzip": "application/gzip", "bzip2": "application/x-bzip2"}
 
 
 def from_template(
@@ -287,10 +255,10 @@ def from_template(
     recipient: str,
     **fields: Any,
 ) -> Notification:
-    """Name and version of the template are recorded; ``fields`` are a notification's others.
+    """Renders a template into a notification, which records the template's name and version.
 
-    Raises ``InvalidNotification``, for a variable as ``variables.NAME``; ``ConfigError`` for
-    a template that is not valid.
+    ``fields`` are the notification's other fields. Raises ``InvalidNotification``, for a variable
+    as ``variables.NAME``, and ``ConfigError`` for an invalid template.
     """
     for field in _CONTENT:
         if fields.get(field) is not None:
@@ -312,12 +280,12 @@ def from_template(
 def from_texts(
     templates: Templates, name: str, texts: Mapping[str, str], **fields: Any
 ) -> Notification:
-    """The same with values that come as text, from an option or a file."""
+    """``from_template`` for variables that are given as text, in an option or a file."""
     return from_template(templates, name, templates.get(name).read(texts), **fields)
 
 
 def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) -> Attachment:
-    """The attachment that the file is now; workers send it only while it stays the same.
+    """Makes an attachment of a file. A worker sends it only if the file has not changed since.
 
     ``folder`` is one of ``[attachments]`` in ``channels/email.toml``, ``file`` a path below
     it. With ``inline`` the HTML shows it as ``cid:`` and ``file``. Raises
@@ -335,32 +303,30 @@ def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) 
         raise InvalidNotification("attachments", f"the file is {error}") from None
     except FolderUnreadable as error:
         raise InvalidNotification("attachments", f"the folder cannot be read: {error}") from None
+    media_type, compression = _MEDIA_TYPES.guess_type(f"./{file}")
+    if compression is not None:
+        media_type = _COMPRESSED_TYPES.get(compression)
+    # An attached mail is sent as a plain file, not as a nested message.
+    if not media_type or media_type.startswith(("message/", "multipart/")):
+        media_type = "application/octet-stream"
     return Attachment(
         folder=folder,
         file=file,
         sha256=hashlib.sha256(content).hexdigest(),
         size=len(content),
-        type=_type_of(file),
+        type=media_type,
         inline=inline,
     )
 
 
 def check_attached(settings: Settings, attachments: Sequence[Attachment]) -> None:
-    """Whether workers with these settings would send them. Raises ``InvalidNotification``."""
+    """Raises ``InvalidNotification`` if a worker with these settings would refuse the files."""
     if any(each.folder not in settings.attachments.folders for each in attachments):
         raise InvalidNotification("attachments", "folder is not declared in channels/email.toml")
     if sum(each.size for each in attachments) > settings.attachments.max_bytes:
         raise _too_large(settings)
 
 
-def _type_of(file: str) -> str:
-    kind, packed = _TYPES.guess_type(f"./{file}")
-    if packed is not None:
-        return _PACKED.get(packed, _UNKNOWN)
-    # Mails in mails are sent as what they are here: files.
-    return kind if kind and not kind.startswith(("message/", "multipart/")) else _UNKNOWN
-
-
 def _too_large(settings: Settings) -> InvalidNotification:
-    most = settings.attachments.max_bytes
-    return InvalidNotification("attachments", f"must have at most {most} bytes together")
+    limit = settings.attachments.max_bytes
+    return InvalidNotification("attachments", f"must have at most {limit} bytes together")

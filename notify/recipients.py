@@ -15,6 +15,7 @@ import unicodedata
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
+from importlib import import_module
 from typing import Final
 from urllib.parse import urlsplit, urlunsplit
 
@@ -199,6 +200,11 @@ def _look_up(digits: str, region: str | None) -> Phone:
 
 def _invalid(problem: str) -> InvalidNotification:
     return InvalidNotification("recipient", problem)
+
+
+def load_numbering_plans() -> None:
+    """Imports ``phonenumbers`` now, and not when the first number is read."""
+    import_module("phonenumbers")
 
 
 def is_region(code: str) -> bool:

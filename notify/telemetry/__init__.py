@@ -1,1 +1,6 @@
-"""What a process tells: its log, its metrics, and what systemd hears of it."""
+"""How a running process is observed and supervised: logs, metrics, systemd, SIGHUP.
+
+Called by every room from ``broker`` down.
+
+Touches standard error, systemd's notification socket and the metrics port (``prometheus_client``).
+"""

@@ -35,10 +35,29 @@ _HIDDEN: Final = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 )
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, default=str, separators=(",", ":"))
-# More lines than these wait for whoever writes; fewer do not hold their threads up.
-_MOST_WAITING: Final = 1000
-# For so many seconds a thread writes what others say, before it holds them up.
-_LONGEST_TURN: Final = 0.1
+# With more queued lines than this, threads wait for the writer.
+_MAX_QUEUED: Final = 1000
+# After a thread has written the lines of others for this many seconds, the others wait.
+_MAX_WRITING_TIME: Final = 0.1
+
+
+def set_up_logging(level: str, style: str, stream: TextIO | None = None) -> None:
+    """Replaces the root handlers by one that writes events to ``stream`` (stderr).
+
+    ``style`` is "json", "text" or "auto": JSON unless on a terminal.
+    """
+    target = stream or sys.stderr
+    as_json = style == "json" or (style == "auto" and not target.isatty())
+    handler = _BatchingHandler(target)
+    handler.setFormatter(_JsonFormatter() if as_json else _TextFormatter())
+    root = logging.getLogger()
+    root.handlers[:] = [handler]
+    root.setLevel(level)
+    # Skip collecting what no line shows: see "Optimization" in logging's manual.
+    logging._srcfile = None
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
+    for name, minimum in _QUIET.items():
+        logging.getLogger(name).setLevel(max(minimum, root.level))
 
 
 def event(**fields: Any) -> dict[str, dict[str, Any]]:
@@ -47,7 +66,7 @@ def event(**fields: Any) -> dict[str, dict[str, Any]]:
 
 
 def mask(recipient: str) -> str:
-    """A recipient that can be recognised by who knows it, and by nobody else."""
+    """Hides most of a recipient: only a person who already knows it can recognise it."""
     scheme, found, rest = recipient.partition("://")
     if found:
         host = re.split(r"[/?#]", rest, maxsplit=1)[0].rpartition("@")[2]
@@ -59,10 +78,10 @@ def mask(recipient: str) -> str:
 
 
 def legible(text: str) -> str:
-    """A text that does nothing to a terminal, whoever wrote it.
+    """Makes untrusted text safe for a terminal.
 
-    What is not to be seen, but would colour, move or hide the rest, is shown as ``\\u001b``, which
-    in JSON and TOML means the same.
+    Invisible characters that would colour, move or hide other text are escaped like ``\\u001b``,
+    which JSON and TOML read back as the same character.
     """
     if text.isprintable():
         return text
@@ -72,28 +91,28 @@ def legible(text: str) -> str:
 def safe_traceback(error: BaseException) -> str:
     """Where an exception came from, without its message, which may quote content."""
     frames = traceback.extract_tb(error.__traceback__)
-    places = [
+    locations = [
         f"{frame.filename.rpartition('/')[2]}:{frame.lineno} {frame.name}" for frame in frames
     ]
-    return f"{type(error).__name__} at {' < '.join(reversed(places)) or 'unknown place'}"
+    return f"{type(error).__name__} at {' < '.join(reversed(locations)) or 'unknown place'}"
 
 
-class _Json(logging.Formatter):
+class _JsonFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         return legible(_ENCODER.encode(_values(record)))
 
 
-class _Text(logging.Formatter):
+class _TextFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         values = _values(record)
         head = f"{values.pop('time')[11:23]} {values.pop('level'):7} {values.pop('event')}"
         values.pop("logger")
         return " ".join(
-            [legible(head), *(f"{key}={_plain(value)}" for key, value in values.items())]
+            [legible(head), *(f"{key}={_quoted(value)}" for key, value in values.items())]
         )
 
 
-def _plain(value: Any) -> str:
+def _quoted(value: Any) -> str:
     text = str(value)
     if text and text.isprintable() and not set(' "') & set(text):
         return text
@@ -101,8 +120,10 @@ def _plain(value: Any) -> str:
 
 
 def _values(record: logging.LogRecord) -> dict[str, Any]:
+    seconds = int(record.created)
+    milliseconds = min(round((record.created - seconds) * 1e6) // 1000, 999)
     values: dict[str, Any] = {
-        "time": _time(record.created),
+        "time": f"{_format_second(seconds)}.{milliseconds:03}+00:00",
         "level": record.levelname,
         "logger": record.name,
         "event": record.getMessage(),
@@ -113,40 +134,34 @@ def _values(record: logging.LogRecord) -> dict[str, Any]:
     return values
 
 
-def _time(seconds: float) -> str:
-    whole = int(seconds)
-    milliseconds = min(round((seconds - whole) * 1e6) // 1000, 999)
-    return f"{_second(whole)}.{milliseconds:03}+00:00"
-
-
 @lru_cache(2)
-def _second(seconds: int) -> str:
+def _format_second(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S")
 
 
-class _Lines(logging.Handler):
-    """Writes lines in their order, from whichever thread is at it.
+class _BatchingHandler(logging.Handler):
+    """Writes lines in order, without making every thread wait for the stream.
 
-    A thread whose line is taken along by another one need not wait for that, unless it has
-    something worse than usual to say, or so many lines wait that nobody seems to read them, or
-    the other one would never come to an end.
+    A thread queues its line. If another thread is writing, that one writes the new line too, and
+    the first goes on at once. A thread does wait if its line is above INFO, if so many lines are
+    queued that the reader seems stuck, or if the writing thread would otherwise never finish.
     """
 
     def __init__(self, stream: TextIO) -> None:
         super().__init__()
         self._stream = stream
-        self._waiting: deque[str] = deque()
+        self._queued: deque[str] = deque()
         self._behind = False
         self._writer: int | None = None
 
     def _at_fork_reinit(self) -> None:
-        """What waits is written by our parent."""
+        """Drops the queued lines in a child process: the parent writes them."""
         super()._at_fork_reinit()  # type: ignore[misc]
-        self._waiting.clear()
+        self._queued.clear()
         self._writer = None
 
     def handle(self, record: logging.LogRecord) -> bool:
-        """Without the lock that the inherited one takes for each line."""
+        """Like the inherited method, but without taking the lock."""
         wanted = bool(self.filter(record))
         if wanted:
             self.emit(record)
@@ -154,69 +169,46 @@ class _Lines(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            self._waiting.append(self.format(record) + "\n")
-            many = self._behind or len(self._waiting) > _MOST_WAITING
-            self._write(many or record.levelno > logging.INFO)
+            self._queued.append(self.format(record) + "\n")
+            backlog = self._behind or len(self._queued) > _MAX_QUEUED
+            self._write(backlog or record.levelno > logging.INFO)
         except Exception:
             self.handleError(record)
 
     def flush(self) -> None:
         self._write(True)
 
-    def _write(self, patient: bool) -> None:
+    def _write(self, blocking: bool) -> None:
         lock = self.lock
         assert lock is not None
         if self._writer == get_ident():
-            # A signal came while this thread writes: it sees this line when it is done.
+            # A signal handler logged while this thread was writing; the outer call writes the line.
             return
         began = 0.0
-        while lock.acquire(blocking=patient):
+        while lock.acquire(blocking=blocking):
             try:
                 self._writer = get_ident()
-                self._write_some()
+                self._write_batch()
             finally:
                 self._writer = None
                 lock.release()
-            # What came before the lock was free again has nobody else to write it.
-            if not self._waiting:
+            # Lines that were queued while we held the lock have no other writer.
+            if not self._queued:
                 self._behind = False
                 return
             now = monotonic()
             began = began or now
-            self._behind = now - began > _LONGEST_TURN
+            self._behind = now - began > _MAX_WRITING_TIME
 
-    def _write_some(self) -> None:
-        """Whole lines that a pipe takes in one piece: other processes may write to it, too."""
+    def _write_batch(self) -> None:
+        """Writes as many whole lines as a pipe takes atomically: other processes may share it."""
         lines: list[str] = []
         size = 0
-        while self._waiting:
-            size += len(self._waiting[0].encode(errors="backslashreplace"))
+        while self._queued:
+            size += len(self._queued[0].encode(errors="backslashreplace"))
             if lines and size > PIPE_BUF:
                 break
-            lines.append(self._waiting.popleft())
+            lines.append(self._queued.popleft())
         if lines:
             self._stream.write("".join(lines))
             self._stream.flush()
-
-
-def set_up_logging(level: str, style: str, stream: TextIO | None = None) -> None:
-    """Replaces the root handlers by one that writes events to ``stream`` (stderr).
-
-    ``style`` is "json", "text" or "auto": JSON unless on a terminal.
-    """
-    target = stream or sys.stderr
-    as_json = style == "json" or (style == "auto" and not target.isatty())
-    handler = _Lines(target)
-    handler.setFormatter(_Json() if as_json else _Text())
-    root = logging.getLogger()
-    root.handlers[:] = [handler]
-    root.setLevel(level)
-    _leave_out()
-    for name, least in _QUIET.items():
-        logging.getLogger(name).setLevel(max(least, root.level))
-
-
-def _leave_out() -> None:
-    """What no line shows is not looked for either: see "Optimization" in logging's manual."""
-    logging._srcfile = None
-    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False

@@ -1,4 +1,4 @@
-"""SIGHUP: the configuration is read again, and what can change in a running process does."""
+"""On SIGHUP a process reads its configuration again, and applies what it can without a restart."""
 
 import logging
 import signal
@@ -15,18 +15,18 @@ log = logging.getLogger(__name__)
 
 
 def adopt_log(old: Settings, new: Settings) -> Settings:
-    """What every process can change: how much it logs, and how."""
+    """Applies the new log level and format, which every process can change."""
     set_up_logging(new.log.level, new.log.format)
     return old.model_copy(update={"log": new.log})
 
 
 class Reloader:
-    """Reads the configuration again when told to. What is wrong with it changes nothing.
+    """Reloads the configuration. An invalid configuration is logged and changes nothing.
 
-    ``adopt`` takes the settings that are in force and the new ones, puts what it can into
-    effect, and returns what is in force then. What differs still is logged by its keys, of
-    ``sections`` only: the others are of no concern to this process. ``then`` tells systemd
-    that it goes on, and gets what a person should know, or nothing.
+    ``adopt`` takes the current and the new settings, applies what it can, and returns the settings
+    that are then in force. Keys that still differ are logged as needing a restart, if they are in
+    the ``sections`` that this process uses. Finally ``then`` is called with a note for the
+    operator, or "", and must tell systemd that the process is ready again.
     """
 
     def __init__(
@@ -66,11 +66,11 @@ class Reloader:
             log.error("part of the new configuration refused", extra=event(problems=new.problems))
         self._settings = self._adopt(before, new)
         changed = [key for key in differing(before, self._settings) if self._concerns(key)]
-        left = [key for key in differing(self._settings, new) if self._concerns(key)]
-        log.info("configuration read again", extra=event(changed=changed, needs_restart=left))
+        pending = [key for key in differing(self._settings, new) if self._concerns(key)]
+        log.info("configuration read again", extra=event(changed=changed, needs_restart=pending))
         if new.problems:
             return "part of the new configuration refused, see the log"
-        return f"restart to use the new {', '.join(left)}" if left else ""
+        return f"restart to use the new {', '.join(pending)}" if pending else ""
 
     def _concerns(self, key: str) -> bool:
         return any(key == name or key.startswith(name + ".") for name in self._sections)
@@ -81,11 +81,9 @@ def differing(old: Settings, new: Settings) -> list[str]:
     return sorted(_differing("", old.model_dump(), new.model_dump()))
 
 
-def _differing(place: str, old: Any, new: Any) -> Iterator[str]:
+def _differing(path: str, old: Any, new: Any) -> Iterator[str]:
     if isinstance(old, Mapping) and isinstance(new, Mapping):
         for key in old.keys() | new.keys():
-            yield from _differing(
-                f"{place}.{key}" if place else str(key), old.get(key), new.get(key)
-            )
+            yield from _differing(f"{path}.{key}" if path else str(key), old.get(key), new.get(key))
     elif old != new:
-        yield place
+        yield path

@@ -1,7 +1,4 @@
-"""What systemd is told: sd_notify(3).
-
-Without systemd nothing is sent and nothing is asked.
-"""
+"""Reports a process's state to systemd, as sd_notify(3) does. Does nothing without systemd."""
 
 import os
 import socket
@@ -14,14 +11,13 @@ from typing import Final
 _STATUS_LENGTH: Final = 200
 # The watchdog is fed no more often than this.
 _ALIVE_EVERY: Final = 1.0
-# What systemd/notify-worker@.service allows; NOTIFY_STOP_TIMEOUT says it where it is more.
+# As in systemd/notify-worker@.service; a drop-in that allows more sets NOTIFY_STOP_TIMEOUT.
 STOP_TIMEOUT: Final = 90.0
 
 
-def supervised(environ: Mapping[str, str] | None = None) -> bool:
-    """Whether systemd wants to be told."""
-    environment = os.environ if environ is None else environ
-    return bool(environment.get("NOTIFY_SOCKET"))
+def supervised() -> bool:
+    """Whether systemd started this process and expects its reports."""
+    return bool(os.environ.get("NOTIFY_SOCKET"))
 
 
 def tell_supervisor(*lines: str) -> None:
@@ -40,12 +36,12 @@ def tell_supervisor(*lines: str) -> None:
 
 
 def tell_ready(status: str) -> None:
-    """The process does its work from now on, or does it again after a reload."""
+    """Reports that start-up, or a reload, is complete."""
     tell_supervisor("READY=1", _status(status))
 
 
 def tell_status(status: str, *, alive: bool = False) -> None:
-    """What it is doing, in plain words; ``alive`` feeds the watchdog."""
+    """Sets the line that ``systemctl status`` shows; ``alive`` also feeds the watchdog."""
     tell_supervisor(*(["WATCHDOG=1"] if alive else []), _status(status))
 
 
@@ -67,43 +63,44 @@ def stop_timeout(environ: Mapping[str, str] | None = None) -> float:
 
 
 def since(moment: datetime) -> str:
-    """For a status: the time of day, which is all that a person needs at night."""
+    """Formats a time for a status line; the time of day is enough for whoever is on call."""
     return f"since {moment.astimezone(UTC):%H:%M:%S} UTC"
 
 
 class Reporter:
-    """For a process with one loop: READY with its first status, then changes and signs of life.
+    """Reports for a process with one loop: READY with its first status, then each change.
 
-    The status ``begins`` comes before that, and is not told later: it says what is tried.
+    ``begins`` is a start-up status such as "connecting". It does not count as ready, and is not
+    reported once the process is.
     """
 
     def __init__(self, begins: str = "", clock: Callable[[], float] = time.monotonic) -> None:
         self._begins = begins
         self._clock = clock
         self._ready = False
-        self._said = ""
-        self._alive = float("-inf")
+        self._last_status = ""
+        self._last_fed = float("-inf")
 
     def status(self, text: str) -> None:
-        """What it does, or what it waits for: either is ready."""
+        """Reports what the process does or waits for. A process that waits is ready, too."""
         beginning = text == self._begins
-        if text == self._said or (beginning and self._ready):
+        if text == self._last_status or (beginning and self._ready):
             return
         (tell_status if beginning or self._ready else tell_ready)(text)
-        self._ready, self._said = not beginning, text
+        self._ready, self._last_status = not beginning, text
 
     def alive(self) -> None:
-        """Called in each turn of the loop, and nowhere else."""
+        """Feeds the watchdog. Only the main loop calls this, so that a stuck loop is noticed."""
         now = self._clock()
-        if now - self._alive >= _ALIVE_EVERY:
-            self._alive = now
+        if now - self._last_fed >= _ALIVE_EVERY:
+            self._last_fed = now
             tell_supervisor("WATCHDOG=1")
 
     def resumed(self, note: str) -> None:
-        """After a reload: it goes on; ``note`` is what a person should know."""
-        tell_ready("; ".join(part for part in (self._said, note) if part))
+        """Reports that a reload is over, with a ``note`` for the operator."""
+        tell_ready("; ".join(part for part in (self._last_status, note) if part))
 
 
 def _status(text: str) -> str:
-    """One line: a second one would be a message of its own."""
+    """Joins the text into one line, because systemd reads each line as an assignment."""
     return "STATUS=" + " ".join(text.split())[:_STATUS_LENGTH]

@@ -37,15 +37,15 @@ from notify.ledger import Health
 from notify.operations.exporter import Sampler
 from notify.schedules.beat import CountedClient
 from notify.telemetry.metrics import (
-    PUBLISHED,
+    PUBLISH_OUTCOMES,
     ArchiverMetrics,
     BeatMetrics,
     ExporterMetrics,
-    OwnProcess,
     ProcessMetrics,
+    SandboxedProcessCollector,
     WorkerMetrics,
+    bounded_label,
     fingerprint,
-    folded,
 )
 from tests.metrics.scrapes import Sample, value
 
@@ -190,7 +190,7 @@ def test_publishes_are_counted_by_the_answer(
         except NotifyError as raised:
             assert raised is error
     assert publish_outcome(error) == name
-    assert name in PUBLISHED
+    assert name in PUBLISH_OUTCOMES
     assert value(shown(metrics), "notify_publishes_total", outcome=name) == 1
 
 
@@ -220,22 +220,24 @@ def test_what_a_beat_publishes_is_counted_once_by_the_answer(
     assert [str(each.error) for each in sent if each.id != late.id] == list(map(str, answers))
     assert isinstance(next(each.error for each in sent if each.id == late.id), NotifyError)
     seen = shown(metrics)
-    counts = {name: value(seen, "notify_publishes_total", outcome=name) for name in PUBLISHED}
-    assert counts == dict.fromkeys(PUBLISHED, 1) | {"confirmed": 2}
+    counts = {
+        name: value(seen, "notify_publishes_total", outcome=name) for name in PUBLISH_OUTCOMES
+    }
+    assert counts == dict.fromkeys(PUBLISH_OUTCOMES, 1) | {"confirmed": 2}
 
 
 def test_a_process_shows_itself_where_a_sandbox_hides_the_system(tmp_path: Path) -> None:
     """As with ProcSubset=pid: the processes' own files, and no others."""
     (tmp_path / "self").symlink_to(f"/proc/{os.getpid()}")
     registry = CollectorRegistry()
-    OwnProcess(proc=str(tmp_path), registry=registry)
+    SandboxedProcessCollector(proc=str(tmp_path), registry=registry)
     seen = {sample.name: sample.value for metric in registry.collect() for sample in metric.samples}
     assert 0 < time.time() - seen["process_start_time_seconds"] < 86400
     assert seen["process_resident_memory_bytes"] > 1_000_000
 
 
 def test_labels_are_folded() -> None:
-    assert [folded(each, {"a"}) for each in ("a", "b", "", None)] == ["a", "other", "", ""]
+    assert [bounded_label(each, {"a"}) for each in ("a", "b", "", None)] == ["a", "other", "", ""]
 
 
 def test_each_process_has_a_port_of_its_own() -> None:

@@ -8,7 +8,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from notify.telemetry.metrics import MAX_SCRAPES, ProcessMetrics, Scrape
+from notify.telemetry.metrics import MAX_SCRAPES, ProcessMetrics, ScrapeHandler
 from tests.ports import first_of
 from tests.unit.configs import load
 from tests.waiting import eventually
@@ -36,7 +36,7 @@ def test_many_who_say_nothing_hold_neither_threads_nor_prometheus(port: int) -> 
 
 
 def test_who_is_silent_is_left(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Scrape, "timeout", 0.2)
+    monkeypatch.setattr(ScrapeHandler, "timeout", 0.2)
     with socket.create_connection(("127.0.0.1", port), 10) as stranger:
         stranger.sendall(b"GET /metrics HTTP/1.1\r\nHost: a")
         assert stranger.recv(100) == b""

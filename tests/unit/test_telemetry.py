@@ -249,7 +249,7 @@ def test_flushing_waits_for_what_is_being_written(logs: Callable[..., io.StringI
 def test_who_says_too_much_waits(
     logs: Callable[..., io.StringIO], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.telemetry.logs._MOST_WAITING", 10)
+    monkeypatch.setattr("notify.telemetry.logs._MAX_QUEUED", 10)
     output = Slow()
     logs("json", stream=output)
     said: list[int] = []
@@ -291,7 +291,7 @@ class Talkative(io.StringIO):
 def test_nobody_writes_for_the_others_for_ever(
     logs: Callable[..., io.StringIO], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.telemetry.logs._LONGEST_TURN", 0.0)
+    monkeypatch.setattr("notify.telemetry.logs._MAX_WRITING_TIME", 0.0)
     output = Talkative()
     logs("json", stream=output)
     stop = threading.Event()

@@ -1,4 +1,11 @@
-"""RabbitMQ over AMQP, by pika: confirmed publishing, declaring the topology, asking for depths."""
+"""RabbitMQ: the topology as data, confirmed publishing, queue depths, the management API.
+
+Called by ``archive``, ``client`` and the rooms below them. Consuming is not here, but in
+``delivery`` and ``archive``.
+
+Touches RabbitMQ over AMQP (``pika``, with ``tenacity`` for reconnecting) and its management API
+(``requests``).
+"""
 
 from notify.broker.publisher import Outgoing, Publisher, PublishResult
 from notify.broker.queues import QueueDepth, consumers, declare, reach

@@ -1,7 +1,7 @@
-"""One connection to RabbitMQ by pika, with one channel whose publishes are confirmed.
+"""One pika connection to RabbitMQ, with one channel in confirm mode.
 
-pika calls back while its loop runs. Here it runs in ``run`` and nowhere else, in whichever thread
-has the connection, so that every wait has its own end.
+pika does its I/O and calls back only while its loop runs. The thread that owns the connection runs
+that loop one step at a time (``run``), so that every wait can have a deadline.
 """
 
 import logging
@@ -38,22 +38,22 @@ log = logging.getLogger(__name__)
 
 _PORTS: Final = {"amqp": 5672, "amqps": 5671}
 _NOT_FOUND: Final = 404
-_GOODBYE: Final = 1.0
-# For so many seconds a new channel is believed that a queue is full.
-_BELIEVED: Final = 1.0
+_CLOSE_TIMEOUT: Final = 1.0
+# A nack on a channel that is younger than this many seconds means that the queue is full.
+_FRESH_CHANNEL: Final = 1.0
 
 
 class Connection:
-    """For one thread at a time; only ``wake`` may be called from others.
+    """A connection for one thread at a time; other threads may only call ``wake``.
 
-    Whatever went wrong with it is ``lost``. It is never used again then, nor repaired.
+    After any failure ``lost`` holds the error. A lost connection is replaced, never repaired.
     """
 
     def __init__(self, url: str, *, timeout: float, trusted: str | None = None) -> None:
-        """Connects within ``timeout`` seconds for each address that the host has.
+        """Connects, allowing ``timeout`` seconds for each address of the host.
 
-        Over TLS the server must have a certificate for the URL's host: of those ``trusted``
-        (PEM) or, without any, of those that this machine trusts. Raises ``BrokerUnavailable``.
+        Over TLS the server needs a certificate for the URL's host, signed by one of ``trusted``
+        (PEM) or, by default, by one that this machine trusts. Raises ``BrokerUnavailable``.
         """
         self.url = url
         self.lost: BrokerUnavailable | None = None
@@ -92,11 +92,11 @@ class Connection:
             self._loop.process_timeouts()
         if isinstance(done[0], pika.SelectConnection):
             return done[0]
-        # One for each address; pika has wrapped what it was.
+        # pika reports one wrapped error for each address.
         errors = [getattr(each, "exception", each) for each in done[0].exceptions]
-        place = f"[{parameters.host}]" if ":" in parameters.host else parameters.host
+        host = f"[{parameters.host}]" if ":" in parameters.host else parameters.host
         for error in errors:
-            if problem := certificate_problem(error, f"{place}:{parameters.port}"):
+            if problem := certificate_problem(error, f"{host}:{parameters.port}"):
                 raise BrokerUntrusted(f"RabbitMQ: cannot connect: {problem}") from error
         raise BrokerUnavailable(f"RabbitMQ: cannot connect: {_reason(errors[-1])}") from errors[-1]
 
@@ -109,23 +109,23 @@ class Connection:
         self._channel.add_on_close_callback(self._on_closed)
         self._channel.add_on_return_callback(self._on_return)
         self._wait_for(opened, deadline)
-        self.ask("confirm_delivery", self._on_confirm, deadline=deadline)
+        self.call("confirm_delivery", self._on_confirm, deadline=deadline)
 
     @property
     def doubtful(self) -> bool:
-        """Whether ``QueueFull`` may come from the channel itself, and another try is worth it.
+        """Whether a ``QueueFull`` may be the channel's fault, so that a new one is worth a try.
 
-        RabbitMQ's side of a channel that was opened while a queue had no leader refuses all for
-        that queue, for as long as the channel lives. Where the queue is full indeed, a new
-        connection a second is not too many.
+        If a channel was opened while a queue had no leader, RabbitMQ refuses its messages for that
+        queue as long as the channel lives. If the queue really is full, this check costs one new
+        connection a second.
         """
-        return time.monotonic() - self.opened > _BELIEVED
+        return time.monotonic() - self.opened > _FRESH_CHANNEL
 
-    def ask(self, method: str, *arguments: Any, deadline: float, **options: Any) -> Any:
-        """What RabbitMQ answers to this method of pika's channel.
+    def call(self, method: str, *arguments: Any, deadline: float, **options: Any) -> Any:
+        """Calls a method of pika's channel, and returns RabbitMQ's reply.
 
-        ``deadline`` is in seconds of ``time.monotonic``. Raises ``BrokerUnavailable``; its cause is
-        pika's ``ChannelClosedByBroker`` where RabbitMQ refused.
+        ``deadline`` is on ``time.monotonic``. Raises ``BrokerUnavailable``, whose cause is pika's
+        ``ChannelClosedByBroker`` if RabbitMQ refused.
         """
         answers: list[Any] = []
         if self.lost is None:
@@ -157,21 +157,21 @@ class Connection:
                 exchange, message.routing_key, message.body, _Properties(message), mandatory=True
             )
         except Exception as error:
-            # Its text may quote the message. Nothing of that is sent.
+            # The error's text may quote the message. pika has sent no part of it.
             raise ValueError(f"no AMQP message: {type(error).__name__}") from None
         self._tag += 1
         self.unconfirmed[self._tag] = key, exchange, message
         self.unconfirmed_bytes += len(message.body)
 
     def run(self, seconds: float | None = None) -> None:
-        """Sends and receives; waits at most so long until there is something to do.
+        """Sends and receives, waiting at most ``seconds`` for something to do.
 
-        Without ``seconds`` that is until pika looks around, which it does every five.
+        Without ``seconds`` pika's own limit of five seconds applies.
         """
         if self.lost is None:
-            self._turn(seconds)
+            self._poll(seconds)
 
-    def _turn(self, seconds: float | None) -> None:
+    def _poll(self, seconds: float | None) -> None:
         timer = None if seconds is None else self._loop.call_later(max(0.0, seconds), _nothing)
         try:
             self._loop.poll()
@@ -186,23 +186,23 @@ class Connection:
         """Ends a ``run`` that waits; from any thread."""
         self._loop.add_callback_threadsafe(_nothing)
 
-    def unanswered(self) -> PublishError | BrokerBlocked:
-        """Why a confirm did not come in time."""
+    def timeout_error(self) -> PublishError | BrokerBlocked:
+        """The error for a confirm that did not come in time."""
         if self.blocked:
             return BrokerBlocked(f"RabbitMQ does not take messages: {self.blocked}")
         return Unconfirmed()
 
     def close(self) -> None:
-        """Says good-bye to RabbitMQ, and waits a second for its answer at most."""
-        deadline = time.monotonic() + _GOODBYE
+        """Closes the connection in order, waiting at most a second for RabbitMQ."""
+        deadline = time.monotonic() + _CLOSE_TIMEOUT
         if self.lost is None and not self.blocked:
             self._connection.close()
             while not self._connection.is_closed and time.monotonic() < deadline:
-                self._turn(deadline - time.monotonic())
+                self._poll(deadline - time.monotonic())
         self.abort()
 
     def abort(self) -> None:
-        """Closes the socket without a word to RabbitMQ, which may not answer."""
+        """Closes the socket without the closing handshake, which RabbitMQ might not answer."""
         if not self._connection.is_closed:
             # pika can only close what answers: github.com/pika/pika/issues/1706.
             self._connection._terminate_stream(ConnectionAbortedError())
@@ -219,7 +219,7 @@ class Connection:
         for tag in tags:
             key, _, message = self.unconfirmed.pop(tag)
             self.unconfirmed_bytes -= len(message.body)
-            # A message that came back has done so before its confirm.
+            # RabbitMQ returns an unroutable message before it confirms it.
             returned = self._returned.pop(message.token, "") if self._returned else ""
             error = QueueFull() if refused else Unroutable(returned) if returned else None
             self.answers.append((key, error))
@@ -232,7 +232,7 @@ class Connection:
         )
 
     def _on_closed(self, _: Any, error: Exception) -> None:
-        """The channel is closed, or all of the connection, which closes the channel first."""
+        """Fails all unconfirmed publishes. A closing connection closes its channel first."""
         if self.lost is not None:
             return
         self.lost = BrokerUnavailable(f"RabbitMQ: connection lost: {_reason(error)}")
@@ -241,7 +241,7 @@ class Connection:
         if isinstance(error, ChannelClosedByBroker) and error.reply_code == _NOT_FOUND:
             missing = error.reply_text
         for key, exchange, _message in self.unconfirmed.values():
-            # An exchange that does not exist ends the channel for those, too, who named another.
+            # A missing exchange closes the channel, also for messages to other exchanges.
             absent = f"exchange '{exchange}'" in missing
             self.answers.append(
                 (key, Unroutable(f"RabbitMQ: {missing}; declare the topology"))
@@ -258,7 +258,7 @@ class Connection:
 
 
 class _Properties(pika.BasicProperties):
-    """Those of a message. Headers that many messages have in common are encoded once for all."""
+    """A message's properties. The encoding of its common headers is reused between messages."""
 
     _NO_HEADERS: Final = bytes(4)  # the length of a table
     _last_common: tuple[Mapping[str, Any], bytes] = {}, b""
@@ -292,10 +292,10 @@ def connect(
     trusted: str | None = None,
     deadline: float = float("inf"),
 ) -> Connection:
-    """A connection to the first of ``urls`` that answers within ``timeout`` seconds.
+    """Connects to the first of ``urls`` that answers within ``timeout`` seconds.
 
-    None is tried after ``deadline`` (monotonic). Raises ``BrokerUnavailable``, which is
-    ``BrokerUntrusted`` and names them all where one of them was not trusted.
+    No URL is tried after ``deadline`` (monotonic). Raises ``BrokerUnavailable``; if any node had a
+    bad certificate, ``BrokerUntrusted`` with the problems of all nodes.
     """
     failed: list[BrokerUnavailable] = []
     for url in urls:
@@ -303,22 +303,22 @@ def connect(
         if remaining <= 0:
             break
         try:
-            found = Connection(url, timeout=min(timeout, remaining), trusted=trusted)
+            connection = Connection(url, timeout=min(timeout, remaining), trusted=trusted)
         except BrokerUnavailable as error:
             failed.append(error)
             continue
-        for passed in failed:
-            if isinstance(passed, BrokerUntrusted):
-                log.warning("broker not trusted", extra=event(problem=str(passed)))
-        return found
+        for skipped in failed:
+            if isinstance(skipped, BrokerUntrusted):
+                log.warning("broker not trusted", extra=event(problem=str(skipped)))
+        return connection
     if any(isinstance(error, BrokerUntrusted) for error in failed):
         raise BrokerUntrusted("; ".join(dict.fromkeys(map(str, failed))))
     raise failed[-1] if failed else BrokerUnavailable("RabbitMQ: no time was left to connect")
 
 
 def _parameters(url: str, timeout: float, trusted: str | None) -> pika.ConnectionParameters:
-    """pika's own reader of URLs knows no user without a password, and lets a URL ask for less than
-    a certificate that is right."""
+    """Reads the URL. pika's own parser rejects a user without a password, and lets a URL weaken the
+    verification of certificates."""
     parts = urlsplit(url)
     encrypted = parts.scheme == "amqps" or "ssl" in parts.query
     host = parts.hostname or "localhost"
@@ -330,7 +330,7 @@ def _parameters(url: str, timeout: float, trusted: str | None) -> pika.Connectio
             unquote(parts.username or "guest"), unquote(parts.password or "guest")
         ),
         ssl_options=pika.SSLOptions(verifying_context(trusted), host) if encrypted else None,
-        # Nothing would answer between two publishes; every wait is bounded instead.
+        # No thread would answer heartbeats between publishes; every wait is bounded instead.
         heartbeat=0,
         connection_attempts=1,
         socket_timeout=timeout,
@@ -340,11 +340,11 @@ def _parameters(url: str, timeout: float, trusted: str | None) -> pika.Connectio
 
 
 def _reason(error: BaseException) -> str:
-    """What RabbitMQ said, or the kind of the error: its text could hold anything."""
+    """RabbitMQ's explanation, or else the error's type: another text could contain secrets."""
     if isinstance(error, ProbableAuthenticationError | ProbableAccessDeniedError):
         return str(error)
     return getattr(error, "reply_text", "") or type(error).__name__
 
 
 def _nothing() -> None:
-    """Its time is what it is for."""
+    """A callback that only serves to wake the loop."""

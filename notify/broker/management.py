@@ -1,10 +1,12 @@
-"""RabbitMQ's management API: what AMQP cannot tell."""
+"""A client of RabbitMQ's management API, for what AMQP lacks: policies, alarms, virtual hosts."""
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from email.utils import parsedate_to_datetime
+from itertools import product
 from typing import Any, Self
 from urllib.parse import quote, unquote, urlsplit
 
@@ -51,9 +53,9 @@ class QueueStatus:
 class Management:
     """One virtual host through the management API. Raises ``ManagementUnavailable``.
 
-    ``url`` may be several, separated by commas: the first that answers is used, and while none
-    does, the error is the last one's. ``trusted`` are the certificates (PEM) that one of https
-    must have been signed with, instead of those that are trusted by everybody here.
+    ``url`` may list several nodes, separated by commas. The first that answers is used; if none
+    does, the last one's error is raised. ``trusted`` (PEM) replaces the default certificate
+    authorities for https.
     """
 
     def __init__(
@@ -65,7 +67,7 @@ class Management:
         self._session = requests.Session()
         self._session.trust_env = False
         if any(node.base.startswith("https:") for node in self._nodes):
-            self._session.mount("https://", _Trusting(trusted))
+            self._session.mount("https://", _TlsAdapter(trusted))
 
     @property
     def _base(self) -> str:
@@ -118,38 +120,83 @@ class Management:
         self._put(f"/policies/{self._vhost}/{quote(policy.name, safe='')}", body)
 
     def ask(self, path: str) -> Any:
-        """Any answer of the API, ``{vhost}`` in ``path`` being this virtual host; None where its
-        user may not see it, or where there is no such thing."""
+        """GETs any path, in which ``{vhost}`` stands for this virtual host.
+
+        Returns None if the resource does not exist or the user may not see it.
+        """
         response = self._request("GET", path.replace("{vhost}", self._vhost))
         if response.status_code in (401, 403, 404):
             return None
         return self._checked(response).json()
 
     def clock(self) -> datetime | None:
-        """What time it is there, to the second."""
-        said = self._request("GET", "/overview").headers.get("Date", "")
+        """The broker's time, to the second."""
+        header = self._request("GET", "/overview").headers.get("Date", "")
         try:
-            return parsedate_to_datetime(said)
+            return parsedate_to_datetime(header)
         except ValueError:
             return None
 
     def queues(self) -> dict[str, QueueStatus]:
-        return {item["name"]: _queue(item) for item in self._get(f"/queues/{self._vhost}")}
+        queues = {}
+        for item in self._get(f"/queues/{self._vhost}"):
+            ready = item.get("messages_ready", 0)
+            unacknowledged = item.get("messages_unacknowledged", 0)
+            queues[item["name"]] = QueueStatus(
+                name=item["name"],
+                ready=ready,
+                unacknowledged=unacknowledged,
+                # Neither ready nor with a consumer: kept because dead lettering has not succeeded.
+                held_back=max(0, item.get("messages", 0) - ready - unacknowledged),
+                consumers=item.get("consumers", 0),
+                arguments=item.get("arguments", {}),
+            )
+        return queues
 
     def differences(self, topology: Topology) -> list[str]:
-        """How the broker differs from what Notify needs, one line each; empty when it does not."""
+        """Compares the broker with ``topology``, and returns one line for each difference."""
+        lines = []
         queues = self.queues()
-        found = [
-            line
-            for queue in topology.queues
-            for line in _queue_differences(queue.name, queue.arguments, queues.get(queue.name))
+        exchanges = {item["name"]: item for item in self._get(f"/exchanges/{self._vhost}")}
+        for exchange in topology.exchanges:
+            item = exchanges.get(exchange.name)
+            if item is None:
+                lines.append(f"exchange {exchange.name}: is missing")
+            elif (item["type"], item["arguments"]) != (exchange.type, exchange.arguments):
+                lines.append(f"exchange {exchange.name}: has another type or other arguments")
+
+        for queue in topology.queues:
+            if queue.name not in queues:
+                lines.append(f"queue {queue.name}: is missing")
+                continue
+            actual = queues[queue.name].arguments
+            lines += [
+                f"queue {queue.name}: argument {key} is {actual.get(key, 'missing')}, "
+                f"must be {queue.arguments.get(key, 'absent')}"
+                for key in sorted({*queue.arguments, *actual})
+                if actual.get(key) != queue.arguments.get(key)
+            ]
+
+        items = self._get(f"/bindings/{self._vhost}")
+        bindings = {(b["source"], b["destination"], b["routing_key"]) for b in items}
+        lines += [
+            f"binding {b.exchange} -> {b.queue} ({b.routing_key}): is missing"
+            for b in topology.bindings
+            if (b.exchange, b.queue, b.routing_key) not in bindings
         ]
-        return [
-            *self._exchange_differences(topology),
-            *found,
-            *self._binding_differences(topology),
-            *self._policy_differences(topology, queues),
-        ]
+
+        # Read the policies themselves: the copy that each queue shows is some seconds old.
+        policies = self._get(f"/policies/{self._vhost}")
+        for queue, wanted in product(topology.queues, topology.policies(self.version())):
+            if queue.name in queues and wanted.covers(queue.name):
+                actual = _effective_policy(policies, queue.name)
+                lines += [
+                    f"queue {queue.name}: policy {key} is {actual.get(key, 'not set')}, "
+                    f"must be {value}"
+                    for key, value in wanted.definition.items()
+                    if actual.get(key) != value
+                ]
+        return lines
 
     def require(self, topology: Topology) -> None:
         """Raises ``TopologyMismatch`` with every difference."""
@@ -159,41 +206,6 @@ class Management:
 
     def close(self) -> None:
         self._session.close()
-
-    def _exchange_differences(self, topology: Topology) -> list[str]:
-        known = {item["name"]: item for item in self._get(f"/exchanges/{self._vhost}")}
-        lines = []
-        for exchange in topology.exchanges:
-            item = known.get(exchange.name)
-            if item is None:
-                lines.append(f"exchange {exchange.name}: is missing")
-            elif (item["type"], item["arguments"]) != (exchange.type, exchange.arguments):
-                lines.append(f"exchange {exchange.name}: has another type or other arguments")
-        return lines
-
-    def _binding_differences(self, topology: Topology) -> list[str]:
-        items = self._get(f"/bindings/{self._vhost}")
-        known = {(b["source"], b["destination"], b["routing_key"]) for b in items}
-        return [
-            f"binding {b.exchange} -> {b.queue} ({b.routing_key}): is missing"
-            for b in topology.bindings
-            if (b.exchange, b.queue, b.routing_key) not in known
-        ]
-
-    def _policy_differences(
-        self, topology: Topology, queues: Mapping[str, QueueStatus]
-    ) -> list[str]:
-        # The policies themselves: what the queues show of them is some seconds old.
-        set_now = self._get(f"/policies/{self._vhost}")
-        wanted = topology.policies(self.version())
-        return [
-            line
-            for queue in topology.queues
-            if queue.name in queues
-            for policy in wanted
-            if policy.covers(queue.name)
-            for line in _policy_differences(queue.name, policy, _in_force(set_now, queue.name))
-        ]
 
     def _get(self, path: str) -> Any:
         response = self._checked(self._request("GET", path))
@@ -210,8 +222,8 @@ class Management:
     def _request(
         self, method: str, path: str, body: Mapping[str, Any] | None = None
     ) -> requests.Response:
-        # What is asked for here can be asked for twice.
-        for last in range(len(self._nodes) - 1, -1, -1):
+        # All our requests are idempotent, so a failed one is repeated on the next node.
+        for remaining in range(len(self._nodes) - 1, -1, -1):
             node = self._nodes[0]
             try:
                 return self._session.request(
@@ -219,14 +231,16 @@ class Management:
                     node.base + path,
                     json=body,
                     timeout=self._timeout,
-                    # Of texts it would make Latin-1, which RabbitMQ does not read.
+                    # requests would encode text as Latin-1, which RabbitMQ does not read.
                     auth=HTTPBasicAuth(node.user.encode(), node.password.encode()),
                 )
             except requests.RequestException as error:
                 self._nodes = [*self._nodes[1:], node]
-                if not last:
+                if not remaining:
+                    address = urlsplit(node.base).netloc
+                    reason = certificate_problem(error, address) or type(error).__name__
                     raise ManagementUnavailable(
-                        f"RabbitMQ management API at {node.base}: {_kind(error, node.base)}"
+                        f"RabbitMQ management API at {node.base}: {reason}"
                     ) from error
         raise AssertionError("there is at least one node")
 
@@ -242,69 +256,20 @@ class Management:
         raise ManagementUnavailable(f"RabbitMQ management API at {self._base}: {reason}")
 
 
-def _kind(error: Exception, base: str) -> str:
-    return certificate_problem(error, urlsplit(base).netloc) or type(error).__name__
+def _effective_policy(policies: Sequence[Mapping[str, Any]], queue: str) -> Mapping[str, Any]:
+    """The definition that RabbitMQ applies: that of the matching policy of highest priority."""
+    for policy in sorted(policies, key=lambda policy: -int(policy["priority"])):
+        # A pattern that only Erlang can read belongs to somebody else's policy.
+        with suppress(re.error):
+            if policy["apply-to"] in _FOR_QUEUES and re.search(policy["pattern"], queue):
+                return dict(policy["definition"])
+    return {}
 
 
-def _queue(item: Mapping[str, Any]) -> QueueStatus:
-    ready = item.get("messages_ready", 0)
-    unacknowledged = item.get("messages_unacknowledged", 0)
-    return QueueStatus(
-        name=item["name"],
-        ready=ready,
-        unacknowledged=unacknowledged,
-        # Neither ready nor with a consumer: kept because dead lettering has not succeeded.
-        held_back=max(0, item.get("messages", 0) - ready - unacknowledged),
-        consumers=item.get("consumers", 0),
-        arguments=item.get("arguments", {}),
-    )
+class _TlsAdapter(HTTPAdapter):
+    """Verifies servers against certificates given as PEM text; requests itself needs a file.
 
-
-def _in_force(policies: Sequence[Mapping[str, Any]], queue: str) -> Mapping[str, Any]:
-    """The definition that RabbitMQ applies: of the policies that match, the highest one."""
-    matching = [
-        policy
-        for policy in policies
-        if policy["apply-to"] in _FOR_QUEUES and _matches(policy["pattern"], queue)
-    ]
-    best = max(matching, key=lambda policy: int(policy["priority"]), default=None)
-    return {} if best is None else best["definition"]
-
-
-def _matches(pattern: str, queue: str) -> bool:
-    """A foreign policy's pattern may be one that only Erlang can read: then it is not ours."""
-    try:
-        return re.search(pattern, queue) is not None
-    except re.error:
-        return False
-
-
-def _policy_differences(queue: str, wanted: Policy, has: Mapping[str, Any]) -> list[str]:
-    return [
-        f"queue {queue}: policy {key} is {has.get(key, 'not set')}, must be {value}"
-        for key, value in wanted.definition.items()
-        if has.get(key) != value
-    ]
-
-
-def _queue_differences(
-    name: str, wanted: Mapping[str, Any], status: QueueStatus | None
-) -> list[str]:
-    if status is None:
-        return [f"queue {name}: is missing"]
-    keys = sorted({*wanted, *status.arguments})
-    return [
-        f"queue {name}: argument {key} is {status.arguments.get(key, 'missing')}, "
-        f"must be {wanted.get(key, 'absent')}"
-        for key in keys
-        if status.arguments.get(key) != wanted.get(key)
-    ]
-
-
-class _Trusting(HTTPAdapter):
-    """Trusts these certificates (PEM) and no others, which are in no file any more.
-
-    Without any: whom this machine trusts, and what certifi brings, as requests does anyhow.
+    Without any it trusts the machine's certificate authorities and certifi's.
     """
 
     def __init__(self, certificates: str | None) -> None:
@@ -316,6 +281,6 @@ class _Trusting(HTTPAdapter):
         super().init_poolmanager(*arguments, ssl_context=context, **options)
 
     def cert_verify(self, conn: Any, url: str, verify: Any, cert: Any) -> None:
-        """Adds certifi's, unless there are others; that it is verified stands in the context."""
+        """Adds certifi's authorities unless some were given. The context verifies in any case."""
         if self._certificates is None:
             super().cert_verify(conn, url, verify, cert)

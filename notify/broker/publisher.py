@@ -42,23 +42,23 @@ log = logging.getLogger(__name__)
 # A load balancer or firewall may have dropped an idle connection without a word.
 _MAX_IDLE: Final = 30.0
 _MAX_IDLE_CONNECTIONS: Final = 8
-# Seconds between two tries; one by one, each time twice as many as before.
+# Seconds between tries to connect. ``publish`` doubles the pause up to the maximum.
 _PAUSE: Final = 0.1
-_LONGEST_PAUSE: Final = 1.0
-# So long ``close`` waits for the thread, which says good-bye to RabbitMQ.
-_GOODBYE: Final = 2.0
-# So many messages of ``publish_many`` go together, unless one is large (bytes), and none waits
-# longer for others (seconds).
-_TOGETHER: Final = 64
-_LARGE: Final = 65_536
-_LATEST: Final = 0.02
-# So much of ``publish_many`` is on its way at once, however few messages that are.
+_MAX_PAUSE: Final = 1.0
+# Seconds that ``close`` waits for the background thread to close its connection.
+_CLOSE_TIMEOUT: Final = 2.0
+# ``publish_many`` writes a batch at this many messages, at one of this many bytes, or after this
+# many seconds.
+_BATCH_SIZE: Final = 64
+_LARGE_BODY: Final = 65_536
+_LINGER: Final = 0.02
+# ``publish_many`` waits for confirms above this many unconfirmed bytes, whatever its window.
 _WINDOW_BYTES: Final = 8_000_000
 
 _Answer = SimpleQueue[Any]
 
 _WORK_QUEUES: Final = {work_queue(channel, p) for channel in CHANNELS for p in PRIORITIES}
-# The first that fits.
+# The first match counts.
 _OUTCOMES: Final[tuple[tuple[type[NotifyError], str], ...]] = (
     (Unroutable, "unroutable"),
     (QueueFull, "refused"),
@@ -86,11 +86,11 @@ class PublishResult:
 
 
 class Publisher:
-    """Publishes with confirms over connections of its own. Safe in threads and after fork.
+    """Publishes with confirms. Safe in threads and after fork.
 
-    All threads share one connection to publish one by one, for which a thread of its own sends
-    and receives. Each ``publish_many`` has another connection, and does so itself: it is three
-    times as cheap where no message changes threads.
+    ``publish`` uses one connection for all threads, which a background thread serves. Each
+    ``publish_many`` has a connection of its own and does the I/O in the calling thread, which is
+    three times cheaper than passing each message to another thread.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class Publisher:
         self._connect_timeout = connect_timeout
         self._confirm_timeout = confirm_timeout
         self._trusted = trusted
-        self._answered = ""
+        self._last_url = ""
         # By process: sockets, locks and threads belong to the one that made them.
         self._processes: dict[int, _Connections] = {}
 
@@ -129,22 +129,26 @@ class Publisher:
             except QueueFull:
                 if not shared.connection.doubtful:
                     raise
-                # What the next connection says is believed.
+                # Try once more on a new connection, whose answer is final.
                 shared.retire()
                 self._shared(deadline).publish(exchange, message, deadline)
 
-        def note(state: RetryCallState) -> None:
-            """Whom we do not trust is said now, not only when the time is over."""
+        def log_untrusted(state: RetryCallState) -> None:
+            """Logs a bad certificate at once, and not only after the timeout."""
             error = state.outcome and state.outcome.exception()
             if isinstance(error, BrokerUntrusted) and not untrusted:
                 untrusted.append(error)
                 log.warning("broker not trusted", extra=event(problem=str(error)))
 
         retrying = Retrying(
-            retry=retry_if_exception(_may_pass),
+            retry=retry_if_exception(
+                lambda error: (
+                    isinstance(error, BrokerUnavailable) and not isinstance(error, BrokerBlocked)
+                )
+            ),
             stop=stop_before_delay(seconds),
-            wait=wait_exponential(multiplier=_PAUSE, max=_LONGEST_PAUSE),
-            before_sleep=note,
+            wait=wait_exponential(multiplier=_PAUSE, max=_MAX_PAUSE),
+            before_sleep=log_untrusted,
             reraise=True,
         )
         try:
@@ -154,7 +158,7 @@ class Publisher:
         except BrokerUnavailable as error:
             if written:
                 raise Unconfirmed from error
-            # The last try may have had no time left to find out the same.
+            # The last try may have timed out before it saw the bad certificate.
             raise (untrusted or [error])[0] from error.__cause__
 
     def publish_many(
@@ -163,39 +167,39 @@ class Publisher:
         """Publishes with up to ``window`` unconfirmed at once; yields one result for each.
 
         Results come in the order of the confirms. ``timeout`` in seconds bounds the wait
-        for the next confirm, after which all that are outstanding are ``Unconfirmed``. What
-        the source and the caller take does not count.
+        for the next confirm, after which all that are outstanding are ``Unconfirmed``. Time
+        spent in ``items`` or in the caller does not count.
         """
-        run, done = _Window(self._take, window, timeout or self._confirm_timeout), False
+        pending, done = _Window(self._acquire, window, timeout or self._confirm_timeout), False
         try:
             for item in items:
-                if run.put(item):
-                    yield from run.results(window - 1)
-            yield from run.results(0)
+                if pending.put(item):
+                    yield from pending.results(window - 1)
+            yield from pending.results(0)
             done = True
         finally:
-            connection, idle = run.end(), self._mine().idle
+            connection, idle = pending.end(), self._connections().idle
             if connection is not None and done and len(idle) < _MAX_IDLE_CONNECTIONS:
                 idle.append((time.monotonic(), connection))
             elif connection is not None:
                 connection.abort()
 
     def close(self) -> None:
-        """Closes all connections; that of the threads when none of them waits any more."""
-        own = self._mine()
-        while own.idle:
-            _, connection = own.idle.pop()
+        """Closes all connections; the shared one closes when no thread waits for a confirm."""
+        connections = self._connections()
+        while connections.idle:
+            _, connection = connections.idle.pop()
             connection.close()
-        if own.shared is not None:
-            own.shared.close()
+        if connections.shared is not None:
+            connections.shared.close()
 
-    def _mine(self) -> "_Connections":
+    def _connections(self) -> "_Connections":
         pid = os.getpid()
         return self._processes.get(pid) or self._processes.setdefault(pid, _Connections())
 
-    def _take(self, deadline: float) -> Connection:
-        """One for ``publish_many``, which may have been used before."""
-        idle = self._mine().idle
+    def _acquire(self, deadline: float) -> Connection:
+        """An idle connection for ``publish_many``, or else a new one."""
+        idle = self._connections().idle
         while idle:
             since, connection = idle.pop()
             connection.run(0)
@@ -205,46 +209,84 @@ class Publisher:
         return self._connect(deadline)
 
     def _shared(self, deadline: float) -> "_SharedConnection":
-        """The one of all threads. One of them connects, and the others wait for that."""
-        own, began = self._mine(), time.monotonic()
-        if own.shared is not None and not own.shared.retired:
-            return own.shared
-        if not own.connecting.acquire(timeout=max(0.0, deadline - began)):
+        """The connection for ``publish``. One thread connects while the others wait."""
+        connections, began = self._connections(), time.monotonic()
+        if connections.shared is not None and not connections.shared.retired:
+            return connections.shared
+        if not connections.connecting.acquire(timeout=max(0.0, deadline - began)):
             raise BrokerUnavailable("RabbitMQ: no time was left to connect")
         try:
-            if own.shared is None or own.shared.retired:
-                if own.failed_at > began and own.failure is not None:
-                    # Somebody has just tried: it would take each of a thousand threads as long.
-                    raise type(own.failure)(str(own.failure))
+            if connections.shared is None or connections.shared.retired:
+                if connections.failed_at > began and connections.failure is not None:
+                    # Another thread has just failed; a thousand threads must not each try in turn.
+                    raise type(connections.failure)(str(connections.failure))
                 try:
-                    own.shared = _SharedConnection(self._connect(deadline))
+                    connections.shared = _SharedConnection(self._connect(deadline))
                 except BrokerUnavailable as error:
-                    own.failed_at, own.failure = time.monotonic(), error
+                    connections.failed_at, connections.failure = time.monotonic(), error
                     raise
-            return own.shared
+            return connections.shared
         finally:
-            own.connecting.release()
+            connections.connecting.release()
 
     def _connect(self, deadline: float) -> Connection:
-        # The one that answered last comes first, so that a dead one costs its timeout once.
-        urls = sorted(self._urls, key=lambda url: url != self._answered)
-        found = connect(
+        # Start with the node that answered last, so that a dead node costs its timeout only once.
+        urls = sorted(self._urls, key=lambda url: url != self._last_url)
+        connection = connect(
             urls, timeout=self._connect_timeout, trusted=self._trusted, deadline=deadline
         )
-        self._answered = found.url
-        return found
+        self._last_url = connection.url
+        return connection
 
 
-def _may_pass(error: BaseException) -> bool:
-    return isinstance(error, BrokerUnavailable) and not isinstance(error, BrokerBlocked)
+class CountedPublisher(Publisher):
+    """Counts the outcomes of ``publish``, except for probes that a process sends to itself."""
+
+    def __init__(self, urls: Sequence[str], *, metrics: "ProcessMetrics", **options: Any) -> None:
+        super().__init__(urls, **options)
+        self._metrics = metrics
+
+    def publish(self, exchange: str, message: Message, *, timeout: float | None = None) -> None:
+        try:
+            super().publish(exchange, message, timeout=timeout)
+        except NotifyError as error:
+            self._count(exchange, message, error)
+            raise
+        self._count(exchange, message, None)
+
+    def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
+        if exchange or message.routing_key in _WORK_QUEUES:
+            self._metrics.publishes.labels(publish_outcome(error)).inc()
+
+
+def open_publisher(settings: Settings, metrics: "ProcessMetrics | None" = None) -> Publisher:
+    """A publisher for the configured brokers; it connects when it first publishes.
+
+    ``metrics`` counts what RabbitMQ answers.
+    """
+    broker = settings.broker
+    kind = Publisher if metrics is None else partial(CountedPublisher, metrics=metrics)
+    return kind(
+        broker.urls,
+        connect_timeout=broker.connect_timeout,
+        confirm_timeout=broker.confirm_timeout,
+        trusted=broker.ca_file,
+    )
+
+
+def publish_outcome(error: NotifyError | None) -> str:
+    """The metric label for a publish that ended with this error, or with none."""
+    if error is None:
+        return "confirmed"
+    return next((name for kind, name in _OUTCOMES if isinstance(error, kind)), "failed")
 
 
 class _Connections:
-    """Those of one process."""
+    """The connections of one process."""
 
     def __init__(self) -> None:
         self.idle: list[tuple[float, Connection]] = []
-        """For ``publish_many``, and since when."""
+        """Connections for ``publish_many``, each with the time when it became idle."""
         self.shared: _SharedConnection | None = None
         self.connecting = threading.Lock()
         self.failure: BrokerUnavailable | None = None
@@ -261,15 +303,15 @@ class _SharedConnection:
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self.retired = False
-        """It takes nothing new. Changes with the lock only, as the next two."""
+        """Whether it refuses new messages. The lock guards this and the next two attributes."""
         self._new: list[tuple[_Answer, str, Message]] = []
         self._last_deadline = 0.0
         self._lock = threading.Lock()
-        self._thread = threading.Thread(target=self._work, name="notify-publisher", daemon=True)
+        self._thread = threading.Thread(target=self._serve, name="notify-publisher", daemon=True)
         self._thread.start()
 
     def publish(self, exchange: str, message: Message, deadline: float) -> None:
-        """Returns when it is confirmed; raises what is wrong otherwise."""
+        """Returns when the message is confirmed, or raises the reason why it is not."""
         answer: _Answer = SimpleQueue()
         with self._lock:
             if self.retired:
@@ -282,9 +324,9 @@ class _SharedConnection:
         try:
             error = answer.get(timeout=max(0.0, deadline - time.monotonic()))
         except Empty:
-            # It may be half open. Others still wait for their confirms, which may come.
+            # The connection may be half open. It stays for others, whose confirms may still come.
             self.retire()
-            raise self.connection.unanswered() from None
+            raise self.connection.timeout_error() from None
         if error is not None:
             raise error
 
@@ -295,9 +337,9 @@ class _SharedConnection:
 
     def close(self) -> None:
         self.retire()
-        self._thread.join(_GOODBYE)
+        self._thread.join(_CLOSE_TIMEOUT)
 
-    def _work(self) -> None:
+    def _serve(self) -> None:
         connection, last_used = self.connection, time.monotonic()
         while True:
             now = time.monotonic()
@@ -317,8 +359,8 @@ class _SharedConnection:
                     answer.put(error)
             connection.run()
             answers, connection.answers = connection.answers, []
-            for answer, told in answers:
-                answer.put(told)
+            for answer, outcome in answers:
+                answer.put(outcome)
         if connection.unconfirmed:
             connection.abort()
         else:
@@ -326,87 +368,91 @@ class _SharedConnection:
 
 
 class _Window:
-    """What one ``publish_many`` has under way, over a connection of its own.
+    """The unconfirmed messages of one ``publish_many``, and their connection.
 
-    Messages go together where they come together, which costs half as much; a thread sends what
-    waits for others while the source of the next one is slow.
+    Messages that arrive in quick succession are written as a batch, which halves their cost. If the
+    source is slow to yield the next message, a background thread flushes the partial batch.
     """
 
-    def __init__(self, take: Callable[[float], Connection], size: int, patience: float) -> None:
-        self._take = take
+    def __init__(self, acquire: Callable[[float], Connection], size: int, timeout: float) -> None:
+        self._acquire = acquire
         self._size = size
-        self._patience = patience
+        self._timeout = timeout
         self._connection: Connection | None = None
         self._unsent: list[Outgoing] = []
-        # Those that a doubtful connection refused. They go over the next one, when no other
-        # message is under way; what that one says is believed.
-        self._again: list[Outgoing] = []
+        # Messages that a doubtful connection refused. When no others are unconfirmed they are
+        # published on a new connection, whose answer is final.
+        self._to_repeat: list[Outgoing] = []
         self._refused: set[str] = set()
-        # Of all this. The run itself has it but while it asks for the next item, and while the
-        # caller has the results.
+        # Guards all state. The calling thread holds it except while it fetches the next item or
+        # yields results.
         self._lock = threading.RLock()
-        self._looked = time.monotonic()
-        self._late = threading.Event()
+        self._last_poll = time.monotonic()
+        self._lingering = threading.Event()
         self._thread: threading.Thread | None = None
-        self._over = False
+        self._ended = False
 
     def put(self, item: Outgoing) -> bool:
-        """Whether it is time to send, and to look for confirms."""
+        """Adds a message, and returns whether it is time to send and to read confirms."""
         with self._lock:
             self._unsent.append(item)
             if (
                 self._connection is None
-                or len(self._unsent) >= _TOGETHER
-                or len(item.message.body) >= _LARGE
-                or time.monotonic() - self._looked >= _LATEST
+                or len(self._unsent) >= _BATCH_SIZE
+                or len(item.message.body) >= _LARGE_BODY
+                or time.monotonic() - self._last_poll >= _LINGER
                 or self._is_full(self._size - 1)
             ):
                 return True
             first = len(self._unsent) == 1
         if self._thread is None:
-            self._thread = threading.Thread(target=self._hurry, name="notify-late", daemon=True)
+            self._thread = threading.Thread(
+                target=self._flush_lingering, name="notify-late", daemon=True
+            )
             self._thread.start()
         if first:
-            self._late.set()
+            self._lingering.set()
         return False
 
-    def results(self, most: int) -> Iterator[PublishResult]:
-        """Sends all, and yields until no more than ``most`` wait for their confirms."""
-        deadline = time.monotonic() + self._patience
+    def results(self, limit: int) -> Iterator[PublishResult]:
+        """Sends all messages, and yields results until at most ``limit`` are unconfirmed."""
+        deadline = time.monotonic() + self._timeout
         while True:
             with self._lock:
-                if not (self._unsent or self._again or self._is_full(most)):
+                if not (self._unsent or self._to_repeat or self._is_full(limit)):
                     return
-                results = self._exchange(most, deadline)
-                self._looked = time.monotonic()
+                results = self._poll(limit, deadline)
+                self._last_poll = time.monotonic()
             if results:
                 yield from results
-                # Neither does the caller's time count.
-                deadline = time.monotonic() + self._patience
+                # The time that the caller spent on the results does not count.
+                deadline = time.monotonic() + self._timeout
 
     def end(self) -> Connection | None:
-        """Hands over the connection, on which something may still be under way."""
+        """Stops the background thread and returns the connection, which may not be idle yet."""
         with self._lock:
-            self._over = True
-            self._late.set()  # the thread ends by itself: it may be the one that collects this run
+            self._ended = True
+            # Not joined: the garbage collector may run this in that very thread.
+            self._lingering.set()
             connection, self._connection = self._connection, None
         return connection
 
-    def _is_full(self, most: int) -> bool:
-        """Also of what is answered already, but not told yet."""
+    def _is_full(self, limit: int) -> bool:
+        """Whether the window is over its limit, counting results that were not yet yielded."""
         connection = self._connection
         if connection is None:
-            return len(self._unsent) > most
+            return len(self._unsent) > limit
         under_way = len(self._unsent) + len(connection.unconfirmed) + len(connection.answers)
-        return under_way > most or connection.unconfirmed_bytes > _WINDOW_BYTES
+        return under_way > limit or connection.unconfirmed_bytes > _WINDOW_BYTES
 
-    def _hurry(self) -> None:
-        while self._late.wait():
-            time.sleep(_LATEST)
+    def _flush_lingering(self) -> None:
+        """The background thread: sends messages that have waited too long for a full batch."""
+        while self._lingering.wait():
+            time.sleep(_LINGER)
             with self._lock:
-                if self._over:
+                if self._ended:
                     return
-                self._late.clear()
+                self._lingering.clear()
                 if self._connection is not None:
                     self._send(self._connection)
                     self._connection.run(0)
@@ -416,27 +462,27 @@ class _Window:
             connection.publish(item, item.exchange, item.message)
         self._unsent.clear()
 
-    def _exchange(self, most: int, deadline: float) -> list[PublishResult]:
-        """Sends and receives; waits where more than ``most`` are under way."""
+    def _poll(self, limit: int, deadline: float) -> list[PublishResult]:
+        """Sends and receives once; blocks if more than ``limit`` messages are unconfirmed."""
         try:
-            connection = self._connection = self._connection or self._take(deadline)
+            connection = self._connection = self._connection or self._acquire(deadline)
         except BrokerUnavailable as error:
             return self._lost(error, deadline)
         self._send(connection)
-        waits = self._is_full(0 if self._again else most)
+        waits = self._is_full(0 if self._to_repeat else limit)
         connection.run(deadline - time.monotonic() if waits else 0)
-        results = self._answered(connection)
+        results = self._collect(connection)
         if connection.lost is not None:
             results += self._lost(connection.lost, deadline)
-        elif self._again and not connection.unconfirmed:
+        elif self._to_repeat and not connection.unconfirmed:
             self._connection = None
             connection.close()
-            self._unsent, self._again = self._again, []
+            self._unsent, self._to_repeat = self._to_repeat, []
         elif waits and not results and time.monotonic() >= deadline:
-            results = self._fail(connection.unanswered())
+            results = self._fail(connection.timeout_error())
         return results
 
-    def _answered(self, connection: Connection) -> list[PublishResult]:
+    def _collect(self, connection: Connection) -> list[PublishResult]:
         results = []
         answers, connection.answers = connection.answers, []
         for item, error in answers:
@@ -447,14 +493,14 @@ class _Window:
                 token = item.message.token
                 if connection.doubtful and token not in self._refused:
                     self._refused.add(token)
-                    self._again.append(item)
+                    self._to_repeat.append(item)
                     continue
                 self._refused.discard(token)
             results.append(PublishResult(key=item.key, error=error))
         return results
 
     def _lost(self, error: NotifyError, deadline: float) -> list[PublishResult]:
-        """What had no answer is published again, where there is time to connect."""
+        """Prepares to publish the unconfirmed messages again, or fails them if time is up."""
         if time.monotonic() + _PAUSE >= deadline:
             return self._fail(error)
         self._drop()
@@ -462,10 +508,10 @@ class _Window:
         return []
 
     def _fail(self, error: NotifyError) -> list[PublishResult]:
-        items = self._unsent + self._again
+        items = self._unsent + self._to_repeat
         if self._connection is not None:
             items += [item for item, _, _ in self._connection.unconfirmed.values()]
-        self._unsent, self._again = [], []
+        self._unsent, self._to_repeat = [], []
         self._drop()
         return [PublishResult(key=item.key, error=error) for item in items]
 
@@ -473,58 +519,3 @@ class _Window:
         if self._connection is not None:
             self._connection.abort()
             self._connection = None
-
-
-def open_publisher(settings: Settings, metrics: "ProcessMetrics | None" = None) -> Publisher:
-    """A publisher for the configured brokers; it connects when it first publishes.
-
-    ``metrics`` counts what RabbitMQ answers.
-    """
-    broker = settings.broker
-    kind = Publisher if metrics is None else partial(CountedPublisher, metrics=metrics)
-    return kind(
-        broker.urls,
-        connect_timeout=broker.connect_timeout,
-        confirm_timeout=broker.confirm_timeout,
-        trusted=broker.ca_file,
-    )
-
-
-def publish_outcome(error: NotifyError | None) -> str:
-    """The value of the label for a publish that ended so."""
-    if error is None:
-        return "confirmed"
-    return next((name for kind, name in _OUTCOMES if isinstance(error, kind)), "failed")
-
-
-class CountedPublisher(Publisher):
-    """A publisher that counts; what goes to a queue of its own process (a probe) is not counted."""
-
-    def __init__(
-        self,
-        urls: Sequence[str],
-        *,
-        connect_timeout: float,
-        confirm_timeout: float,
-        trusted: str | None = None,
-        metrics: "ProcessMetrics",
-    ) -> None:
-        super().__init__(
-            urls,
-            connect_timeout=connect_timeout,
-            confirm_timeout=confirm_timeout,
-            trusted=trusted,
-        )
-        self._metrics = metrics
-
-    def publish(self, exchange: str, message: Message, *, timeout: float | None = None) -> None:
-        try:
-            super().publish(exchange, message, timeout=timeout)
-        except NotifyError as error:
-            self._count(exchange, message, error)
-            raise
-        self._count(exchange, message, None)
-
-    def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
-        if exchange or message.routing_key in _WORK_QUEUES:
-            self._metrics.publishes.labels(publish_outcome(error)).inc()

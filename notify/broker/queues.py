@@ -1,7 +1,7 @@
-"""Declaring the topology, and asking for ready messages and consumers.
+"""Declares the topology, and counts the ready messages and the consumers of queues.
 
-Both are asked by passive declaration, which is exact; the management API tells the same some
-seconds later.
+The counts come from passive declarations and are exact; those of the management API are some
+seconds old.
 """
 
 import time
@@ -26,13 +26,13 @@ def declare(
     declared = ""
     with closing(connect(urls, timeout=timeout, trusted=trusted)) as connection:
 
-        def ask(method: str, *names: str, **options: object) -> None:
-            connection.ask(method, *names, deadline=time.monotonic() + timeout, **options)
+        def call(method: str, *names: str, **options: object) -> None:
+            connection.call(method, *names, deadline=time.monotonic() + timeout, **options)
 
         try:
             for exchange in topology.exchanges:
                 declared = f"exchange {exchange.name}"
-                ask(
+                call(
                     "exchange_declare",
                     exchange.name,
                     exchange_type=exchange.type,
@@ -41,10 +41,10 @@ def declare(
                 )
             for queue in topology.queues:
                 declared = f"queue {queue.name}"
-                ask("queue_declare", queue.name, durable=True, arguments=queue.arguments)
+                call("queue_declare", queue.name, durable=True, arguments=queue.arguments)
             for binding in topology.bindings:
                 declared = f"binding of {binding.queue} to {binding.exchange}"
-                ask("queue_bind", binding.queue, binding.exchange, routing_key=binding.routing_key)
+                call("queue_bind", binding.queue, binding.exchange, routing_key=binding.routing_key)
         except BrokerUnavailable as error:
             # A lost connection is no refusal.
             if isinstance(refusal := error.__cause__, ChannelClosedByBroker):
@@ -53,10 +53,10 @@ def declare(
 
 
 def reach(urls: Sequence[str], *, timeout: float, trusted: str | None = None) -> tuple[str, ...]:
-    """The same ``urls``, those last that were tried in vain before one let us in.
+    """Connects to the first node that answers, and returns ``urls`` rotated to start with it.
 
-    A node that says nothing costs its whole timeout, and Celery begins with the first one.
-    Raises ``BrokerUnavailable`` where none does.
+    Celery starts with the first URL, and a silent node costs a whole timeout. Raises
+    ``BrokerUnavailable`` if no node answers.
     """
     with closing(connect(urls, timeout=timeout, trusted=trusted)) as connection:
         first = urls.index(connection.url)
@@ -69,15 +69,15 @@ def consumers(
     """How many consumers each queue has. Raises ``BrokerUnavailable``."""
     with closing(connect(urls, timeout=timeout, trusted=trusted)) as connection:
         deadline = time.monotonic() + timeout
-        asked = {
-            name: connection.ask("queue_declare", name, passive=True, deadline=deadline)
+        replies = {
+            name: connection.call("queue_declare", name, passive=True, deadline=deadline)
             for name in queues
         }
-    return {name: int(answer.consumer_count) for name, answer in asked.items()}
+    return {name: int(reply.consumer_count) for name, reply in replies.items()}
 
 
 class QueueDepth:
-    """The ready messages of queues, over a connection that is kept. For one thread."""
+    """Counts ready messages over a connection that it keeps open. Not thread-safe."""
 
     def __init__(self, urls: Sequence[str], *, timeout: float, trusted: str | None = None) -> None:
         self._urls = tuple(urls)
@@ -91,7 +91,7 @@ class QueueDepth:
             if self._connection is None:
                 self._connection = connect(self._urls, timeout=self._timeout, trusted=self._trusted)
             deadline = time.monotonic() + self._timeout
-            found = self._connection.ask("queue_declare", queue, passive=True, deadline=deadline)
+            found = self._connection.call("queue_declare", queue, passive=True, deadline=deadline)
         except BrokerUnavailable:
             self.close()
             return None

@@ -1,7 +1,7 @@
 """Exchanges, queues, bindings and policies as data. No I/O.
 
-What makes loss impossible (queue type, dead lettering, overflow) is a queue argument and
-right by construction; what operators tune is a policy.
+Settings that prevent loss (queue type, dead lettering, overflow) are queue arguments, so a queue
+cannot exist without them. Settings that operators tune are policies.
 """
 
 import re
@@ -61,16 +61,17 @@ class Topology:
     def policies(self, version: tuple[int, ...]) -> tuple[Policy, ...]:
         """The policies for a broker of ``version``, for example (4, 0, 5).
 
-        The queue of the dead must never drop: from 4.0 a quorum queue has a delivery
-        limit of 20 unless it is set to -1, which earlier versions do not know. From 4.3 it
-        keeps what it handed out through a node that dies for a minute, earlier ones for no
-        time at all: here a claim in the ledger makes it safe to hand it out again soon.
+        The dead-letter queue must never drop a message. From 4.0 a quorum queue has a delivery
+        limit of 20 unless that is set to -1, a value that earlier versions do not know.
+
+        From 4.3 a queue waits a minute before it redelivers what it handed out through a node that
+        died; earlier versions do not wait. The claim in the ledger makes a short wait safe.
         """
-        soon = {"consumer-disconnected-timeout": 5000} if version >= (4, 3) else {}
+        redelivery = {"consumer-disconnected-timeout": 5000} if version >= (4, 3) else {}
         work = Policy(
             name="notify-work",
             pattern=r"^notify\.(sms|email|webhook)\.(urgent|normal|bulk)$",
-            definition={"delivery-limit": self.delivery_limit} | soon,
+            definition={"delivery-limit": self.delivery_limit} | redelivery,
         )
         dead = Policy(
             name="notify-dead", pattern=r"^notify\.dead$", definition={"delivery-limit": -1}
@@ -78,48 +79,41 @@ class Topology:
         return (work, dead) if version >= (4, 0) else (work,)
 
 
-def work_queue(channel: str, priority: str) -> str:
-    """The name of the queue that carries a channel's notifications of one priority."""
-    return f"notify.{channel}.{priority}"
-
-
-def direct_to_queue(message: Message) -> tuple[str, Message]:
-    """The exchange and the message for what Notify publishes itself: RabbitMQ's default exchange,
-    which takes it to the queue of that name, and to which publishers may not write."""
-    channel, priority = message.routing_key.split(".")
-    return "", replace(message, routing_key=work_queue(channel, priority))
-
-
-def delay_queue(priority: str, seconds: int) -> str:
-    """The name of a delay queue, and of the fanout exchange that feeds it."""
-    return f"notify.delay.{priority}.{seconds}s"
-
-
 def build(
     pairs: Sequence[tuple[str, str]], retry_delays: Sequence[int], delivery_limit: int
 ) -> Topology:
-    """The topology for (channel, priority) pairs and delay queues."""
-    delays = [(p, seconds) for p in PRIORITIES for seconds in retry_delays]
+    """The topology with a work queue for each (channel, priority), and the delay queues."""
+    exchanges = [
+        Exchange(name=DEAD),
+        Exchange(name=EXCHANGE),
+        # A returning message whose queue is gone is archived. Otherwise it would stay at the
+        # head of its delay queue, and 32 such messages would stop that queue.
+        Exchange(name=RETURN_EXCHANGE, arguments={"alternate-exchange": DEAD}),
+    ]
+    queues = [Queue(name=DEAD, arguments={"x-queue-type": "quorum"})]
+    bindings = [Binding(exchange=DEAD, queue=DEAD, routing_key="#")]
+
+    queues += [Queue(name=work_queue(*pair), arguments=_lossless(DEAD)) for pair in pairs]
+    bindings += [
+        Binding(exchange=exchange, queue=work_queue(*pair), routing_key=".".join(pair))
+        for exchange in (EXCHANGE, RETURN_EXCHANGE)
+        for pair in pairs
+    ]
+
+    for priority in PRIORITIES:
+        for seconds in retry_delays:
+            name = delay_queue(priority, seconds)
+            arguments = _lossless(RETURN_EXCHANGE) | {"x-message-ttl": seconds * 1000}
+            exchanges.append(Exchange(name=name, type="fanout"))
+            queues.append(Queue(name=name, arguments=arguments))
+            bindings.append(Binding(exchange=name, queue=name, routing_key=""))
+
     return Topology(
-        exchanges=(*_EXCHANGES, *(Exchange(name=delay_queue(*d), type="fanout") for d in delays)),
-        queues=(
-            _DEAD_QUEUE,
-            *(_work_queue(*pair) for pair in pairs),
-            *(_waiting_queue(*d) for d in delays),
-        ),
-        bindings=_bindings(pairs, delays),
+        exchanges=tuple(exchanges),
+        queues=tuple(queues),
+        bindings=tuple(bindings),
         delivery_limit=delivery_limit,
     )
-
-
-_EXCHANGES: Final = (
-    Exchange(name=DEAD),
-    Exchange(name=EXCHANGE),
-    # A returning message whose queue is gone is archived; without this it would be kept at
-    # the head of its delay queue, and 32 of them would stop the delay queue for all.
-    Exchange(name=RETURN_EXCHANGE, arguments={"alternate-exchange": DEAD}),
-)
-_DEAD_QUEUE: Final = Queue(name=DEAD, arguments={"x-queue-type": "quorum"})
 
 
 def _lossless(dead_letter_exchange: str) -> dict[str, Any]:
@@ -132,24 +126,20 @@ def _lossless(dead_letter_exchange: str) -> dict[str, Any]:
     }
 
 
-def _work_queue(channel: str, priority: str) -> Queue:
-    return Queue(name=work_queue(channel, priority), arguments=_lossless(DEAD))
+def work_queue(channel: str, priority: str) -> str:
+    """The name of the queue that carries a channel's notifications of one priority."""
+    return f"notify.{channel}.{priority}"
 
 
-def _waiting_queue(priority: str, seconds: int) -> Queue:
-    arguments = _lossless(RETURN_EXCHANGE) | {"x-message-ttl": seconds * 1000}
-    return Queue(name=delay_queue(priority, seconds), arguments=arguments)
+def direct_to_queue(message: Message) -> tuple[str, Message]:
+    """Routes one of Notify's own messages to its work queue; returns exchange and message.
+
+    It uses RabbitMQ's default exchange, to which publishers may not write.
+    """
+    channel, priority = message.routing_key.split(".")
+    return "", replace(message, routing_key=work_queue(channel, priority))
 
 
-def _bindings(
-    pairs: Sequence[tuple[str, str]], delays: Sequence[tuple[str, int]]
-) -> tuple[Binding, ...]:
-    work = [
-        Binding(exchange=exchange, queue=work_queue(*pair), routing_key=".".join(pair))
-        for exchange in (EXCHANGE, RETURN_EXCHANGE)
-        for pair in pairs
-    ]
-    delay = [
-        Binding(exchange=delay_queue(*d), queue=delay_queue(*d), routing_key="") for d in delays
-    ]
-    return (Binding(exchange=DEAD, queue=DEAD, routing_key="#"), *work, *delay)
+def delay_queue(priority: str, seconds: int) -> str:
+    """The name of a delay queue, and of the fanout exchange that feeds it."""
+    return f"notify.delay.{priority}.{seconds}s"

@@ -1,4 +1,4 @@
-"""Whether a server is the one it claims to be, and the words for it where it is not."""
+"""TLS: the context that verifies servers, and the explanation when a certificate is rejected."""
 
 import ssl
 from typing import Final
@@ -10,7 +10,7 @@ _EXPIRED: Final = frozenset({9, 10})  # not yet valid, expired
 _WRONG_HOST: Final = frozenset({62, 64})  # another host name, another IP address
 # No issuer found (2, 20), self-signed (18, 19), issuer not verified (21), not trusted (27).
 _UNTRUSTED: Final = frozenset({2, 18, 19, 20, 21, 27})
-_WORDS: Final = {
+_MESSAGES: Final = {
     Reason.TLS_EXPIRED: "the certificate of {0} has expired, or is not valid yet",
     Reason.TLS_WRONG_HOST: "the certificate of {0} is for another name",
     Reason.TLS_UNTRUSTED: "nobody whom we trust has signed the certificate of {0}",
@@ -18,18 +18,18 @@ _WORDS: Final = {
 }
 
 
-# What Python 3.13 changed in ``ssl.create_default_context``: it refuses certificate authorities
-# that RFC 5280 would have written otherwise (no key usage, basic constraints that are not
-# critical), as many companies have them, and lets an intermediate one stand for its root.
+# Flags that ``ssl.create_default_context`` sets from Python 3.13. The first rejects many company
+# authorities that deviate from RFC 5280 (no key usage, basic constraints not critical). The second
+# accepts an intermediate authority in place of its root.
 SINCE_PYTHON_313: Final = (ssl.VERIFY_X509_STRICT, ssl.VERIFY_X509_PARTIAL_CHAIN)
 
 
 def verifying_context(certificates: str | None = None) -> ssl.SSLContext:
-    """Verifies servers and their names against these certificates (PEM) and no others.
+    """A context that verifies servers against ``certificates`` (PEM), or else this machine's.
 
-    Without any, against what this machine trusts. A name counts only where it is among the
-    alternative names, as in RFC 9525; an address only among those for addresses. Every context
-    of ours begins here, so that the same certificates count on every Python.
+    The host must be among the subject alternative names (RFC 9525), an IP address among those of
+    that type. All our contexts are made here, so that every Python version trusts the same
+    certificates.
     """
     context = ssl.create_default_context(cadata=certificates)
     for flag in SINCE_PYTHON_313:
@@ -39,7 +39,7 @@ def verifying_context(certificates: str | None = None) -> ssl.SSLContext:
 
 
 def tls_reason(error: BaseException) -> Reason:
-    """Why a TLS connection did not come about."""
+    """The reason for a failed TLS handshake."""
     code = error.verify_code if isinstance(error, ssl.SSLCertVerificationError) else 0
     return verification_reason(code)
 
@@ -53,9 +53,9 @@ def verification_reason(code: int) -> Reason:
     return Reason.TLS_UNTRUSTED if code in _UNTRUSTED else Reason.TLS_FAILED
 
 
-def certificate_problem(error: BaseException, place: str) -> str | None:
-    """Why the server at ``place`` was not trusted; None where ``error`` is something else."""
+def certificate_problem(error: BaseException, address: str) -> str | None:
+    """Explains why the certificate of ``address`` was rejected; None for any other error."""
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
         cause = cause.__cause__ or cause.__context__
-    return None if cause is None else _WORDS[tls_reason(cause)].format(place)
+    return None if cause is None else _MESSAGES[tls_reason(cause)].format(address)

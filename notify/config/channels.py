@@ -1,7 +1,4 @@
-"""``channels/*.toml``: queues, retries, limits and providers of each channel.
-
-The text below a key is what the reference says of it.
-"""
+"""``channels/*.toml``: queues, retries, limits and providers of each channel."""
 
 from collections.abc import Mapping
 from itertools import product
@@ -10,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
-from notify.config.limits import LONGEST_TURN, ThrottleSettings
+from notify.config.limits import MAX_RESERVATION_WAIT, ThrottleSettings
 from notify.config.profiles import shipped
 from notify.config.providers import ProfileProvider, Provider
 from notify.config.types import Duration, Number, Strict, Whole
@@ -21,7 +18,7 @@ from notify.core.recipients import RECIPIENT_CHECKS
 
 
 class QueueSettings(Strict):
-    """What a worker has for a channel and priority."""
+    """A worker's resources for one channel and priority."""
 
     concurrency: Whole = Field(default=8, ge=1, le=1000)
     """The most sends under way at once. A gateway that takes 0.2 s gets 40 a second from 8. What
@@ -38,7 +35,7 @@ class Queues(Strict):
 
     @property
     def bulk(self) -> QueueSettings:
-        """Is delivered by the worker for what is normal, with half as many threads besides."""
+        """The worker for ``normal`` also serves ``bulk``, with half as many additional threads."""
         half = max(1, self.normal.concurrency // 2)
         return self.normal.model_copy(update={"concurrency": half})
 
@@ -103,16 +100,15 @@ class SendSettings(Strict):
 
     @property
     def lease(self) -> float:
-        """How long a claim holds: a worker that died in the middle of a send is noticed then.
+        """Seconds for which a claim holds; a worker that died while sending is noticed then.
 
-        A send that overruns its deadline is given up a little later than the deadline: the owner
-        must be gone before its lease is.
+        A send is abandoned shortly after its deadline, and that must happen before the lease ends.
         """
         return self.deadline + min(max(self.deadline, 5.0), 30.0)
 
 
 def _merged(defaults: Any, values: Any) -> Any:
-    """With what the values do not say, table by table."""
+    """Fills in the defaults for missing keys, in nested tables too."""
     if not isinstance(defaults, Mapping) or not isinstance(values, Mapping):
         return values
     found = {key: _merged(defaults.get(key), value) for key, value in values.items()}
@@ -123,7 +119,7 @@ class ChannelSettings(Strict):
     """One channel: its queues, retries, limits and providers in order of preference."""
 
     DEFAULTS: ClassVar[Mapping[str, Any]] = {}
-    """Where this channel has others than those of the tables."""
+    """This channel's overrides of the defaults in the models above."""
 
     queues: Queues = Queues()
     retry: RetrySettings = RetrySettings()
@@ -137,34 +133,25 @@ class ChannelSettings(Strict):
         return _merged(cls.DEFAULTS, values)
 
     @model_validator(mode="after")
-    def _check_names(self) -> Self:
+    def _check(self) -> Self:
         names = [provider.name for provider in self.providers]
         if len(set(names)) < len(names):
             raise ValueError("two providers have the same name")
-        return self
 
-    @model_validator(mode="after")
-    def _check_weights(self) -> Self:
         weights = [provider.weight for provider in self.providers if provider.weight is not None]
         if weights and not any(weights):
             raise ValueError("providers: every weight is zero, so that none would be used")
-        return self
 
-    @model_validator(mode="after")
-    def _check_turns(self) -> Self:
-        """A message is held while it waits for its turn, and RabbitMQ sets that a limit."""
+        # A message stays unacknowledged while it waits for the rate limit; RabbitMQ limits that.
         for provider, priority in product(self.providers, PRIORITIES):
             rate = provider.limits.rate
             concurrency = getattr(self.queues, priority).concurrency
-            if rate is not None and concurrency / rate > LONGEST_TURN:
+            if rate is not None and concurrency / rate > MAX_RESERVATION_WAIT:
                 raise ValueError(
                     f"queues.{priority}.concurrency: {concurrency} messages at the rate of"
                     f" {provider.name} wait longer than ten minutes for their turn"
                 )
-        return self
 
-    @model_validator(mode="after")
-    def _check_retention(self) -> Self:
         horizon = max(self.retry.give_up_after.urgent, self.retry.give_up_after.normal)
         if self.send.retention < horizon + self.retry.cap:
             raise ValueError("send.retention must be longer than retry.give_up_after plus cap")
@@ -183,7 +170,7 @@ class ChannelSettings(Strict):
 
 
 def _known_region(region: str) -> str:
-    # The numbering plans are for those who publish; a worker sends to what it is given.
+    # Imported late, so that reading a configuration does not load ``idna``.
     from notify.recipients import is_region
 
     if not is_region(region):
@@ -195,7 +182,7 @@ Region = Annotated[str, AfterValidator(_known_region)]
 
 
 class TextSettings(Strict):
-    """What becomes of numbers and words; for channel sms only."""
+    """How phone numbers are read and texts are rewritten; for channel sms only."""
 
     default_region: Region | None = None
     """Where numbers without a country code are, such as DE; without it they need one."""
@@ -210,7 +197,7 @@ class SmsSettings(ChannelSettings):
     """The channel sms, which alone has numbers and segments."""
 
     DEFAULTS: ClassVar[Mapping[str, Any]] = {
-        # What is urgent, and the servers that it needs, come first.
+        # Leaves the processors to the urgent worker and to the servers that it needs.
         "queues": {"normal": {"nice": 10}},
         # A text that comes too late is worse than none: the archive says so instead.
         "retry": {"give_up_after": {"urgent": "15m", "normal": "4h"}},
@@ -221,7 +208,7 @@ class SmsSettings(ChannelSettings):
 
 
 def _usable_folder(path: Path) -> Path:
-    """Need not exist here: it may be on the hosts of the workers, and of publishers, only."""
+    """The folder need not exist on this host: only workers and publishers read it."""
     if not path.is_absolute() or path == Path(path.anchor):
         raise ValueError("must be the absolute path of a folder, and not of the root")
     if path.exists() and not path.is_dir():
@@ -247,9 +234,9 @@ class EmailSettings(ChannelSettings):
     """The channel email, which alone has attachments."""
 
     DEFAULTS: ClassVar[Mapping[str, Any]] = {
-        # What is urgent, and the servers that it needs, come first.
+        # Leaves the processors to the urgent worker and to the servers that it needs.
         "queues": {"normal": {"nice": 10}},
-        # Servers take their time, and mailboxes know a Message-ID.
+        # Mail servers are slow, and mailboxes recognise a repeated Message-ID.
         "send": {"deadline": "30s", "unknown": "resend", "max_bytes": 1_048_576},
     }
 
@@ -284,7 +271,7 @@ class WebhookSettings(ChannelSettings):
     """The channel webhook, which alone has endpoints that are given up."""
 
     DEFAULTS: ClassVar[Mapping[str, Any]] = {
-        # More threads: some of many receivers always keep theirs waiting.
+        # More threads, because among many receivers some are always slow.
         "queues": {"urgent": {"concurrency": 32}, "normal": {"concurrency": 32, "nice": 10}},
         # A receiver recognises the same webhook-id.
         "send": {"deadline": "15s", "unknown": "resend"},

@@ -1,4 +1,4 @@
-"""The key that signs mails (DKIM), looked at when it is read."""
+"""DKIM settings. The private key is parsed and checked when the configuration is loaded."""
 
 import re
 from base64 import b64decode, b64encode
@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field, SecretStr
 from notify.config.types import SecretFile, Strict
 
 # RFC 8301 has verifiers ignore shorter ones.
-_LEAST_BITS: Final = 1024
+_MIN_BITS: Final = 1024
 _PEM: Final = re.compile(
     r"-----BEGIN (RSA PRIVATE KEY|PRIVATE KEY)-----\s+([A-Za-z0-9+/=\s]+?)-----END \1-----"
 )
@@ -24,7 +24,7 @@ _UNUSABLE: Final = (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SigningKey:
-    """What the signer takes: for RSA a PEM text (PKCS#1), for Ed25519 the seed in base64."""
+    """A key in the signer's format: PEM (PKCS#1) for RSA, the seed in base64 for Ed25519."""
 
     algorithm: Literal["rsa-sha256", "ed25519-sha256"]
     text: str = field(repr=False)
@@ -34,13 +34,13 @@ def read_key(text: str) -> SigningKey:
     """The key in the text of a file. Raises ``ValueError`` without quoting it."""
     if _SEED.fullmatch(text.strip()):
         return SigningKey(algorithm="ed25519-sha256", text=text.strip())
-    # It brings a DNS client and a crypto library, which only those need who sign.
+    # Imported late: it loads a DNS client and a crypto library, which only signing needs.
     from dkim.asn1 import INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE, asn1_parse
 
-    found = _PEM.search(text)
+    block = _PEM.search(text)
     try:
-        der = b64decode("".join(found[2].split()), validate=True) if found else b""
-        if found and not found[1].startswith("RSA"):
+        der = b64decode("".join(block[2].split()), validate=True) if block else b""
+        if block and not block[1].startswith("RSA"):
             # RFC 5958: version, algorithm, key.
             pkcs8 = [(INTEGER,), (SEQUENCE, [(OBJECT_IDENTIFIER,)]), (OCTET_STRING,)]
             [[_, [algorithm], der]] = asn1_parse([(SEQUENCE, pkcs8)], der)
@@ -55,26 +55,26 @@ def read_key(text: str) -> SigningKey:
             raise ValueError
     except Exception:
         raise ValueError(_UNUSABLE) from None
-    if modulus.bit_length() < _LEAST_BITS:
-        raise ValueError(f"an RSA key must have at least {_LEAST_BITS} bits")
+    if modulus.bit_length() < _MIN_BITS:
+        raise ValueError(f"an RSA key must have at least {_MIN_BITS} bits")
     name, content = "RSA PRIVATE KEY", b64encode(der).decode()
     pem = f"-----BEGIN {name}-----\n{content}\n-----END {name}-----\n"
     return SigningKey(algorithm="rsa-sha256", text=pem)
 
 
-def _usable(secret: SecretStr) -> SecretStr:
+def _check_key(secret: SecretStr) -> SecretStr:
     read_key(secret.get_secret_value())
     return secret
 
 
 _LABEL: Final = r"[A-Za-z0-9](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9])?"
-KeyFile = Annotated[SecretFile, AfterValidator(_usable)]
+KeyFile = Annotated[SecretFile, AfterValidator(_check_key)]
 Selector = Annotated[str, Field(pattern=rf"^{_LABEL}(?:\.{_LABEL})*$", max_length=253)]
 Domain = Annotated[str, Field(pattern=rf"^{_LABEL}(?:\.{_LABEL})+$", max_length=253)]
 
 
 class DkimSettings(Strict):
-    """Whose signature, and with which key: its public half stands below the domain."""
+    """The domain that signs mails, and its key."""
 
     domain: Domain
     """The domain that signs."""

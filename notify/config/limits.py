@@ -1,4 +1,4 @@
-"""What a provider's account allows, and when it counts as down."""
+"""Settings of rate limits, daily caps, circuit breakers and throttles for recipients."""
 
 import math
 import re
@@ -9,10 +9,10 @@ from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from notify.config.types import Duration, Number, Strict, Whole
 from notify.config.zonenames import zone
 
-_PER: dict[str, float] = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+_SECONDS: dict[str, float] = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*/\s*([smhd])")
 # A thread holds a message while it waits for its turn; RabbitMQ takes it back after 30 minutes.
-LONGEST_TURN = 600.0
+MAX_RESERVATION_WAIT = 600.0
 
 
 def parse_rate(value: Any) -> float:
@@ -20,7 +20,7 @@ def parse_rate(value: Any) -> float:
     match = _RATE.fullmatch(value.strip()) if isinstance(value, str) else None
     if match is None:
         raise ValueError('must be a rate such as "50/s", "20/m" or "1000/h"')
-    rate = float(match[1]) / _PER[match[2]]
+    rate = float(match[1]) / _SECONDS[match[2]]
     if not 1 / 600 <= rate <= 100_000:
         raise ValueError("must be between 6/h and 100000/s")
     return rate
@@ -66,9 +66,9 @@ class LimitSettings(Strict):
                 )
         return self
 
-    def for_normal(self, whole: int) -> int:
+    def for_normal(self, cap: int) -> int:
         """What normal notifications may use of a cap; the rest is kept for urgent ones."""
-        return math.floor(whole * (1 - self.urgent_share) + 1e-9)
+        return math.floor(cap * (1 - self.urgent_share) + 1e-9)
 
     @property
     def any(self) -> bool:
@@ -99,7 +99,7 @@ class BreakerSettings(Strict):
 
 
 class Window(Strict):
-    """At most so many messages in any stretch of that length."""
+    """A sliding window: at most ``messages`` in any ``per`` seconds."""
 
     messages: Whole = Field(ge=1, le=10_000)
     """How many messages."""

@@ -1,6 +1,6 @@
-"""Reads the configuration directory; reports every error at once, with file and key.
+"""Reads the configuration directory, and reports all errors at once, with file and key.
 
-What is wrong with ``notify.toml`` concerns everybody; with a channel's file, that channel.
+An error in ``notify.toml`` stops every process; one in a channel's file disables that channel only.
 """
 
 import os
@@ -15,7 +15,7 @@ from pydantic import ValidationError
 
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
 from notify.config.profiles import Profile, shipped_names
-from notify.config.providers import PROVIDER_TYPES, AnyProvider, ProfileProvider
+from notify.config.providers import PROVIDER_TYPES, ProfileProvider
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
 from notify.config.types import Strict, describe_error, root_causes
@@ -67,7 +67,7 @@ def settings_directory(
 
 
 def state_directory(settings: Settings) -> Path:
-    """Where this host keeps what is its own: beside an archive in SQLite, or where systemd says."""
+    """The directory for this host's state: that of a SQLite archive, or else systemd's."""
     kind, _, path = settings.archive.url.partition(":///")
     if kind == "sqlite":
         return Path(path.partition("?")[0]).parent
@@ -76,28 +76,30 @@ def state_directory(settings: Settings) -> Path:
 
 
 class _Loader:
+    """Reads one configuration directory, and collects the problems of each file."""
+
     def __init__(self, root: Path, environ: Mapping[str, str]) -> None:
         self.root = root
         self.environ = environ
         self.problems = defaultdict[Path, list[str]](list)
         self.unset: set[str] = set()
-        # None for those that are not valid, which has been said of their files.
+        # An invalid profile is None; its problems are listed under its own file.
         self.profiles: dict[str, Profile | None] = {}
 
     def load(self) -> Settings:
         if not self.root.is_dir():
             raise ConfigError([f"{self.root}: there is no such directory"])
         main, folder = self.root / "notify.toml", self.root / "channels"
-        settings = self._validate(Settings, self._with_twins(self._read(main) or {}), main)
-        self.profiles = dict(self._own_profiles())
+        settings = self._validate(Settings, self._with_environment(self._read(main) or {}), main)
+        self.profiles = dict(self._read_profiles())
         channels: dict[str, ChannelSettings] = {}
         for path in sorted(folder.glob("*.toml")):
             if path.stem not in CHANNELS:
-                self._problem(path, f"unknown channel; known: {', '.join(CHANNELS)}")
-            elif channel := self._channel(path, settings or Settings()):
+                self._add_problem(path, f"unknown channel; known: {', '.join(CHANNELS)}")
+            elif channel := self._read_channel(path, settings or Settings()):
                 channels[path.stem] = channel
         if not channels and not self.problems:
-            self._problem(folder, "no channel is configured")
+            self._add_problem(folder, "no channel is configured")
         if settings is None or main in self.problems or folder in self.problems:
             raise ConfigError([line for found in self.problems.values() for line in found])
         problems = {
@@ -107,20 +109,20 @@ class _Loader:
         settings = settings.model_copy(update={"channels": channels})
         return with_passwords(settings.read_from(self.root, problems))
 
-    def _own_profiles(self) -> Iterator[tuple[str, Profile | None]]:
+    def _read_profiles(self) -> Iterator[tuple[str, Profile | None]]:
         for path in sorted((self.root / "providers").glob("*.toml")):
             if path.stem in shipped_names():
-                self._problem(path, "a profile of this name is shipped; take another")
+                self._add_problem(path, "a profile of this name is shipped; take another")
                 continue
             values = self._read(path)
             if values is not None and "name" in values:
-                self._problem(path, "name: unknown key; the name is that of the file")
+                self._add_problem(path, "name: unknown key; the name is that of the file")
                 values = None
             named = None if values is None else {**values, "name": path.stem}
             yield path.stem, None if named is None else self._validate(Profile, named, path)
 
-    def _channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
-        """None where something is wrong with it, or does not go together with the others."""
+    def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
+        """Reads a channel's file; None if it is invalid or conflicts with other files."""
         values = self._read(path)
         channel = None if values is None else self._validate(MODELS[path.stem], values, path)
         if channel is None:
@@ -129,39 +131,44 @@ class _Loader:
         keep = settings.archive.keep
         if keep is not None and keep < channel.send.retention:
             problem = "must not be longer than archive.keep: until then a letter can be replayed"
-            self._problem(path, f"send.retention: {problem}")
-        told = channel.endpoints.report_channel if isinstance(channel, WebhookSettings) else None
-        if told is not None and not path.with_name(f"{told}.toml").exists():
-            self._problem(path, f"endpoints.report_channel: channel {told} is not configured")
+            self._add_problem(path, f"send.retention: {problem}")
+        report = channel.endpoints.report_channel if isinstance(channel, WebhookSettings) else None
+        if report is not None and not path.with_name(f"{report}.toml").exists():
+            self._add_problem(path, f"endpoints.report_channel: channel {report} is not configured")
         return None if path in self.problems else channel
 
     def _check_providers(self, path: Path, channel: ChannelSettings) -> None:
         kinds = PROVIDER_TYPES[path.stem]
+        # A text that may have arrived is sent again only if the gateway recognises the repeat.
+        resends_texts = path.stem == "sms" and channel.send.unknown == "resend"
         for number, provider in enumerate(channel.providers):
             if provider.type not in kinds:
                 names = " or ".join(map(repr, kinds))
-                self._problem(path, f"providers.{number}.type: channel {path.stem} takes {names}")
+                self._add_problem(
+                    path, f"providers.{number}.type: channel {path.stem} takes {names}"
+                )
             elif (
                 isinstance(provider, ProfileProvider) and path.stem not in provider.profile.channels
             ):
                 names = ", ".join(provider.profile.channels)
-                self._problem(path, f"providers.{number}.profile: is for channel {names}")
-            elif _sends_twice(path.stem, channel, provider):
+                self._add_problem(path, f"providers.{number}.profile: is for channel {names}")
+            elif resends_texts and not getattr(provider, "takes_idempotency_key", False):
                 problem = f"resend needs a provider with takes_idempotency_key, not {provider.name}"
-                self._problem(path, f"send.unknown: {problem}")
+                self._add_problem(path, f"send.unknown: {problem}")
 
     def _read(self, path: Path) -> dict[str, Any] | None:
         try:
             values = tomllib.loads(path.read_text(encoding="utf-8"))
         except OSError as error:
-            self._problem(path, f"cannot be read: {error.strerror}")
+            self._add_problem(path, f"cannot be read: {error.strerror}")
         except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-            self._problem(path, f"is not valid TOML: {error}")
+            self._add_problem(path, f"is not valid TOML: {error}")
         else:
             return {key: self._expand(value, path, key) for key, value in values.items()}
         return None
 
     def _expand(self, value: Any, path: Path, key: str) -> Any:
+        """Resolves file names and ``${NAME}`` in all texts within ``value``."""
         if isinstance(value, dict):
             return {k: self._expand(v, path, f"{key}.{k}") for k, v in value.items()}
         if isinstance(value, list):
@@ -178,12 +185,12 @@ class _Loader:
                 found = default
             if found is None:
                 self.unset.add(f"{path}: {key}")
-                self._problem(path, f"{key}: environment variable {name} is not set")
+                self._add_problem(path, f"{key}: environment variable {name} is not set")
             return found or ""
 
         return _VARIABLE.sub(replace, value)
 
-    def _with_twins(self, values: dict[str, Any]) -> dict[str, Any]:
+    def _with_environment(self, values: dict[str, Any]) -> dict[str, Any]:
         for name, (section, key) in ENVIRONMENT_KEYS.items():
             text = self.environ.get(name)
             if text and isinstance(values.setdefault(section, {}), dict):
@@ -192,33 +199,27 @@ class _Loader:
 
     def _validate(self, model: type[_Model], values: dict[str, Any], path: Path) -> _Model | None:
         if model is Settings and "channels" in values:
-            self._problem(path, f"channels: belongs in {path.parent}/channels/NAME.toml")
+            self._add_problem(path, f"channels: belongs in {path.parent}/channels/NAME.toml")
             return None
         try:
             return model.model_validate(values, context={"profiles": self.profiles})
         except ValidationError as error:
             for item in root_causes(error.errors()):
-                place = list(item["loc"])
-                if place[:1] == ["providers"] and len(place) > 2:
-                    # The tag of a provider's type is no key of the file.
-                    del place[2]
-                key = ".".join(map(str, place))
-                twin = next(
+                location = list(item["loc"])
+                if location[:1] == ["providers"] and len(location) > 2:
+                    # pydantic inserts the provider's type here, which is no key in the file.
+                    del location[2]
+                key = ".".join(map(str, location))
+                variable = next(
                     (n for n, at in ENVIRONMENT_KEYS.items() if key.startswith(".".join(at))), ""
                 )
-                if self.environ.get(twin):
-                    self.problems[path].append(f"{twin}: {describe_error(item)}")
+                if self.environ.get(variable):
+                    self.problems[path].append(f"{variable}: {describe_error(item)}")
                 elif f"{path}: {key}" not in self.unset:
-                    self._problem(
+                    self._add_problem(
                         path, f"{key}: {describe_error(item)}" if key else describe_error(item)
                     )
             return None
 
-    def _problem(self, path: Path, problem: str) -> None:
+    def _add_problem(self, path: Path, problem: str) -> None:
         self.problems[path].append(f"{path}: {problem}")
-
-
-def _sends_twice(channel: str, settings: ChannelSettings, provider: AnyProvider) -> bool:
-    """A text that may have arrived is sent again only where the gateway can tell."""
-    resends = channel == "sms" and settings.send.unknown == "resend"
-    return resends and not getattr(provider, "takes_idempotency_key", False)

@@ -2,13 +2,13 @@
 
 import re
 import tomllib
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from datetime import date, time
 from functools import cache
 from importlib.resources import files
 from math import isfinite
 from typing import Annotated, Any, Literal, Self
-from urllib.parse import parse_qsl, unquote, urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
 from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
@@ -16,20 +16,20 @@ from notify.config.types import Duration, Strict, Whole
 from notify.core.outcomes import Reason
 
 PLACEHOLDER = re.compile(r"\{([a-z_]+(?:\.[a-z][a-z0-9_]*)?)\}")
-# What stands for a part of the notification, or for the time.
+# Placeholders for parts of the notification, and for the time.
 PLACEHOLDERS = frozenset(
     {"id", "recipient", "digits", "subject", "body", "html", "text", "message", "data"}
     | {"priority", "encoding", "timestamp", "timestamp_ms", "validity", "validity_ms"}
 )
 # A value in the query of the URL that is the recipient, as in {recipient.chat_id}.
 OF_RECIPIENT = "recipient."
-# What stands for the token, where a profile says how to get one.
+# The placeholder for the access token, in profiles that fetch one.
 TOKEN = "token"
 _WITH_PLACEHOLDERS = {"url", "headers", "basic", "bearer", "query", "content", "form", "plain"}
 _START = re.compile(r"https?://[^/?#{}]+|\{(?:recipient|value\.[a-z0-9_]+|secret\.[a-z0-9_]+)\}")
 _FOLDER = files("notify").joinpath("providers", "profiles")
 
-# What an answer can mean; the first reason is the one unless another is named.
+# The reasons that each outcome allows; the first is the default.
 REASONS: dict[str, tuple[Reason, ...]] = {
     "sent": (),
     "temporary": (
@@ -48,12 +48,13 @@ REASONS: dict[str, tuple[Reason, ...]] = {
 }
 
 Signer = Literal["aliyun", "dingtalk", "feishu", "standard-webhooks", "tencent"]
-# Those whose signature names the key that it was made with: the value ``key_id``.
+# These signers put the key's name into the signature, and so need the value ``key_id``.
 _NAMES_ITS_KEY = ("aliyun", "tencent")
 Action = Literal["suppress", "slow_down", "check_clock", "refresh_token"]
 Named = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,31}$")]
 HeaderName = Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")]
 Page = Annotated[str, Field(pattern=r"^https://[^\s]+$")]
+Host = Annotated[str, Field(pattern=r"^(?:\*\.)?[a-z0-9]([a-z0-9.:-]*[a-z0-9])?$")]
 Status = Annotated[Whole, Field(ge=200, le=599)]
 
 
@@ -72,13 +73,10 @@ Scalar = Annotated[bool | int | float | str, BeforeValidator(_scalar)]
 Paths = Annotated[tuple[Annotated[str, Field(min_length=1)], ...], BeforeValidator(_listed)]
 
 
-Host = Annotated[str, Field(pattern=r"^(?:\*\.)?[a-z0-9]([a-z0-9.:-]*[a-z0-9])?$")]
-
-
 class Match(Strict):
-    """URLs of one host, or of those below ``*.domain``; path and query values by their start.
+    """A pattern for recipient URLs: a host or ``*.domain``, and prefixes of path and query.
 
-    Who is matched may get a token of ours, and so it is https unless ``scheme`` says otherwise.
+    The scheme defaults to https, because a matching URL may be sent one of our tokens.
     """
 
     host: Host
@@ -92,32 +90,26 @@ class Match(Strict):
 
     def holds(self, url: str) -> bool:
         parts = urlsplit(url)
-        host = (parts.hostname or "").rstrip(".")
-        if parts.scheme != self.scheme or _leads_elsewhere(parts.netloc, parts.path):
+        if parts.scheme != self.scheme:
             return False
-        suffix = self.host.removeprefix("*")
+        # An HTTP client ends the host at a backslash and resolves dots in the path, so such a
+        # URL leads elsewhere than it seems to.
+        segments = map(unquote, parts.path.split("/"))
+        if "\\" in parts.netloc or any(segment in (".", "..") for segment in segments):
+            return False
+        host, suffix = (parts.hostname or "").rstrip("."), self.host.removeprefix("*")
         if not (host.endswith(suffix) if suffix != self.host else host == self.host):
             return False
-        given = parse_qsl(parts.query, keep_blank_values=True)
+        # Every value of a repeated name must match: servers differ in which one they use.
+        query = parse_qs(parts.query, keep_blank_values=True)
         return (parts.path or "/").startswith(self.path) and all(
-            _all_start(start, [value for key, value in given if key == name])
-            for name, start in self.query.items()
+            name in query and all(value.startswith(prefix) for value in query[name])
+            for name, prefix in self.query.items()
         )
 
 
-def _leads_elsewhere(netloc: str, path: str) -> bool:
-    """Whether host or path are others than they look: whoever sends a request resolves dots,
-    and ends the host at a backslash."""
-    return "\\" in netloc or any(unquote(step) in (".", "..") for step in path.split("/"))
-
-
-def _all_start(start: str, values: Sequence[str]) -> bool:
-    """Servers differ in which of several values of one name counts."""
-    return bool(values) and all(value.startswith(start) for value in values)
-
-
 class ValueSpec(Strict):
-    """Something public that the configuration of a provider gives, such as a sender."""
+    """Declares a public value that a provider's configuration supplies, such as a sender."""
 
     about: str
     default: str | None = None
@@ -125,14 +117,14 @@ class ValueSpec(Strict):
 
 
 class SecretSpec(Strict):
-    """Something that the configuration gives as a file, such as a token."""
+    """Declares a secret that a provider's configuration supplies as a file, such as a token."""
 
     about: str
     optional: bool = False
 
 
 class RequestSpec(Strict):
-    """What is sent. Placeholders stand in every text, and are encoded for their place."""
+    """The HTTP request. Any text may hold placeholders, which are encoded for their context."""
 
     method: Literal["GET", "POST", "PUT"] = "POST"
     url: str
@@ -140,14 +132,14 @@ class RequestSpec(Strict):
     # User name and password.
     basic: tuple[str, str] | None = None
     bearer: str | None = None
-    # What is no text is sent as JSON.
+    # Values other than text are sent as JSON.
     query: dict[str, Any] = Field(default_factory=dict)
     content: Any = Field(default=None, alias="json")
     form: dict[str, Any] | None = None
     plain: str | None = None
-    # A notification with data has that as its JSON body, as it is.
+    # Send the notification's ``data``, if it has any, unchanged as the JSON body.
     data_as_is: bool = False
-    # The least and the most that {validity} asks for: the seconds until the notification expires.
+    # The bounds of {validity}, the seconds until the notification expires.
     min_validity: Duration = Field(default=1.0, ge=1.0, le=3600.0)
     max_validity: Duration = Field(default=36_000.0, ge=1.0, le=7 * 86400.0)
     signer: Signer | None = None
@@ -171,7 +163,7 @@ class RequestSpec(Strict):
 
 
 class TokenSpec(Strict):
-    """Where a token comes from that ``{token}`` stands for, and how that answer is read."""
+    """The request that fetches the value of ``{token}``, and how its response is read."""
 
     method: Literal["GET", "POST", "PUT"] = "POST"
     url: str
@@ -181,7 +173,7 @@ class TokenSpec(Strict):
     # Paths into the JSON of the answer: the token, and the seconds for which it is good.
     field: str = Field(default="access_token", min_length=1)
     expires_field: str | None = Field(default="expires_in", min_length=1)
-    # Where the answer does not say that.
+    # Used if the response has no expiry.
     lifetime: Duration = Field(default=3600.0, ge=1.0)
     code: Paths = ()
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)
@@ -200,7 +192,7 @@ class TokenSpec(Strict):
 
 
 def _texts(key: str, value: Any) -> Iterator[tuple[str, str]]:
-    """Names within tables are texts too. Raises ``ValueError`` for what JSON has not."""
+    """Yields all nested texts and table keys. Raises ``ValueError`` for values that JSON lacks."""
     if isinstance(value, str):
         yield key, value
     elif isinstance(value, dict | list | tuple):
@@ -214,7 +206,7 @@ def _texts(key: str, value: Any) -> Iterator[tuple[str, str]]:
 
 
 class TextSpec(Strict):
-    """How long ``{text}`` may be, and what must not stand in it as it is."""
+    """The length limits of ``{text}``, and the characters that must be escaped in it."""
 
     max_bytes: Whole | None = Field(default=None, ge=1)
     max_characters: Whole | None = Field(default=None, ge=1)
@@ -233,7 +225,7 @@ class TextSpec(Strict):
 
 
 class OutcomeRule(Strict):
-    """What an answer means for the delivery."""
+    """The outcome that a response stands for."""
 
     outcome: Literal["sent", "temporary", "permanent", "unknown"]
     """"sent", "temporary", "permanent" or "unknown"."""
@@ -249,7 +241,7 @@ class OutcomeRule(Strict):
 
 
 class CodeRule(OutcomeRule):
-    """One code of the provider. All conditions that are set must hold."""
+    """The outcome for one of the provider's codes. All conditions that are set must hold."""
 
     code: Scalar | None = None
     """The provider's code."""
@@ -279,10 +271,10 @@ class CodeRule(OutcomeRule):
 
 
 class ResponseSpec(Strict):
-    """How an answer is read: where the id and the code are, and what the codes mean.
+    """How a response is read: where its id and code are, and what the codes mean.
 
-    With ``success`` a 2xx is one only if its code is among those; without it a 2xx is one
-    unless it has a code.
+    With ``success``, a 2xx is a success only if its code is listed there. Without it, a 2xx is a
+    success unless it has a code.
     """
 
     format: Literal["json", "text"] = "json"
@@ -305,7 +297,7 @@ class ResponseSpec(Strict):
     """What the provider's codes mean."""
 
     def after(self, own: "ResponseSpec") -> "ResponseSpec":
-        """With what ``own`` sets instead, and its codes before these."""
+        """A copy in which the keys set in ``own`` win, and the codes of ``own`` come first."""
         changed = {name: getattr(own, name) for name in own.model_fields_set}
         return self.model_copy(update={**changed, "codes": (*own.codes, *self.codes)})
 
@@ -318,7 +310,7 @@ class Profile(Strict):
     source: Page
     channels: tuple[Literal["sms", "email", "webhook"], ...] = Field(min_length=1)
     takes_idempotency_key: bool = False
-    # Which recipients are its own, where the channel has several kinds of URLs.
+    # The recipient URLs that this profile handles, if a channel has several kinds.
     match: tuple[Match, ...] = ()
     values: dict[Named, ValueSpec] = Field(default_factory=dict)
     secrets: dict[Named, SecretSpec] = Field(default_factory=dict)
@@ -338,7 +330,7 @@ class Profile(Strict):
         return normal | priorities
 
     @model_validator(mode="after")
-    def _check_placeholders(self) -> Self:
+    def _check(self) -> Self:
         given = {
             *(f"value.{name}" for name in self.values),
             *(f"secret.{name}" for name in self.secrets),
@@ -347,19 +339,13 @@ class Profile(Strict):
             _require_known(self.token.texts(), given)
         own = () if self.token is None else (TOKEN,)
         _require_known(self.request.texts(), {*PLACEHOLDERS, *given, *own}, OF_RECIPIENT)
-        return self
 
-    @model_validator(mode="after")
-    def _check_token(self) -> Self:
         if self.token is not None and TOKEN not in self.placeholders():
             raise ValueError("token: nothing in the request has {token}")
         for number, code in enumerate(self.answers.codes):
             if code.action == "refresh_token" and self.token is None:
                 raise ValueError(f"answers.codes.{number}: refresh_token needs token")
-        return self
 
-    @model_validator(mode="after")
-    def _check_signer(self) -> Self:
         signer = self.request.signer
         if signer is not None and "secret" not in self.secrets:
             raise ValueError(f"request.signer: {signer} needs secrets.secret")
@@ -368,7 +354,7 @@ class Profile(Strict):
         return self
 
     def placeholders(self) -> frozenset[str]:
-        """The names of all that stand in the request."""
+        """The names of the placeholders that the request uses."""
         texts = (text for _, text in self.request.texts())
         return frozenset(name for text in texts for name in PLACEHOLDER.findall(text))
 
@@ -399,7 +385,7 @@ def shipped(name: str) -> Profile:
 
 
 def profile_named(value: Any, info: ValidationInfo) -> Profile:
-    """The profile of a name; the context of the validation has those of the configuration."""
+    """Looks up a profile: among the site's own in the validation context, then the shipped ones."""
     if isinstance(value, Profile):
         return value
     if not isinstance(value, str):

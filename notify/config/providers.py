@@ -1,4 +1,4 @@
-"""Providers: accounts of ours, as the ``[[providers]]`` of a channel describe them."""
+"""The ``[[providers]]`` of a channel, and which of them may take a given recipient."""
 
 import inspect
 import re
@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal, Protocol, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Literal, Self, TypeVar
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
@@ -36,7 +36,6 @@ ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
 
 
 GROUP = "notify.providers"
-Made = Callable[..., Any]
 
 
 class AnyProvider(Strict):
@@ -59,18 +58,20 @@ class AnyProvider(Strict):
 
     @property
     def matches(self) -> Sequence[Match]:
-        """Which recipients it is for; all, where there are none."""
+        """The patterns of the recipients that it takes. Without patterns it takes all."""
         return ()
 
     @property
     def to_recipient(self) -> bool:
-        """Whether requests go to a URL that whoever publishes gives, and not to an account of
-        ours: it must be checked, and its trouble is its own."""
+        """Whether requests go to a URL that the publisher chose, and not to an account of ours.
+
+        Such a URL must be checked, and its failures say nothing about other recipients.
+        """
         return False
 
 
 class ProfileProvider(AnyProvider):
-    """What is spoken to over HTTP, as a profile says."""
+    """A provider that is called over HTTP, as its profile describes."""
 
     type: Literal["profile"]
     """"profile", "smtp" or "python"."""
@@ -106,8 +107,10 @@ class ProfileProvider(AnyProvider):
     @model_validator(mode="before")
     @classmethod
     def _take_defaults_of_profile(cls, values: Any, info: ValidationInfo) -> Any:
-        """Recipients that are servers or robots of their own say nothing about one another, and
-        so there is no breaker for all of them."""
+        """Fills in the defaults that depend on the profile.
+
+        The breaker is off if requests go to the recipients' own servers, which fail independently.
+        """
         if not isinstance(values, dict):
             return values
         try:
@@ -142,7 +145,7 @@ class ProfileProvider(AnyProvider):
         for key in ("allow", "ports", "schemes"):
             if key in self.model_fields_set and not self.to_recipient:
                 raise ValueError(f"{key}: is about URLs of recipients, and this one has its own")
-        # A secret that only makes a signature does not leave.
+        # A secret that is only used for signing is not sent.
         sent = {TOKEN, *(f"secret.{name.removesuffix('_file')}" for name in self.secrets)}
         if self.to_recipient and not self.matches and sent & self.profile.placeholders():
             raise ValueError("match: is required, or a secret would be sent to any recipient")
@@ -150,7 +153,7 @@ class ProfileProvider(AnyProvider):
 
     @model_validator(mode="after")
     def _check_urls(self) -> Self:
-        """Not those in secrets: who may not have them reads this, too, with another text there."""
+        """Skips URLs in secrets: a process that may not read a secret gets a dummy text for it."""
         token = self.profile.token
         for url in (self.profile.request.url, token.url if token else ""):
             start = PLACEHOLDER.match(url)
@@ -176,12 +179,12 @@ class ProfileProvider(AnyProvider):
 
     @property
     def all_answers(self) -> ResponseSpec:
-        """How answers are read: as the profile says, after what is said here."""
+        """The profile's rules for responses, with this provider's overrides."""
         return self.profile.answers.after(self.answers)
 
     @property
     def given(self) -> dict[str, str]:
-        """What the placeholders of values and secrets stand for. Not to be shown."""
+        """The values of the placeholders ``value.*`` and ``secret.*``. Must never be shown."""
         defaults = {n: v.default for n, v in self.profile.values.items() if v.default is not None}
         values = {f"value.{name}": text for name, text in {**defaults, **self.values}.items()}
         secrets = {
@@ -192,7 +195,7 @@ class ProfileProvider(AnyProvider):
 
 
 def _require(key: str, given: Mapping[str, Any], known: Mapping[str, bool]) -> None:
-    """``known`` says of each name whether it may be missing."""
+    """Refuses unknown and missing names. ``known`` maps each name to whether it is optional."""
     for name in sorted(given.keys() - known.keys()):
         names = ", ".join(sorted(known)) or "none"
         raise ValueError(f"{key}.{name}: unknown key; the profile has {names}")
@@ -273,20 +276,48 @@ class SmtpProvider(AnyProvider):
     """Signs every mail."""
 
     @model_validator(mode="after")
-    def _check_login(self) -> Self:
+    def _check(self) -> Self:
         if self.password_file is not None and self.oauth2 is not None:
             raise ValueError("password_file and oauth2 exclude each other")
         if (self.username is None) != (self.password_file is None and self.oauth2 is None):
             raise ValueError("username and password_file go together, or username and oauth2")
         if self.username is not None and self.security == "none" and not is_loopback(self.host):
             raise ValueError("username needs security starttls or tls, or a server on this machine")
-        return self
-
-    @model_validator(mode="after")
-    def _check_trust(self) -> Self:
         if self.ca_file is not None and self.security == "none":
             raise ValueError("ca_file needs security starttls or tls")
         return self
+
+
+def load_class(name: str) -> Callable[..., Any]:
+    """Imports a provider's class and checks its signatures. Raises ``ValueError``."""
+    module, colon, attribute = name.partition(":")
+    registered = [] if colon else list(entry_points(group=GROUP, name=name))
+    if not colon and len(registered) != 1:
+        raise ValueError(
+            f"{'two packages have an' if registered else 'no package has an'} entry point {name}"
+            f" in {GROUP}; a class is written package.module:Class"
+        )
+    try:
+        found = getattr(import_module(module), attribute) if colon else registered[0].load()
+    except Exception as error:
+        if colon and isinstance(error, AttributeError):
+            raise ValueError(f"module {module} has no {attribute}") from None
+        raise ValueError(f"cannot be imported: {type(error).__name__}") from None
+    if not inspect.isclass(found):
+        raise ValueError("is not a class")
+    _check_call(found, "must take name, values and secrets", "name", {}, {})
+    send = getattr(found, "send", None)
+    if not callable(send):
+        raise ValueError("has no method send(notification, *, deadline)")
+    _check_call(send, "send must take a notification and deadline=", None, None, deadline=1.0)
+    return found
+
+
+def _check_call(target: Callable[..., Any], problem: str, *args: Any, **options: Any) -> None:
+    try:
+        inspect.signature(target).bind(*args, **options)
+    except (TypeError, ValueError):
+        raise ValueError(problem) from None
 
 
 def _loadable(name: str) -> str:
@@ -295,7 +326,7 @@ def _loadable(name: str) -> str:
 
 
 class PythonProvider(AnyProvider):
-    """A class of somebody else: an entry point of ``notify.providers``, or ``package:Class``."""
+    """A third-party class: an entry point of ``notify.providers``, or ``package:Class``."""
 
     type: Literal["python"]
     """"profile", "smtp" or "python"."""
@@ -325,72 +356,22 @@ PROVIDER_TYPES = {
 }
 
 
-class Matching(Protocol):
-    """The settings of a provider."""
-
-    @property
-    def matches(self) -> Sequence[Match]: ...
+_Settings = TypeVar("_Settings", bound=AnyProvider)
 
 
-_Settings = TypeVar("_Settings", bound=Matching)
-
-
-def accepts(settings: Matching, notification: Notification) -> bool:
+def accepts(settings: AnyProvider, notification: Notification) -> bool:
     """Whether a provider can be given this notification at all."""
     matches = settings.matches
     return not matches or any(match.holds(notification.recipient) for match in matches)
 
 
 def candidates(providers: Sequence[_Settings], notification: Notification) -> list[_Settings]:
-    """Who may have it: those whose match holds; where there are none, those without one.
+    """The providers that match the recipient; if none does, those without patterns.
 
-    A robot that fails is not followed by the provider for all other URLs, which would post
-    something to the robot that it does not understand. The null recipient is anybody's.
+    A chat robot's provider must not fail over to the generic one, which would post something that
+    the robot does not understand. A heartbeat's recipient matches every provider.
     """
     if notification.recipient in NULL_RECIPIENTS.values():
         return list(providers)
-    own = [each for each in providers if each.matches and accepts(each, notification)]
-    return own or [each for each in providers if not each.matches]
-
-
-def load_class(name: str) -> Made:
-    """The class of that name. Raises ``ValueError`` that says what is wrong with it."""
-    found = _from_module(name) if ":" in name else _from_entry_point(name)
-    if not inspect.isclass(found):
-        raise ValueError("is not a class")
-    _check_call(found, "must take name, values and secrets", "name", {}, {})
-    send = getattr(found, "send", None)
-    if not callable(send):
-        raise ValueError("has no method send(notification, *, deadline)")
-    _check_call(send, "send must take a notification and deadline=", None, None, deadline=1.0)
-    return found
-
-
-def _from_module(name: str) -> Any:
-    path, _, attribute = name.partition(":")
-    try:
-        return getattr(import_module(path), attribute)
-    except AttributeError:
-        raise ValueError(f"module {path} has no {attribute}") from None
-    except Exception as error:
-        raise ValueError(f"cannot be imported: {type(error).__name__}") from None
-
-
-def _from_entry_point(name: str) -> Any:
-    found = list(entry_points(group=GROUP, name=name))
-    if len(found) != 1:
-        raise ValueError(
-            f"{'two packages have an' if found else 'no package has an'} entry point {name}"
-            f" in {GROUP}; a class is written package.module:Class"
-        )
-    try:
-        return found[0].load()
-    except Exception as error:
-        raise ValueError(f"cannot be imported: {type(error).__name__}") from None
-
-
-def _check_call(target: Made, problem: str, *args: Any, **options: Any) -> None:
-    try:
-        inspect.signature(target).bind(*args, **options)
-    except (TypeError, ValueError):
-        raise ValueError(problem) from None
+    matching = [each for each in providers if each.matches and accepts(each, notification)]
+    return matching or [each for each in providers if not each.matches]

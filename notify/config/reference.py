@@ -26,13 +26,13 @@ class Key(NamedTuple):
 
 
 def reference() -> list[dict[str, str]]:
-    """One row for each key; ``of`` is who has it: files, or types of providers."""
+    """One row for each key; ``of`` lists the files or provider types that have the key."""
     owners: dict[Key, dict[str, None]] = {}
     files: dict[str, type[BaseModel]] = {"notify.toml": Settings, **MODELS}
     for file, model in files.items():
         for owner, key in _keys(model, file):
             owners.setdefault(key, {})[owner] = None
-    variables = {".".join(place): name for name, place in ENVIRONMENT_KEYS.items()}
+    variables = {".".join(path): name for name, path in ENVIRONMENT_KEYS.items()}
     rows = [key._asdict() | {"of": ", ".join(names)} for key, names in owners.items()]
     for row in rows:
         if name := variables.get(row["key"]):
@@ -43,19 +43,19 @@ def reference() -> list[dict[str, str]]:
 def _keys(
     model: type[BaseModel], owner: str, tables: str = "", values: BaseModel | None = None
 ) -> Iterator[tuple[str, Key]]:
-    """``values`` has the defaults where they are not the model's own."""
+    """Yields the keys of a model and its nested models; ``values`` overrides their defaults."""
     meanings = _meanings(model)
-    own = model.DEFAULTS if issubclass(model, ChannelSettings) else {}
+    overrides = model.DEFAULTS if issubclass(model, ChannelSettings) else {}
     for name, item in model.model_fields.items():
         if model is Settings and name == "channels":
             continue
         key = f"{tables}{item.alias or name}"
         default = getattr(values, name) if values else item.get_default(call_default_factory=True)
-        if name in own:
-            default = type(default).model_validate(own[name])
-        read = any(isinstance(each, BeforeValidator) for each in item.metadata)
-        # What is read from a text, such as the name of a profile, has no keys here.
-        inner = [] if read else list(_models(item.annotation))
+        if name in overrides:
+            default = type(default).model_validate(overrides[name])
+        parsed = any(isinstance(each, BeforeValidator) for each in item.metadata)
+        # A model that is written as one text, such as the name of a profile, has no keys here.
+        inner = [] if parsed else list(_models(item.annotation))
         if name in meanings or not inner:
             required = item.is_required() and values is None
             shown = "required" if required else _toml(default, item)
@@ -75,7 +75,7 @@ def _models(annotation: Any) -> Iterator[type[BaseModel]]:
 
 
 def _meanings(model: type[BaseModel]) -> dict[str, str]:
-    """The text below each key; pydantic could read it too, but at every start."""
+    """The docstring below each field. pydantic could collect them, but would at every start."""
     found: dict[str, str] = {}
     for each in reversed(model.__mro__):
         if issubclass(each, BaseModel) and each.__module__.startswith("notify."):

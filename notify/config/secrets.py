@@ -1,9 +1,10 @@
-"""Which files a configuration names: where a secret is found, and who may read it."""
+"""Secrets in files: finds them, lists them, and puts passwords into the URLs that need them."""
 
 import os
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, urlsplit, urlunsplit
@@ -15,35 +16,36 @@ from notify.config.types import describe_error
 from notify.errors import UsageError
 
 _PASSWORD: Final = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
-# Everybody knows it: whether it may be used is another question.
-_NO_SECRET: Final = "guest"
+# RabbitMQ's default password is public, so a file that contains it holds no secret.
+_DEFAULT_PASSWORD: Final = "guest"
 
 
 def find_file(name: str, root: Path, environ: Mapping[str, str]) -> str:
-    """Where a file is that is named without a folder: a secret's name is enough.
+    """Resolves a bare file name: among systemd's credentials, then in the folder ``secrets``.
 
-    Systemd hands secrets to a unit as credentials, so that only the unit can read them; a
-    person's command line reads the same ones where they are stored.
+    systemd gives a unit private copies of its secrets; a command that a person runs reads the
+    originals.
     """
     if "/" in name or not name or "$" in name:
         return name
-    handed = environ.get("CREDENTIALS_DIRECTORY")
-    places = [Path(handed, name), Path(handed, f"notify_{name}")] if handed else []
-    places.append(root / "secrets" / name)
-    return str(next((each for each in places if _is_there(each)), Path(name)))
-
-
-def _is_there(path: Path) -> bool:
-    try:
-        return path.exists()
-    except PermissionError:
-        # Who reads it will say so, with the key that names it.
-        return True
+    credentials = environ.get("CREDENTIALS_DIRECTORY")
+    paths = [Path(credentials, name), Path(credentials, f"notify_{name}")] if credentials else []
+    paths.append(root / "secrets" / name)
+    for path in paths:
+        # A forbidden path is returned too: reading it reports the error, with its key.
+        with suppress(PermissionError):
+            if not path.exists():
+                continue
+        return str(path)
+    return name
 
 
 def secret_files(root: Path, environ: Mapping[str, str] | None = None) -> list[Path]:
-    """The files with secrets: those that keys name, those in the folder ``secrets``, and those of
-    the configuration itself that have a password in a URL. What cannot be read is left out."""
+    """Lists the files that hold secrets, skipping configuration files that cannot be read.
+
+    They are the files that keys name, those in the folder ``secrets``, and configuration files with
+    a password in a URL.
+    """
     environment = os.environ if environ is None else environ
     found = {path for path in (root / "secrets").glob("*") if path.is_file()}
     for path in sorted(root.rglob("*.toml")):
@@ -52,7 +54,7 @@ def secret_files(root: Path, environ: Mapping[str, str] | None = None) -> list[P
         except (OSError, ValueError):
             continue
         for key, text in _texts(values):
-            if any(word != _NO_SECRET for word in _PASSWORD.findall(text)):
+            if any(password != _DEFAULT_PASSWORD for password in _PASSWORD.findall(text)):
                 found.add(path)
             # Certificates are no secret.
             if key.endswith("_file") and not key.startswith("ca_"):
@@ -74,17 +76,19 @@ def with_passwords(settings: Settings) -> Settings:
     """The same settings with the passwords in their URLs."""
     broker, redis, archive = settings.broker, settings.redis, settings.archive
     urls = tuple(_with_password(url, broker.password_file) for url in broker.urls)
-    asking = broker.management_password_file or broker.password_file
-    management = [_with_password(url, asking) for url in broker.management_url.split(",")]
+    management_password = broker.management_password_file or broker.password_file
+    management = [
+        _with_password(url, management_password) for url in broker.management_url.split(",")
+    ]
     redis_url = _with_password(redis.url, redis.password_file)
     if redis.sentinel_password_file:
         password = quote(redis.sentinel_password_file.get_secret_value(), safe="")
         redis_url += f"{'&' if '?' in redis_url else '?'}sentinel_password={password}"
-    archived = _with_password(archive.url, archive.password_file)
+    database_url = _with_password(archive.url, archive.password_file)
     changed = {
         "broker": broker.model_copy(update={"urls": urls, "management_url": ",".join(management)}),
         "redis": redis.model_copy(update={"url": redis_url}),
-        "archive": archive.model_copy(update={"url": archived}),
+        "archive": archive.model_copy(update={"url": database_url}),
     }
     return settings.model_copy(update=changed)
 

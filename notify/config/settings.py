@@ -1,7 +1,4 @@
-"""``notify.toml``: servers, logs and metrics; and everything that was read as a whole.
-
-The text below a key is what the reference says of it.
-"""
+"""``notify.toml``: servers, logs and metrics; and ``Settings``, the whole configuration."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -48,8 +45,8 @@ PROCESSES: Final[tuple[tuple[str, ...], ...]] = (
     ("exporter",),
     *((channel, worker) for channel in CHANNELS for worker in WORKERS),
 )
-# Between copies of one process on a host: room for processes to come.
-_STEP: Final = 20
+# The distance between the ports of two copies of a process; it leaves room for new processes.
+_PORTS_PER_COPY: Final = 20
 _DAY: Final = 86400.0
 _DATABASE: Final = re.compile(r"sqlite:///.+|postgresql(\+psycopg)?://.+/.+", re.DOTALL)
 _PORT: Final = re.compile(r"(?:\[[^\]]*\]|[^\[:/]*):([^/]*)")
@@ -99,8 +96,8 @@ class BrokerSettings(Strict):
 
     @model_validator(mode="after")
     def _check_password(self) -> Self:
-        places = [urlsplit(url) for url in self.urls]
-        if self.password_file is None and any(at.username and not at.password for at in places):
+        urls = [urlsplit(url) for url in self.urls]
+        if self.password_file is None and any(url.username and not url.password for url in urls):
             raise ValueError("urls: a user without a password: set password_file")
         return self
 
@@ -130,7 +127,7 @@ class RedisSettings(Strict):
         return self
 
 
-def _a_database(url: str) -> str:
+def _check_database_url(url: str) -> str:
     if not _DATABASE.fullmatch(url):
         raise ValueError("must be sqlite:///FILE or postgresql://USER@HOST/DATABASE")
     host = "" if url.startswith("sqlite:") else url.partition("://")[2].partition("?")[0]
@@ -140,14 +137,14 @@ def _a_database(url: str) -> str:
     return url
 
 
-def _an_age(value: float) -> float:
+def _check_age(value: float) -> float:
     if not _DAY <= value <= 20 * 366 * _DAY:
         raise ValueError("must be at least a day and at most 20 years")
     return value
 
 
-ArchiveUrl = Annotated[str, AfterValidator(_a_database)]
-Age = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_an_age)]
+ArchiveUrl = Annotated[str, AfterValidator(_check_database_url)]
+Age = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_check_age)]
 
 
 class ArchiveSettings(Strict):
@@ -203,14 +200,13 @@ class MetricsSettings(Strict):
     """How often it does. The alerts count on a minute."""
 
     def port(self, *process: str, copy: int = 1) -> int:
-        """Of a worker by channel and name, or by name where it is for all channels, or
-        of another process; 0 for nowhere.
+        """The port of a process, which is named as in ``PROCESSES``; 0 if it has none.
 
-        A second one of its kind on the same host (``copy``) is 20 ports further on, and so forth.
+        Each further ``copy`` of the process on the same host is 20 ports higher.
         """
         if not self.first_port:
             return 0
-        port = self.first_port + PROCESSES.index(process) + (copy - 1) * _STEP
+        port = self.first_port + PROCESSES.index(process) + (copy - 1) * _PORTS_PER_COPY
         return port if copy >= 1 and port < 65536 else 0
 
 
@@ -223,7 +219,7 @@ class Settings(Strict):
     log: LogSettings = LogSettings()
     metrics: MetricsSettings = MetricsSettings()
     channels: dict[ChannelName, ChannelSettings] = Field(default_factory=dict)
-    # Where it was read, and what was wrong there; no keys of any file.
+    # Set by the loader; these are not keys of any file.
     _directory: Path = PrivateAttr(default=Path("config"))
     _problems: Mapping[str, Sequence[str]] = PrivateAttr(default_factory=dict)
 
@@ -233,18 +229,18 @@ class Settings(Strict):
 
     @property
     def problems(self) -> list[str]:
-        """Everything that is wrong with files of channels and profiles; the others are in use."""
+        """The errors in files of channels and profiles. Files without errors are in use."""
         return [problem for found in self._problems.values() for problem in found]
 
     def read_from(self, directory: Path, problems: Mapping[str, Sequence[str]]) -> Self:
-        """The same, knowing where it is from and, by channel, what is wrong there."""
+        """A copy that records its directory, and the problems of each channel or file."""
         settings = self.model_copy()
         settings._directory = directory.absolute()
         settings._problems = problems
         return settings
 
     def channel(self, name: str) -> ChannelSettings:
-        """Raises ``ConfigError`` for one whose file is wrong, ``KeyError`` where there is none."""
+        """Raises ``ConfigError`` if the channel's file is invalid, ``KeyError`` if it has none."""
         if name in self._problems:
             raise ConfigError(self._problems[name])
         return self.channels[name]  # type: ignore[index]

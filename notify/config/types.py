@@ -1,9 +1,8 @@
-"""Field types of the configuration: durations, files with secrets, URLs, networks."""
+"""The base class of all settings, its error messages, and the types of fields."""
 
 import re
 import ssl
 from base64 import b64decode
-from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
@@ -15,13 +14,12 @@ from pydantic_core import ErrorDetails
 
 from notify.core.recipients import address_problem
 
-_UNITS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([smhd])")
-_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.S)
 
-_SENTINEL: Final = "+sentinel"
-_PORT: Final = 26379
-_PATH: Final = re.compile(r"/([^/]+)(?:/([0-9]*))?")
+class Strict(BaseModel):
+    """A section of the configuration: unknown keys are errors, values do not change."""
+
+    model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
+
 
 _MESSAGES: Final = {
     "dataclass_type": "must be values by name",
@@ -35,10 +33,31 @@ _MESSAGES: Final = {
 }
 
 
-class Strict(BaseModel):
-    """A section of the configuration: unknown keys are errors, values do not change."""
+def describe_error(item: ErrorDetails) -> str:
+    """Rewords a pydantic error for operators. It never quotes the value, which may be secret."""
+    if item["type"] == "value_error":
+        return item["msg"].removeprefix("Value error, ")
+    text = re.sub(r"^[A-Z][A-Za-z ]*? should ", "must ", item["msg"])
+    return _MESSAGES.get(item["type"], text[:1].lower() + text[1:])
 
-    model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
+
+def root_causes(errors: list[ErrorDetails]) -> list[ErrorDetails]:
+    """Drops the errors about lists that are too short only because their items are invalid."""
+    locations = [item["loc"] for item in errors]
+    return [
+        item
+        for item in errors
+        if item["type"] != "too_short"
+        or not any(
+            len(at) > len(item["loc"]) and at[: len(item["loc"])] == item["loc"] for at in locations
+        )
+    ]
+
+
+# Numbers and durations
+
+_UNITS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+_DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*([smhd])")
 
 
 def parse_duration(value: Any) -> float:
@@ -60,6 +79,22 @@ def _positive(value: float) -> float:
     if not 0 < value <= 366 * 86400:
         raise ValueError("must be longer than 0 and at most a year")
     return value
+
+
+def _no_boolean(value: Any) -> Any:
+    if isinstance(value, bool):
+        raise ValueError("must be a number")
+    return value
+
+
+Whole = Annotated[int, BeforeValidator(_no_boolean)]
+Number = Annotated[float, BeforeValidator(_no_boolean)]
+Duration = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_positive)]
+
+
+# Files
+
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.S)
 
 
 def _secret(value: Any) -> SecretStr:
@@ -112,7 +147,14 @@ def _certificates(value: Any) -> str:
     return found
 
 
-def _listed(value: Any) -> Any:
+SecretFile = Annotated[SecretStr, BeforeValidator(_secret)]
+CertificateFile = Annotated[str, BeforeValidator(_certificates)]
+
+
+# Addresses and URLs
+
+
+def _split_commas(value: Any) -> Any:
     """A list may come as one text with commas, for it to fit into an environment variable."""
     if isinstance(value, str):
         return [item.strip() for item in value.split(",") if item.strip()]
@@ -132,7 +174,7 @@ def _network(value: Any) -> IPv4Network | IPv6Network:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether that is this machine by its name or address, nothing being asked."""
+    """Whether the name or address means this machine; makes no DNS query."""
     try:
         return ip_address(host.strip("[]")).is_loopback
     except ValueError:
@@ -148,31 +190,23 @@ def _mailbox(value: str) -> str:
     return value
 
 
-def _no_empty(value: Any) -> Any:
+def _empty_as_none(value: Any) -> Any:
     return None if value == "" else value
 
 
-def _url_of(*schemes: str) -> Callable[[str], str]:
-    def check(value: str) -> str:
-        try:
-            parts = urlsplit(value)
-            usable = parts.scheme in schemes and bool(parts.hostname) and parts.port != 0
-        except ValueError:
-            usable = False
-        if not usable:
-            raise ValueError(f"must be a URL with a host, starting with {' or '.join(schemes)}://")
-        return value
-
-    return check
-
-
-def _server_of(*schemes: str) -> Callable[[str], str]:
-    """For servers with a password: what it has before a "/" would be taken for the host."""
-    check = _url_of(*schemes)
-    return lambda value: check(_check_login(value))
+def _check_url(value: str, *schemes: str) -> str:
+    try:
+        parts = urlsplit(value)
+        usable = parts.scheme in schemes and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        usable = False
+    if not usable:
+        raise ValueError(f"must be a URL with a host, starting with {' or '.join(schemes)}://")
+    return value
 
 
 def _check_login(value: str) -> str:
+    """Refuses a password with an unescaped "/": its start would be taken for the host."""
     if "@" in "".join(re.split("[/?#]", value.partition("://")[2])[1:]):
         raise ValueError(
             "has an @ after its host: a password has / ? # , % as %2F %3F %23 %2C %25 in a URL,"
@@ -181,48 +215,41 @@ def _check_login(value: str) -> str:
     return value
 
 
-def _redis_url(value: str) -> str:
-    if read_sentinel_url(_check_login(value)):
-        return value
-    return _url_of("redis", "rediss")(value)
+def _http_urls(value: str) -> str:
+    urls = (_check_login(url.strip()) for url in value.split(","))
+    return ",".join(_check_url(url, "http", "https") for url in urls)
 
 
-def _each(check: Callable[[str], str]) -> Callable[[str], str]:
-    """For texts with several values, separated by commas."""
-
-    def check_all(value: str) -> str:
-        return ",".join(check(part.strip()) for part in value.split(","))
-
-    return check_all
-
-
-def _no_boolean(value: Any) -> Any:
-    if isinstance(value, bool):
-        raise ValueError("must be a number")
-    return value
-
-
-Whole = Annotated[int, BeforeValidator(_no_boolean)]
-Number = Annotated[float, BeforeValidator(_no_boolean)]
-Duration = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_positive)]
-CertificateFile = Annotated[str, BeforeValidator(_certificates)]
 Network = Annotated[IPv4Network | IPv6Network, BeforeValidator(_network)]
-Networks = Annotated[tuple[Network, ...], BeforeValidator(_listed)]
-SecretFile = Annotated[SecretStr, BeforeValidator(_secret)]
-AmqpUrl = Annotated[str, AfterValidator(_server_of("amqp", "amqps"))]
+Networks = Annotated[tuple[Network, ...], BeforeValidator(_split_commas)]
+AmqpUrl = Annotated[str, AfterValidator(lambda url: _check_url(_check_login(url), "amqp", "amqps"))]
 Mailbox = Annotated[str, AfterValidator(_mailbox)]
-HttpUrls = Annotated[str, AfterValidator(_each(_server_of("http", "https")))]
-HttpUrl = Annotated[str, AfterValidator(_url_of("http", "https"))]
-RedisUrl = Annotated[str, AfterValidator(_redis_url)]
+HttpUrls = Annotated[str, AfterValidator(_http_urls)]
+HttpUrl = Annotated[str, AfterValidator(lambda url: _check_url(url, "http", "https"))]
 ProxyUrl = Annotated[
-    Annotated[str, AfterValidator(_url_of("http"))] | None, BeforeValidator(_no_empty)
+    Annotated[str, AfterValidator(lambda url: _check_url(url, "http"))] | None,
+    BeforeValidator(_empty_as_none),
 ]
+
+
+# The URL of Redis
+
+_SENTINEL: Final = "+sentinel"
+_SENTINEL_PORT: Final = 26379
+_SENTINEL_PATH: Final = re.compile(r"/([^/]+)(?:/([0-9]*))?")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SentinelUrl:
-    """``server_url`` is what the URL would be if the first sentinel were the master: it has the
-    login, the database and the options."""
+    """The parts of ``redis+sentinel://user:password@host:26379,host:26379/name/0``.
+
+    ``name`` is the sentinels' name for the master. User and password are those of Redis; the
+    sentinels' are in the options ``sentinel_username`` and ``sentinel_password``. ``rediss``
+    encrypts the connections to both.
+
+    ``server_url`` is a plain Redis URL with the login, database and options. Its host is that of
+    the first sentinel.
+    """
 
     sentinels: tuple[tuple[str, int], ...]
     master: str
@@ -230,16 +257,18 @@ class SentinelUrl:
 
 
 def read_sentinel_url(url: str) -> SentinelUrl | None:
-    """None for the URL of a server. Raises ``ValueError``, which quotes nothing of the URL."""
+    """Returns None for a plain Redis URL. Raises ``ValueError``, without quoting the URL."""
     if not url.partition("://")[0].endswith(_SENTINEL):
         return None
     try:
         parts = urlsplit(url)
         login, at, hosts = parts.netloc.rpartition("@")
-        places = [urlsplit(f"//{host}") for host in hosts.split(",")]
-        sentinels = tuple((place.hostname or "", place.port or _PORT) for place in places)
+        addresses = [urlsplit(f"//{host}") for host in hosts.split(",")]
+        sentinels = tuple(
+            (address.hostname or "", address.port or _SENTINEL_PORT) for address in addresses
+        )
         usable = parts.scheme in ("redis+sentinel", "rediss+sentinel")
-        path = _PATH.fullmatch(parts.path)
+        path = _SENTINEL_PATH.fullmatch(parts.path)
         if not (usable and path and all(host for host, _ in sentinels)):
             raise ValueError
     except ValueError:
@@ -249,7 +278,7 @@ def read_sentinel_url(url: str) -> SentinelUrl | None:
         ) from None
     server = parts._replace(
         scheme=parts.scheme.removesuffix(_SENTINEL),
-        netloc=f"{login}{at}{places[0].netloc}",
+        netloc=f"{login}{at}{addresses[0].netloc}",
         path=f"/{path[2] or 0}",
     )
     return SentinelUrl(sentinels=sentinels, master=unquote(path[1]), server_url=server.geturl())
@@ -261,22 +290,10 @@ def redis_hosts(url: str) -> list[str]:
     return [host for host, _ in found.sentinels] if found else [urlsplit(url).hostname or ""]
 
 
-def describe_error(item: ErrorDetails) -> str:
-    """One problem without its place: "must be a valid integer"."""
-    if item["type"] == "value_error":
-        return item["msg"].removeprefix("Value error, ")
-    text = re.sub(r"^[A-Z][A-Za-z ]*? should ", "must ", item["msg"])
-    return _MESSAGES.get(item["type"], text[:1].lower() + text[1:])
+def _redis_url(value: str) -> str:
+    if read_sentinel_url(_check_login(value)):
+        return value
+    return _check_url(value, "redis", "rediss")
 
 
-def root_causes(errors: list[ErrorDetails]) -> list[ErrorDetails]:
-    """Without lists that are too short only because their items are wrong."""
-    places = [item["loc"] for item in errors]
-    return [
-        item
-        for item in errors
-        if item["type"] != "too_short"
-        or not any(
-            len(at) > len(item["loc"]) and at[: len(item["loc"])] == item["loc"] for at in places
-        )
-    ]
+RedisUrl = Annotated[str, AfterValidator(_redis_url)]

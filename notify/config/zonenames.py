@@ -1,8 +1,8 @@
-"""Time zones by the names that people give them. Pure.
+"""Looks up time zones by name, and explains the usual mistakes.
 
-Whoever writes GMT+8 means Shanghai; the zone Etc/GMT+8 is the opposite, eight hours behind UTC
-(POSIX counts westwards). So an offset or an abbreviation is never taken for a zone that looks
-like it.
+A person who writes GMT+8 means Shanghai, but the zone Etc/GMT+8 is eight hours behind UTC, because
+POSIX counts westwards. An offset or abbreviation is therefore never corrected to a zone with a
+similar name.
 """
 
 import re
@@ -20,9 +20,9 @@ _OFFSET: Final = re.compile(
 )
 _ABBREVIATION: Final = re.compile(r"[A-Z]{2,5}")
 _REVERSED: Final = re.compile(r"Etc/GMT[+-][0-9]+")
-_LIKE: Final = "must be an IANA name like Europe/Berlin"
-# Somebody may think of these where they think of an offset.
-_PLACES: Final = tuple(
+_INVALID_NAME: Final = "must be an IANA name like Europe/Berlin"
+# Suggested to a person who gave an offset.
+_EXAMPLE_ZONES: Final = tuple(
     f"{area}/{town}"
     for area, towns in {
         "Europe": "London Berlin Athens Istanbul Moscow",
@@ -45,53 +45,56 @@ def zone(name: str) -> ZoneInfo:
     if offset := _OFFSET.fullmatch(name):
         hours = timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0))
         if hours and not _REVERSED.fullmatch(name):
-            raise ValueError(_instead(hours if offset[1] == "+" else -hours))
+            raise ValueError(_offset_problem(hours if offset[1] == "+" else -hours))
     if not _NAME.fullmatch(name) or name in _NO_PLACES:
-        raise ValueError(f"{_LIKE}{_meant(name) if ' ' in name else ''}")
+        raise ValueError(f"{_INVALID_NAME}{_suggestion(name) if ' ' in name else ''}")
     try:
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError):
-        raise ValueError(f"is not a known time zone{_meant(name)}") from None
+        raise ValueError(f"is not a known time zone{_suggestion(name)}") from None
 
 
 def remark(name: str) -> str:
-    """What somebody may not expect of a zone that is named after no place; mostly nothing."""
+    """A warning about a zone that is not named after a place and may surprise; usually ""."""
     winter, summer = _offsets(name)
     if _REVERSED.fullmatch(name) and winter:
-        way = "ahead of" if winter > timedelta() else "behind"
+        direction = "ahead of" if winter > timedelta() else "behind"
         hours = abs(winter) // timedelta(hours=1)
         return (
-            f"{name} is {hours} h {way} UTC ({_shown(winter)}) all year: the sign in its name is"
-            " the other way round"
+            f"{name} is {hours} h {direction} UTC ({_format_offset(winter)}) all year:"
+            " the sign in its name is the other way round"
         )
     if not _ABBREVIATION.fullmatch(name) or not (winter or summer):
         return ""
     if winter == summer:
-        return f"{name} is {_shown(winter)} all year, without summer time"
-    return f"{name} is {_shown(winter)}, and {_shown(summer)} in summer time"
+        return f"{name} is {_format_offset(winter)} all year, without summer time"
+    return f"{name} is {_format_offset(winter)}, and {_format_offset(summer)} in summer time"
 
 
-def _instead(offset: timedelta) -> str:
-    found = [place for place in _PLACES if offset in _offsets(place)][:3]
-    such = f"{', '.join(found)} ({_shown(offset)})" if found else "Europe/Berlin"
-    return f"is an offset and no time zone: say a place whose clock is meant, like {such}"
+def _offset_problem(offset: timedelta) -> str:
+    """The error for an offset, with up to three zones that have it."""
+    found = [place for place in _EXAMPLE_ZONES if offset in _offsets(place)][:3]
+    examples = f"{', '.join(found)} ({_format_offset(offset)})" if found else "Europe/Berlin"
+    return f"is an offset and no time zone: say a place whose clock is meant, like {examples}"
 
 
 def _offsets(name: str) -> tuple[timedelta, timedelta]:
-    """From UTC, in January and in July of this year."""
+    """The zone's offsets from UTC in January and July of this year."""
     year = datetime.now(UTC).year
     january, july = (datetime(year, month, 1, tzinfo=ZoneInfo(name)) for month in (1, 7))
     return january.utcoffset() or timedelta(), july.utcoffset() or timedelta()
 
 
-def _shown(offset: timedelta) -> str:
+def _format_offset(offset: timedelta) -> str:
     minutes = abs(offset) // timedelta(minutes=1)
     return f"UTC{'-' if offset < timedelta() else '+'}{minutes // 60:02}:{minutes % 60:02}"
 
 
-def _meant(name: str) -> str:
-    """Which one it may be, but for a short name that looks like another: abbreviations and offsets
-    that differ by a letter may be half a world apart."""
+def _suggestion(name: str) -> str:
+    """A suggestion for a misspelt name, or "".
+
+    Abbreviations and offsets get no near match: one letter can mean half the world's distance.
+    """
     folded = name.casefold().replace(" ", "_")
     known = {each.casefold(): each for each in available_timezones()}
     towns = {each.rpartition("/")[2]: each for each in known if not each.startswith("etc/")}

@@ -1,7 +1,5 @@
 """Which recipients belong to which provider."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import pytest
@@ -17,12 +15,6 @@ ROBOT = "https://oapi.dingtalk.com/robot/send?access_token=1f3a55&x="
 
 def hook(url: str) -> Notification:
     return Notification(channel="webhook", recipient=url, body="B")
-
-
-@dataclass(frozen=True)
-class Settings:
-    name: str
-    matches: Sequence[Match] = ()
 
 
 @pytest.mark.parametrize(
@@ -91,9 +83,9 @@ def test_a_host_is_a_host(url: str) -> None:
 
 
 def test_those_with_a_match_come_first_and_alone() -> None:
-    dingtalk = Settings("dingtalk", (Match(host="oapi.dingtalk.com"),))
-    spare = Settings("spare", (Match(host="*.dingtalk.com"),))
-    plain, second = Settings("plain"), Settings("second")
+    dingtalk = described("plain", name="dingtalk", match=[{"host": "oapi.dingtalk.com"}])
+    spare = described("plain", name="spare", match=[{"host": "*.dingtalk.com"}])
+    plain, second = described("plain", name="plain"), described("plain", name="second")
     every = [plain, dingtalk, second, spare]
     assert candidates(every, hook(ROBOT)) == [dingtalk, spare]
     assert candidates(every, hook("https://example.com/")) == [plain, second]

@@ -241,9 +241,14 @@ class Settings(Strict):
 
     def channel(self, name: str) -> ChannelSettings:
         """Raises ``ConfigError`` if the channel's file is invalid, ``KeyError`` if it has none."""
-        if name in self._problems:
-            raise ConfigError(self._problems[name])
+        if name not in self.channels:
+            self.raise_if_invalid(name)
         return self.channels[name]  # type: ignore[index]
+
+    def raise_if_invalid(self, channel: str) -> None:
+        """Raises ``ConfigError`` if errors in the channel's file kept it out of ``channels``."""
+        if channel in self._problems:
+            raise ConfigError(self._problems[channel])
 
     @property
     def attachments(self) -> AttachmentSettings:

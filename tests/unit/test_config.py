@@ -78,6 +78,16 @@ def test_a_mistake_in_one_file_leaves_the_other_channels_alone(tmp_path: Path) -
         prepare(hook, settings, datetime.now(UTC))
 
 
+def test_a_channel_that_a_reload_brought_back_can_be_used(tmp_path: Path) -> None:
+    """On SIGHUP beat copies the new channels into the settings that it started with."""
+    broken = load(tmp_path, {"channels/webhook.toml": f"colour = 1{WEBHOOK}"})
+    mended = load(tmp_path, {"channels/webhook.toml": WEBHOOK})
+    reloaded = broken.model_copy(update={"channels": mended.channels})
+    assert reloaded.channel("webhook") == mended.channel("webhook")
+    hook = Notification(channel="webhook", recipient="https://example.com", body="Hello")
+    assert prepare(hook, reloaded, datetime.now(UTC)) is hook
+
+
 def test_a_profile_with_a_mistake_stops_who_uses_it(tmp_path: Path) -> None:
     (tmp_path / "providers").mkdir()
     using = '[[providers]]\nname = "a"\ntype = "profile"\nprofile = "ours"\n'

@@ -13,13 +13,14 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final, Self
+from typing import Any, Final, Self, cast
 
 from notify.broker import Outgoing
 from notify.broker.publisher import open_publisher
 from notify.broker.topology import EXCHANGE, direct_to_queue
 from notify.config import Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
+from notify.config.settings import ChannelName
 from notify.core.attachments import Attachment, check_path
 from notify.core.message import Envelope, Message, check_id, encode
 from notify.core.notification import Notification, check_size
@@ -168,10 +169,10 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     Raises ``InvalidNotification`` if this configuration could never deliver it, and ``ConfigError``
     if its channel's file is invalid.
     """
-    try:
-        channel = settings.channel(notification.channel)
-    except KeyError:
-        raise InvalidNotification("channel", f"{notification.channel} is not configured") from None
+    channel = settings.channels.get(cast(ChannelName, notification.channel))
+    if channel is None:
+        settings.raise_if_invalid(notification.channel)
+        raise InvalidNotification("channel", f"{notification.channel} is not configured")
     if notification.expired(now):
         raise InvalidNotification("expires_at", "is in the past")
     check_size(notification, channel.send.max_bytes)

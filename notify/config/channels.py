@@ -1,6 +1,7 @@
 """``channels/*.toml``: queues, retries, limits and providers of each channel."""
 
 from collections.abc import Mapping
+from functools import cached_property
 from itertools import product
 from pathlib import Path
 from typing import Annotated, Any, ClassVar, Literal, Self
@@ -98,7 +99,7 @@ class SendSettings(Strict):
     retention: Duration = 7 * 86400.0
     """How long an id is remembered, so that a repeated publish is recognised."""
 
-    @property
+    @cached_property
     def lease(self) -> float:
         """Seconds for which a claim holds; a worker that died while sending is noticed then.
 

@@ -2,6 +2,7 @@
 
 import math
 import re
+from functools import cached_property
 from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
@@ -70,7 +71,7 @@ class LimitSettings(Strict):
         """What normal notifications may use of a cap; the rest is kept for urgent ones."""
         return math.floor(cap * (1 - self.urgent_share) + 1e-9)
 
-    @property
+    @cached_property
     def any(self) -> bool:
         return any(value is not None for value in (self.rate, self.concurrency, self.daily))
 

@@ -3,6 +3,7 @@
 import inspect
 import re
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
 from importlib import import_module
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -56,12 +57,12 @@ class AnyProvider(Strict):
             raise ValueError(f"limits.unit: must be one of {', '.join(self.UNITS)} here")
         return self
 
-    @property
+    @cached_property
     def matches(self) -> Sequence[Match]:
         """The patterns of the recipients that it takes. Without patterns it takes all."""
         return ()
 
-    @property
+    @cached_property
     def to_recipient(self) -> bool:
         """Whether requests go to a URL that the publisher chose, and not to an account of ours.
 
@@ -169,11 +170,11 @@ class ProfileProvider(AnyProvider):
             raise ValueError("limits.unit: segments are for sms only")
         return self
 
-    @property
+    @cached_property
     def matches(self) -> Sequence[Match]:
         return self.profile.match if self.match is None else self.match
 
-    @property
+    @cached_property
     def to_recipient(self) -> bool:
         return self.profile.request.to_recipient and self.url_file is None
 
@@ -343,7 +344,7 @@ class PythonProvider(AnyProvider):
     match: tuple[Match, ...] = ()
     """Which URLs it is for."""
 
-    @property
+    @cached_property
     def matches(self) -> Sequence[Match]:
         return self.match
 

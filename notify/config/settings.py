@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Final, Literal, Self
@@ -256,7 +257,7 @@ class Settings(Strict):
         email = self.channels.get("email")
         return email.attachments if isinstance(email, EmailSettings) else AttachmentSettings()
 
-    @property
+    @cached_property
     def texts(self) -> TextSettings:
         """How numbers and texts are read; the defaults without such a channel."""
         sms = self.channels.get("sms")

@@ -3,10 +3,11 @@
 import re
 import ssl
 from base64 import b64decode
+from collections.abc import Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Self
 from urllib.parse import unquote, urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, SecretStr
@@ -16,9 +17,19 @@ from notify.core.recipients import address_problem
 
 
 class Strict(BaseModel):
-    """A section of the configuration: unknown keys are errors, values do not change."""
+    """A section of the configuration: unknown keys are errors, values do not change.
+
+    A derived value that is needed for each notification is a ``cached_property``.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
+
+    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
+        """A copy without the cached properties, which may not fit the updated fields."""
+        copy = super().model_copy(update=update, deep=deep)
+        for name in vars(copy).keys() - type(self).model_fields.keys():
+            del vars(copy)[name]
+        return copy
 
 
 _MESSAGES: Final = {

@@ -303,3 +303,15 @@ def test_a_policy_is_what_its_channel_and_priority_say(tmp_path: Path) -> None:
     urgent, normal = channel.policy("urgent"), channel.policy("normal")
     assert (urgent.give_up_after, normal.give_up_after) == (900, 4 * 3600)
     assert urgent.resend_unknown
+
+
+def test_derived_values_follow_a_copy_and_are_no_part_of_the_settings(tmp_path: Path) -> None:
+    used, fresh = load(tmp_path, {}), load(tmp_path, {})
+    send, (provider,) = used.channel("sms").send, used.channel("sms").providers
+    assert (send.lease, used.texts.max_segments) == (20, 6)
+    assert not (provider.limits.any or provider.matches or provider.to_recipient)
+    assert send.model_copy(update={"deadline": 20.0}).lease == 40
+    assert provider.limits.model_copy(update={"daily": 5}).any
+    assert used == fresh
+    assert used.model_dump() == fresh.model_dump()
+    assert used.model_dump_json() == fresh.model_dump_json()

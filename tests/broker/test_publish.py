@@ -4,6 +4,7 @@ import logging
 import socket
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -18,6 +19,7 @@ from notify.errors import BrokerUnavailable, QueueFull, Unconfirmed, Unroutable
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import QUEUE, Rabbit, message
 from tests.deployment import sms
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.broker
 Publishing = Callable[..., Publisher]
@@ -152,6 +154,34 @@ def test_a_full_queue_refuses_and_costs_no_connection(
     assert rabbit.depth(small) == 40 - refused
     # One a second, in case that it is the connection which refuses.
     assert proxy.accepted <= 1 + int(time.monotonic() - began)
+
+
+@pytest.mark.promise
+def test_a_refusal_on_an_old_channel_is_tried_again_on_a_new_one(
+    rabbit: Rabbit, proxy: Proxy, publishing: Publishing
+) -> None:
+    """A channel that was opened while a queue had no leader refuses for ever, and to the publisher
+    that looks like a full queue."""
+    publisher, small = publishing(proxy.url), rabbit.small_queue()
+
+    def publish_many() -> list[type]:
+        item = Outgoing(key=1, exchange=small, message=message())
+        return [type(result.error) for result in publisher.publish_many([item])]
+
+    for _ in range(10):
+        with suppress(QueueFull):
+            publisher.publish(small, message())
+    eventually(lambda: publish_many() == [QueueFull], "a refusal")
+    time.sleep(1.1)  # a channel is trusted for its first second
+    connections, sent = proxy.accepted, proxy.sent.count(b"notify-attempt")
+
+    # The queue's limit is soft, so the second try may succeed.
+    with suppress(QueueFull):
+        publisher.publish(small, message())
+    assert proxy.accepted == connections + 1
+    publish_many()
+    assert proxy.accepted == connections + 2
+    eventually(lambda: proxy.sent.count(b"notify-attempt") == sent + 4, "each was sent twice")
 
 
 def test_a_refused_port_is_reported_in_time(refused: str, publishing: Publishing) -> None:

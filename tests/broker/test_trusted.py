@@ -69,11 +69,12 @@ def test_a_certificate_for_the_host_of_the_url(
     way: Callable[..., None], host: str, names: str, front: Fronts
 ) -> None:
     """An address among the addresses; a name among the names, though kombu looks it up first."""
-    place = front(names if ":" in names else f"DNS:{names}")
-    way(place.url(host), front.trusted)
-    assert place.heard
+    server = front(names if ":" in names else f"DNS:{names}")
+    way(server.url(host), front.trusted)
+    assert server.heard
 
 
+@pytest.mark.promise
 @EACH
 @pytest.mark.parametrize(
     ("host", "names", "days", "words"),
@@ -88,28 +89,28 @@ def test_a_certificate_for_the_host_of_the_url(
 def test_a_certificate_that_does_not_fit(
     way: Callable[..., None], host: str, names: str, days: int, words: str, front: Fronts
 ) -> None:
-    place = front(names, days)
-    said = refusal(way, place.url(host), front.trusted)
-    assert f"the certificate of {host}:{place.port} {words}" in said
-    assert place.heard == []
+    server = front(names, days)
+    problem = refusal(way, server.url(host), front.trusted)
+    assert f"the certificate of {host}:{server.port} {words}" in problem
+    assert server.heard == []
 
 
 @EACH
 @pytest.mark.parametrize("own", [False, True])
 def test_a_certificate_of_a_stranger(way: Callable[..., None], own: bool, front: Fronts) -> None:
-    place = front("IP:127.0.0.1")
-    said = refusal(way, place.url("127.0.0.1"), front.stranger() if own else None)
-    assert f"nobody whom we trust has signed the certificate of 127.0.0.1:{place.port}" in said
-    assert place.heard == []
+    server = front("IP:127.0.0.1")
+    problem = refusal(way, server.url("127.0.0.1"), front.stranger() if own else None)
+    assert f"nobody whom we trust has signed the certificate of 127.0.0.1:{server.port}" in problem
+    assert server.heard == []
 
 
 def refusal(way: Callable[..., None], url: str, trusted: str | None) -> str:
     """What is said, without the login."""
     with pytest.raises(BrokerUnavailable) as caught:
         way(url, trusted)
-    said = str(caught.value)
-    assert "@" not in said
-    return said
+    problem = str(caught.value)
+    assert "@" not in problem
+    return problem
 
 
 @pytest.mark.parametrize(
@@ -129,10 +130,10 @@ def refusal(way: Callable[..., None], url: str, trusted: str | None) -> str:
 def test_a_url_cannot_ask_for_less(
     way: Callable[..., None], query: str, scheme: str, front: Fronts
 ) -> None:
-    place = front("DNS:other.test")
-    said = refusal(way, place.url("127.0.0.1", scheme, query), front.trusted)
-    assert "is for another name" in said
-    assert place.heard == []
+    server = front("DNS:other.test")
+    problem = refusal(way, server.url("127.0.0.1", scheme, query), front.trusted)
+    assert "is for another name" in problem
+    assert server.heard == []
 
 
 def warned(caplog: pytest.LogCaptureFixture) -> list[str]:
@@ -184,9 +185,9 @@ def test_where_all_fail_each_is_named(front: Fronts, caplog: pytest.LogCaptureFi
 
 def test_a_depth_that_cannot_be_asked(front: Fronts) -> None:
     wrong, right = front("DNS:other.test"), front("IP:127.0.0.1")
-    for place, expected in ((wrong, None), (right, 0)):
+    for server, expected in ((wrong, None), (right, 0)):
         with closing(
-            QueueDepth([place.url("127.0.0.1")], timeout=5, trusted=front.trusted)
+            QueueDepth([server.url("127.0.0.1")], timeout=5, trusted=front.trusted)
         ) as depth:
             assert depth.ready(QUEUE) == expected
 
@@ -203,10 +204,10 @@ def test_the_doctor_looks_at_every_one(rabbit: Rabbit, front: Fronts) -> None:
 
 def test_a_server_is_not_told_anything_before_it_is_trusted(front: Fronts) -> None:
     """Not even the login."""
-    place = front("IP:127.0.0.1")
-    reach([place.url("127.0.0.1")], timeout=5, trusted=front.trusted)
-    eventually(lambda: bool(place.heard), "the login")
-    heard = len(place.heard)
+    server = front("IP:127.0.0.1")
+    reach([server.url("127.0.0.1")], timeout=5, trusted=front.trusted)
+    eventually(lambda: bool(server.heard), "the login")
+    heard = len(server.heard)
     with pytest.raises(BrokerUntrusted):
-        reach([place.url("127.0.0.1")], timeout=5)
-    assert len(place.heard) == heard
+        reach([server.url("127.0.0.1")], timeout=5)
+    assert len(server.heard) == heard

@@ -20,8 +20,8 @@ class Front:
 
     def url(self, host: str, scheme: str = "amqps", query: str = "") -> str:
         login = self._upstream.netloc.rpartition("@")[0]
-        place = f"{login}@{host}:{self.port}"
-        return self._upstream._replace(scheme=scheme, netloc=place, query=query).geturl()
+        netloc = f"{login}@{host}:{self.port}"
+        return self._upstream._replace(scheme=scheme, netloc=netloc, query=query).geturl()
 
 
 class Fronts:

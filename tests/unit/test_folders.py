@@ -98,9 +98,9 @@ def test_a_file_that_is_too_large(folder: Path) -> None:
 
 def test_a_folder_that_is_not_there(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    for place in ("none", "file"):
+    for name in ("none", "file"):
         with pytest.raises(FolderUnreadable) as caught:
-            read_below(tmp_path / place, "a.pdf", 6)
+            read_below(tmp_path / name, "a.pdf", 6)
         assert str(tmp_path) not in str(caught.value)
 
 

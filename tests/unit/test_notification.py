@@ -249,7 +249,7 @@ def test_the_size_is_never_more_than_the_bound_for_it(notification: Notification
 def test_no_character_exceeds_the_bound(character: str, length: int) -> None:
     text, line = character * length, character.replace("\x01", "x").replace("\x7f", "x") * length
     latest = datetime.max.replace(tzinfo=timezone(timedelta(hours=23, seconds=59, microseconds=1)))
-    beside: dict[str, Any] = {
+    common: dict[str, Any] = {
         "id": "i" * 128,
         "priority": "urgent",
         "template": line,
@@ -258,8 +258,8 @@ def test_no_character_exceeds_the_bound(character: str, length: int) -> None:
         "expires_at": latest,
         "labels": {f"{n}" * 32: line[:256] for n in range(20)},
     }
-    mail = make("email", subject=line, body=text, html=text, unsubscribe=URL, **beside)
-    hook = make("webhook", subject=line, body=text, data=[text] * 3, **beside)
+    mail = make("email", subject=line, body=text, html=text, unsubscribe=URL, **common)
+    hook = make("webhook", subject=line, body=text, data=[text] * 3, **common)
     for full in (mail, hook):
         assert full.size <= full.size_at_most
 

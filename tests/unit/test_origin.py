@@ -52,7 +52,7 @@ def test_a_batch_cannot_be_named_like_a_firing() -> None:
 
 def test_what_only_notify_may_say_is_ignored() -> None:
     notification = sms(created_at=NOW - timedelta(hours=2))
-    told = Envelope(
+    forged = Envelope(
         notification=notification,
         attempt=9,
         generation=3,
@@ -61,7 +61,7 @@ def test_what_only_notify_may_say_is_ignored() -> None:
         alone=True,
         provider="second",
     )
-    headers, values = encode_parts(told)
+    headers, values = encode_parts(forged)
     plain = Envelope(notification=notification, trace="00-1-2-01")
     for published, first in (
         (None, notification.created_at),

@@ -78,8 +78,8 @@ def test_count(text: str, encoding: str, segments: int, units: int, forced_by: s
 
 def test_the_alphabet_is_the_standard_s() -> None:
     assert len(TABLE) == len(set(TABLE)) == 128
-    for place, character in enumerate(TABLE):
-        assert (count(character).encoding == "gsm-7") == (place != 0x1B)
+    for code, character in enumerate(TABLE):
+        assert (count(character).encoding == "gsm-7") == (code != 0x1B)
         assert count(character).units == 1
     assert all(
         count(c) == Segments(encoding="gsm-7", segments=1, units=2, left=158) for c in extension()

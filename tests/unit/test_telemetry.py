@@ -252,21 +252,21 @@ def test_who_says_too_much_waits(
     monkeypatch.setattr("notify.telemetry.logs._MAX_QUEUED", 10)
     output = Slow()
     logs("json", stream=output)
-    said: list[int] = []
+    logged: list[int] = []
 
     def say() -> None:
         for number in range(100):
             log.info("said", extra=event(n=number))
-            said.append(number)
+            logged.append(number)
 
     threads = [threading.Thread(target=lambda: log.info("first"))]
     threads[0].start()
     assert output.writing.wait(20)
     threads.append(threading.Thread(target=say))
     threads[1].start()
-    eventually(lambda: len(said) == 10, "as many lines wait as may")
+    eventually(lambda: len(logged) == 10, "as many lines wait as may")
     threads[1].join(0.2)
-    assert len(said) == 10
+    assert len(logged) == 10
     output.go_on.set()
     for thread in threads:
         thread.join(20)
@@ -279,12 +279,12 @@ class Talkative(io.StringIO):
     def __init__(self) -> None:
         super().__init__()
         self.begun = threading.Semaphore(0)
-        self.said = threading.Event()
+        self.logged = threading.Event()
 
     def write(self, text: str) -> int:
-        self.said.clear()
+        self.logged.clear()
         self.begun.release()
-        self.said.wait(0.2)
+        self.logged.wait(0.2)
         return super().write(text)
 
 
@@ -299,7 +299,7 @@ def test_nobody_writes_for_the_others_for_ever(
     def talk() -> None:
         while output.begun.acquire(timeout=20) and not stop.is_set():
             log.info("more")
-            output.said.set()
+            output.logged.set()
 
     threads = [threading.Thread(target=talk), threading.Thread(target=lambda: log.info("first"))]
     for thread in threads:
@@ -404,8 +404,8 @@ else:
 
 def test_a_forked_process_writes_no_lines_of_its_parent() -> None:
     done = subprocess.run([sys.executable, "-c", _FORKS], capture_output=True, timeout=30)
-    said = sorted(json.loads(line)["event"] for line in done.stdout.splitlines())
-    assert said == ["first", "of the child", "second"], done.stderr
+    logged = sorted(json.loads(line)["event"] for line in done.stdout.splitlines())
+    assert logged == ["first", "of the child", "second"], done.stderr
 
 
 def test_each_line_is_written_once_and_those_of_a_thread_in_order(

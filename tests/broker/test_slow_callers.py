@@ -14,11 +14,11 @@ from tests.waiting import eventually
 pytestmark = pytest.mark.broker
 
 Publishing = Callable[..., Publisher]
-PATIENCE = 1.0
+TIMEOUT = 1.0
 
 
-def longer_than_patience() -> None:
-    end = time.monotonic() + 1.5 * PATIENCE
+def outlast_timeout() -> None:
+    end = time.monotonic() + 1.5 * TIMEOUT
     eventually(lambda: time.monotonic() > end, "more than the patience")
 
 
@@ -36,11 +36,11 @@ def test_a_source_that_is_slow_costs_the_broker_no_time(
         for _ in range(3):
             yield outgoing(sms())
         eventually(lambda: rabbit.depth() == 3, "all of them in the queue")
-        longer_than_patience()
+        outlast_timeout()
         for _ in range(more):
             yield outgoing(sms())
 
-    results = publisher.publish_many(items(), timeout=PATIENCE)
+    results = publisher.publish_many(items(), timeout=TIMEOUT)
     assert errors(results) == [None] * (3 + more)
 
 
@@ -60,12 +60,12 @@ def test_a_caller_that_is_slow_costs_the_broker_no_time(
         yield outgoing(sms(id="third"))
 
     found = []
-    for result in publisher.publish_many(items(), window=2, timeout=PATIENCE):
+    for result in publisher.publish_many(items(), window=2, timeout=TIMEOUT):
         found.append((result.key, result.error))
         if result.key == "first":
             proxy.flow()
             eventually(lambda: rabbit.depth() == 3, "the second in the queue")
-            longer_than_patience()
+            outlast_timeout()
     assert found == [("first", None), ("second", None), ("third", None)]
 
 
@@ -79,12 +79,12 @@ def test_what_was_cut_while_the_source_was_away_is_published_again(
     def items() -> Iterator[Outgoing]:
         yield outgoing(sms(id="first"))
         eventually(lambda: rabbit.depth() == 2, "the first in the queue")
-        longer_than_patience()
+        outlast_timeout()
         proxy.cut()
         proxy.flow()
         yield outgoing(sms(id="second"))
 
-    assert errors(publisher.publish_many(items(), timeout=PATIENCE)) == [None, None]
+    assert errors(publisher.publish_many(items(), timeout=TIMEOUT)) == [None, None]
     assert sorted(rabbit.ids(4)) == ["before", "first", "first", "second"]
 
 

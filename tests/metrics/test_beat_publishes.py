@@ -7,7 +7,7 @@ import pytest
 
 from notify.broker.topology import work_queue
 from notify.config import PROCESSES
-from notify.telemetry.metrics import PUBLISHED
+from notify.telemetry.metrics import PUBLISH_OUTCOMES
 from tests.amqpclient import connect, drop
 from tests.cli.conftest import shell_of
 from tests.deployment import Deployment
@@ -47,7 +47,7 @@ def test_each_publish_is_counted_once_by_its_answer(
     def count(outcome: str) -> float | None:
         return value(samples(port), "notify_publishes_total", outcome=outcome)
 
-    assert [count(outcome) for outcome in PUBLISHED] == [0] * len(PUBLISHED)
+    assert [count(outcome) for outcome in PUBLISH_OUTCOMES] == [0] * len(PUBLISH_OUTCOMES)
     content = ("--body", "Hello", "--at", soon())
     assert shell("schedule", "add", "one", "sms", PHONE, *content).code == 0
     eventually(lambda: count("confirmed") == 1, "it counted", 40)
@@ -56,5 +56,5 @@ def test_each_publish_is_counted_once_by_its_answer(
     assert shell("schedule", "add", "lost", "sms", PHONE, *lost).code == 0
     eventually(lambda: count("unroutable"), "what no queue took", 40)
     assert count("confirmed") == 1
-    others = set(PUBLISHED) - {"confirmed", "unroutable"}
+    others = set(PUBLISH_OUTCOMES) - {"confirmed", "unroutable"}
     assert {count(outcome) for outcome in others} == {0}

@@ -180,10 +180,10 @@ def test_whatever_json_has_can_be_written(tmp_path: Path, value: str, sent: str)
 VALUES = ["true", "5", "1.5", "nan", '"x"', "[]", "{}", "[true]", "{x = 1}", "2026-12-17", "[[1]]"]
 KEYS = [
     *(("", name) for name in models.Profile.model_fields if name not in ("name", "request")),
-    *(("request", item.alias or name) for name, item in models.Request.model_fields.items()),
-    *(("token", item.alias or name) for name, item in models.Token.model_fields.items()),
-    *(("text", name) for name in models.Text.model_fields),
-    *(("answers", name) for name in models.Answers.model_fields),
+    *(("request", item.alias or name) for name, item in models.RequestSpec.model_fields.items()),
+    *(("token", item.alias or name) for name, item in models.TokenSpec.model_fields.items()),
+    *(("text", name) for name in models.TextSpec.model_fields),
+    *(("answers", name) for name in models.ResponseSpec.model_fields),
 ]
 
 
@@ -243,8 +243,8 @@ def test_the_example_of_the_manual_works(tmp_path: Path) -> None:
     tomllib.loads(profile)
 
 
-ANSWERS = [models.Answers, models.Code, models.Meaning]
-MODELS = [models.Profile, models.Token, models.Request, models.Text, *ANSWERS]
+ANSWERS = [models.ResponseSpec, models.CodeRule, models.OutcomeRule]
+MODELS = [models.Profile, models.TokenSpec, models.RequestSpec, models.TextSpec, *ANSWERS]
 
 
 @pytest.mark.parametrize("model", MODELS, ids=lambda model: model.__name__)

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Final
 
-from notify.config.profiles import REASONS
+from notify.config.profiles import REASONS, CodeRule, ResponseSpec
 from notify.core.message import read_json
 from notify.core.outcomes import (
     DeliveryFailure,
@@ -72,7 +72,7 @@ class ParsedBody:
 
 def classify(
     response: Response,
-    answers: Answers,
+    answers: ResponseSpec,
     parsed: ParsedBody,
     now: datetime,
     may_quote: Callable[[str], bool] = lambda code: False,
@@ -94,10 +94,10 @@ def classify(
     return failure
 
 
-def lookup(answers: Answers, status: int, parsed: ParsedBody) -> Code | None:
+def lookup(answers: ResponseSpec, status: int, parsed: ParsedBody) -> CodeRule | None:
     """Return the first entry of the profile's table that matches the response."""
 
-    def matches(entry: Code) -> bool:
+    def matches(entry: CodeRule) -> bool:
         if entry.status is not None and status != entry.status:
             return False
         if entry.code is not None and not _same_code(parsed.code, entry.code):
@@ -109,7 +109,7 @@ def lookup(answers: Answers, status: int, parsed: ParsedBody) -> Code | None:
 
 
 def _classify_listed(
-    listed: Code, response: Response, parsed: ParsedBody, now: datetime
+    listed: CodeRule, response: Response, parsed: ParsedBody, now: datetime
 ) -> DeliveryFailure | None:
     """Classify a response by its entry in the profile's table."""
     if listed.outcome == "sent":
@@ -133,7 +133,7 @@ def _classify_listed(
 
 
 def _classify_unlisted(
-    response: Response, answers: Answers, parsed: ParsedBody, now: datetime
+    response: Response, answers: ResponseSpec, parsed: ParsedBody, now: datetime
 ) -> DeliveryFailure | None:
     """Classify a response that has no entry in the profile's table."""
     status = response.status
@@ -196,7 +196,7 @@ def _normalise_code(value: int | float | str) -> str:
 # Reading the body.
 
 
-def read_body(response: Response, answers: Answers) -> ParsedBody:
+def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
     """Read the fields that the profile names. An incomplete body has no fields."""
     if not response.whole:
         return ParsedBody()

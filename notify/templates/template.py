@@ -117,10 +117,12 @@ class Template:
         try:
             values = vars(self._values.validate_python(variables))
         except ValidationError as error:
-            item = causes(error.errors())[0]
+            item = root_causes(error.errors())[0]
             # A numeric key may be somebody's phone number, so the error leaves it out.
             location = item["loc"][:-1] if item["type"] == "invalid_key" else item["loc"]
-            raise InvalidNotification(_key(("variables", *location)), message(item)) from None
+            raise InvalidNotification(
+                _key(("variables", *location)), describe_error(item)
+            ) from None
         files = {field: file for field, file in _FILES[channel].items() if file in self._texts}
         if "data" in files:
             files = {"data": files["data"]}

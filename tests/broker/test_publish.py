@@ -13,7 +13,7 @@ import pytest
 from pika import data
 
 from notify.archive import consumer
-from notify.broker import Publisher
+from notify.broker import Outgoing, Publisher
 from notify.core.message import Message
 from notify.errors import BrokerUnavailable, QueueFull, Unconfirmed, Unroutable
 from tests.broker.proxy import Proxy

@@ -40,7 +40,7 @@ def outcome(
     """What an answer means by such a table."""
     content = body if isinstance(body, bytes) else body.encode()
     response = Response(status=status, headers=dict(headers), body=content, whole=True)
-    table = Answers.model_validate(answers)
+    table = ResponseSpec.model_validate(answers)
     return classify(response, table, read_body(response, table), NOW)
 
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, Literal
 
-from notify.testing.local import PrivateServers, executables
+from notify.testing.local import PrivateServers, programs
 from tests.waiting import eventually
 
 Kind = Literal["memory", "disk"]
@@ -34,10 +34,10 @@ def control(servers: PrivateServers, *arguments: str) -> str:
 
 def run_control(home: Path, epmd_port: int, node: str, *arguments: str) -> str:
     """The same for any node of ours, by the directory with its cookie and its epmd's port."""
-    script = executables.find(rabbitmq=True, redis=False).rabbitmq
+    script = programs.find_executables(rabbitmq=True, redis=False).rabbitmq
     assert script
     environment = {
-        "PATH": executables.search_path(),
+        "PATH": programs.search_path(),
         "HOME": str(home),
         "LANG": "C.UTF-8",
         "ERL_EPMD_PORT": str(epmd_port),

@@ -8,11 +8,10 @@ from subprocess import CalledProcessError
 from typing import Self
 
 from notify.errors import Unavailable
-from notify.testing.local import directory as place
-from notify.testing.local import executables, ports
-from notify.testing.local.identity import PORTS, Identity
-from notify.testing.local.rabbitmq_server import epmd_program, rabbitmq_program
-from notify.testing.local.server import Server
+from notify.testing.local import ports, programs
+from notify.testing.local.process import ServerProcess
+from notify.testing.local.programs import PORTS, Identity, epmd_program, rabbitmq_program
+from notify.testing.local.servers import lock_directory
 from tests.broker.node import run_control
 from tests.waiting import eventually
 
@@ -35,7 +34,7 @@ class Node:
 
     identity: Identity
     directory: Path
-    server: Server
+    server: ServerProcess
 
     @property
     def running(self) -> bool:
@@ -66,12 +65,12 @@ class Cluster:
 
     def __enter__(self) -> Self:
         with ExitStack() as starting:
-            found = executables.find(rabbitmq=True, redis=False)
+            found = programs.find_executables(rabbitmq=True, redis=False)
             assert found.rabbitmq
             assert found.epmd
-            lock = starting.enter_context(place.locked(self._directory))
+            lock = starting.enter_context(lock_directory(self._directory))
             identities = _identities()
-            epmd = Server(
+            epmd = ServerProcess(
                 epmd_program(found.epmd, self._directory / "epmd", identities[0]), lock=lock
             )
             starting.callback(epmd.stop, kill=True)
@@ -82,7 +81,7 @@ class Cluster:
                 directory = self._directory / identity.node.partition("@")[0]
                 _prepare(directory, cookie, identities)
                 program = rabbitmq_program(found.rabbitmq, directory, identity)
-                server = Server(program, lock=lock)
+                server = ServerProcess(program, lock=lock)
                 self.nodes.append(Node(identity=identity, directory=directory, server=server))
                 starting.callback(server.stop, kill=True)
             self.start(*self.nodes)

@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 
 from notify.errors import Unavailable
-from notify.testing.local import PrivateServers, Servers, executables, servers_from_environment
+from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
 from notify.testing.sandbox import Sandbox
 from tests.cluster.cluster import Cluster
 from tests.cluster.deployment import ClusterDeployment
@@ -31,7 +31,7 @@ def redis_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
 
 def installed() -> bool:
     try:
-        executables.find(rabbitmq=True, redis=True)
+        programs.find_executables(rabbitmq=True, redis=True)
     except Unavailable:
         return False
     return True

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from notify.testing.local import ports
-from notify.testing.local.identity import FILE, load_or_create
+from notify.testing.local.programs import IDENTITY_FILE, Identity
 
 
 def test_ports_are_different_free_and_below_the_ephemeral_range() -> None:
@@ -25,19 +25,19 @@ def test_without_a_range_the_kernel_chooses(
 
 
 def test_all_is_kept_while_the_ports_are_free(tmp_path: Path) -> None:
-    assert load_or_create(tmp_path) == load_or_create(tmp_path)
+    assert Identity.load_or_create(tmp_path) == Identity.load_or_create(tmp_path)
 
 
 def test_only_the_ports_change_when_one_is_taken(tmp_path: Path) -> None:
-    first = load_or_create(tmp_path)
+    first = Identity.load_or_create(tmp_path)
     with socket.create_server((ports.LOOPBACK, first.ports["redis"])):
-        second = load_or_create(tmp_path)
+        second = Identity.load_or_create(tmp_path)
     assert second.ports["redis"] != first.ports["redis"]
     assert (second.node, second.password) == (first.node, first.password)
-    assert load_or_create(tmp_path) == second
+    assert Identity.load_or_create(tmp_path) == second
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"node": 1}'])
 def test_a_damaged_file_is_replaced(text: str, tmp_path: Path) -> None:
-    (tmp_path / FILE).write_text(text)
-    assert load_or_create(tmp_path) == load_or_create(tmp_path)
+    (tmp_path / IDENTITY_FILE).write_text(text)
+    assert Identity.load_or_create(tmp_path) == Identity.load_or_create(tmp_path)

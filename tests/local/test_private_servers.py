@@ -150,14 +150,14 @@ def test_a_stopped_redis_can_be_started_again(owner: PrivateServers, servers: Se
 def test_a_second_owner_of_the_directory_is_refused(
     directory: Path, servers: Servers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("notify.testing.local.directory.WAIT_SECONDS", 0.1)
+    monkeypatch.setattr("notify.testing.local.servers.LOCK_TIMEOUT", 0.1)
     with pytest.raises(Unavailable, match="already running for another process"):
         PrivateServers(directory).__enter__()
 
 
 def test_the_next_run_keeps_ports_and_data_and_stops_in_order(tmp_path: Path) -> None:
-    said: list[str] = []
-    with PrivateServers(tmp_path, progress=said.append) as first:
+    progress: list[str] = []
+    with PrivateServers(tmp_path, progress=progress.append) as first:
         publish_confirmed(first, "kept", b"still here")
     owner = PrivateServers(tmp_path)
     with owner as second:
@@ -166,8 +166,8 @@ def test_the_next_run_keeps_ports_and_data_and_stops_in_order(tmp_path: Path) ->
         everything = {pid for guard in owner.pids for pid in (guard, *family(guard))}
     wait_for(lambda: not survivors(everything), "all are gone")
     wait_for(lambda: all(map(ports.is_free, _ports(tmp_path))), "all ports are free")
-    assert said[:2] == ["Redis: starting", "RabbitMQ: starting"]
-    assert said[-1] == "stopping RabbitMQ and Redis"
+    assert progress[:2] == ["Redis: starting", "RabbitMQ: starting"]
+    assert progress[-1] == "stopping RabbitMQ and Redis"
 
 
 def _ports(directory: Path) -> list[int]:

@@ -32,11 +32,26 @@ PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 
 
+def main(arguments: list[str]) -> int:
+    parent, command = int(arguments[0]), arguments[1:]
+    prctl(PR_SET_CHILD_SUBREAPER, 1)
+    keep_descriptors_from_children()
+    signals = signal_pipe()
+    child = spawn(command)
+    os.write(1, f"{child}\n".encode())
+    os.close(1)
+    code = watch(child, parent, signals)
+    if code is None:
+        code = stop(child, signals)
+    sweep()
+    return code if code >= 0 else 128 - code
+
+
 def prctl(option: int, value: int) -> None:
     ctypes.CDLL(None, use_errno=True).prctl(option, value, 0, 0, 0)
 
 
-def listen() -> int:
+def signal_pipe() -> int:
     """A descriptor on which the numbers of arriving signals can be read."""
     reader, writer = os.pipe()
     os.set_blocking(writer, False)
@@ -47,26 +62,26 @@ def listen() -> int:
 
 
 def keep_descriptors_from_children() -> None:
-    """Our parent may have given us some to hold to our end, and not longer."""
+    """The parent may pass descriptors (a lock) that must close when this guard ends."""
     for name in os.listdir("/proc/self/fd"):  # noqa: PTH208 - pathlib starts slowly
         with suppress(OSError):
             os.set_inheritable(int(name), int(name) < 3)
 
 
 def spawn(command: list[str]) -> int:
-    """Start the command; back when it runs, so that no signal to it can be lost."""
+    """Start the command; return once it runs, so that no signal to it can be lost."""
     guard = os.getpid()
     running, closed_by_exec = os.pipe()
     child = os.fork()
     if child == 0:
-        become(command, guard)
+        exec_command(command, guard)
     os.close(closed_by_exec)
     os.read(running, 1)
     os.close(running)
     return child
 
 
-def become(command: list[str], guard: int) -> None:
+def exec_command(command: list[str], guard: int) -> None:
     """Turn this fork into the command; never returns."""
     try:
         os.setsid()
@@ -81,7 +96,7 @@ def become(command: list[str], guard: int) -> None:
         os._exit(127)
 
 
-def ended(child: int) -> int | None:
+def reap(child: int) -> int | None:
     """Reap whatever has ended; the child's exit code if it is among them."""
     with suppress(ChildProcessError):
         while True:
@@ -99,17 +114,17 @@ def watch(child: int, parent: int, signals: int) -> int | None:
         ready, _, _ = select.select([0, signals], [], [], TICK)
         if 0 in ready or (signals in ready and STOPPING.intersection(os.read(signals, 512))):
             return None
-        code = ended(child)
+        code = reap(child)
         if code is not None:
             return code
     return None
 
 
 def stop(child: int, signals: int) -> int:
-    """End the child: politely, then not."""
+    """End the child: with SIGTERM, and after the grace period with SIGKILL."""
     signal_group(child, signal.SIGTERM)
     deadline = time.monotonic() + GRACE
-    while (code := ended(child)) is None and (left := deadline - time.monotonic()) > 0:
+    while (code := reap(child)) is None and (left := deadline - time.monotonic()) > 0:
         if select.select([signals], [], [], left)[0]:
             os.read(signals, 512)
     if code is None:
@@ -144,21 +159,6 @@ def read_parents() -> Iterator[tuple[int, int]]:
     for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208 - pathlib starts slowly
         with suppress(OSError), open(f"/proc/{name}/stat", "rb") as stat:  # noqa: PTH123
             yield int(name), int(stat.read().rpartition(b")")[2].split()[1])
-
-
-def main(arguments: list[str]) -> int:
-    parent, command = int(arguments[0]), arguments[1:]
-    prctl(PR_SET_CHILD_SUBREAPER, 1)
-    keep_descriptors_from_children()
-    signals = listen()
-    child = spawn(command)
-    os.write(1, f"{child}\n".encode())
-    os.close(1)
-    code = watch(child, parent, signals)
-    if code is None:
-        code = stop(child, signals)
-    sweep()
-    return code if code >= 0 else 128 - code
 
 
 if __name__ == "__main__":

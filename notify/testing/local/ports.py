@@ -23,29 +23,21 @@ def is_free(port: int) -> bool:
 
 def choose(names: Iterable[str]) -> dict[str, int]:
     """A different free port for each name."""
-    with ExitStack() as held:
-        return {name: _choose_one(held) for name in names}
-
-
-def _choose_one(held: ExitStack) -> int:
-    for candidate in _candidates():
-        port = _bind(candidate, held)
-        if port is not None:
-            return port
-    raise OSError("no free port on 127.0.0.1")
-
-
-def _candidates() -> list[int]:
-    """Some ports to try; last of all 0, any that the kernel offers."""
-    below = range(LOWEST, _first_ephemeral())
-    return [*random.sample(below, min(50, len(below))), 0]
-
-
-def _first_ephemeral() -> int:
     try:
-        return int(EPHEMERAL_RANGE.read_text().split()[0])
+        allowed = range(LOWEST, int(EPHEMERAL_RANGE.read_text().split()[0]))
     except (OSError, ValueError):
-        return LOWEST
+        allowed = range(0)
+    chosen = {}
+    with ExitStack() as held:
+        for name in names:
+            # The last resort is 0: any port that the kernel offers.
+            for candidate in (*random.sample(allowed, min(50, len(allowed))), 0):
+                if port := _bind(candidate, held):
+                    chosen[name] = port
+                    break
+            else:
+                raise OSError("no free port on 127.0.0.1")
+    return chosen
 
 
 def _bind(port: int, held: ExitStack) -> int | None:

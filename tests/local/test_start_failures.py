@@ -10,9 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from notify.errors import Unavailable
-from notify.testing.local import PrivateServers, executables, ports, servers
-from notify.testing.local.diagnosis import explain
-from notify.testing.local.identity import Identity, load_or_create
+from notify.testing.local import PrivateServers, ports, programs
+from notify.testing.local.process import failure_reason
+from notify.testing.local.programs import Identity
 
 
 def refusal(directory: Path, *, rabbitmq: bool = True, redis: bool = True) -> str:
@@ -33,9 +33,9 @@ def test_missing_programs_are_named_with_their_packages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.delenv(executables.RABBITMQ_OVERRIDE, raising=False)
-    monkeypatch.setattr(executables, "SYSTEM_PATH", "")
-    monkeypatch.setattr(executables, "RABBITMQ_PLACES", ())
+    monkeypatch.delenv(programs.RABBITMQ_OVERRIDE, raising=False)
+    monkeypatch.setattr(programs, "SYSTEM_PATH", "")
+    monkeypatch.setattr(programs, "RABBITMQ_PATTERNS", ())
     message = refusal(tmp_path)
     assert "not installed: rabbitmq-server, redis-server; run ops/setup" in message
     assert "apt-get install rabbitmq-server redis-server" in message
@@ -45,7 +45,7 @@ def test_missing_programs_are_named_with_their_packages(
 def test_an_override_that_cannot_be_executed_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(executables.RABBITMQ_OVERRIDE, str(tmp_path / "none"))
+    monkeypatch.setenv(programs.RABBITMQ_OVERRIDE, str(tmp_path / "none"))
     assert refusal(tmp_path).endswith(f"names {tmp_path / 'none'}, which cannot be executed")
 
 
@@ -54,7 +54,7 @@ def test_a_node_that_ends_during_its_start_is_quoted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = script(tmp_path / "server", "echo; echo 'BOOT FAILED: no luck'; echo ====; exit 1")
-    monkeypatch.setenv(executables.RABBITMQ_OVERRIDE, server)
+    monkeypatch.setenv(programs.RABBITMQ_OVERRIDE, server)
     log = tmp_path / "rabbitmq" / "output.log"
     message = refusal(tmp_path, redis=False)
     assert message == f"RabbitMQ stopped: BOOT FAILED: no luck; see {log}"
@@ -69,17 +69,17 @@ def test_a_port_in_use(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     with socket.create_server((ports.LOOPBACK, 0)) as taken:
 
         def choose(directory: Path) -> Identity:
-            known = load_or_create(directory)
+            known = Identity.new()
             return replace(known, ports=known.ports | {name: taken.getsockname()[1]})
 
-        monkeypatch.setattr(servers, "load_or_create", choose)
+        monkeypatch.setattr(Identity, "load_or_create", choose)
         message = refusal(tmp_path, rabbitmq=name != "redis", redis=name == "redis")
     assert "a port that it needs is in use" in message
 
 
 def test_a_disk_that_is_nearly_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     free = SimpleNamespace(free=299_000_000)
-    monkeypatch.setattr("notify.testing.local.directory.shutil.disk_usage", lambda _: free)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: free)
     assert refusal(tmp_path).startswith(f"only 299 MB free in {tmp_path}; ")
 
 
@@ -87,7 +87,7 @@ def test_a_disk_that_is_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     def write(*_: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr("notify.testing.local.identity._save", write)
+    monkeypatch.setattr(Path, "write_text", write)
     assert refusal(tmp_path) == f"cannot run servers in {tmp_path}: the disk is full"
 
 
@@ -107,10 +107,8 @@ def test_a_directory_that_is_a_file(tmp_path: Path) -> None:
         ("write failed: No space left on device\n", "no space left on the disk"),
     ],
 )
-def test_the_telling_line_of_the_output(output: str, reason: str, tmp_path: Path) -> None:
-    log = tmp_path / "output.log"
-    log.write_text(output)
-    assert explain("RabbitMQ", log).startswith(f"RabbitMQ stopped: {reason}")
+def test_the_reason_is_found_in_the_output(output: str, reason: str) -> None:
+    assert failure_reason(output).startswith(reason)
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 import pytest
 
 from notify.testing.local import Servers, servers_from_environment
-from notify.testing.local.offer import guess_management_url
 
 GIVEN = {
     "NOTIFY_BROKER_URLS": "amqp://a:b@one:5672/, amqp://a:b@two:5672/",
@@ -44,4 +43,6 @@ def test_one_alone_is_not_enough(name: str) -> None:
     ],
 )
 def test_guessing_the_management_url(broker: str, management: str) -> None:
-    assert guess_management_url(broker) == management
+    servers = servers_from_environment(GIVEN | {"NOTIFY_BROKER_URLS": broker})
+    assert servers is not None
+    assert servers.management_url == management

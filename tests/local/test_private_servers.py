@@ -145,6 +145,7 @@ def test_a_stopped_redis_can_be_started_again(owner: PrivateServers, servers: Se
     assert runs(owner.redis_pid)
     with pytest.raises(Unavailable, match="Redis is running already"):
         owner.start_redis()
+    assert runs(owner.redis_pid)
 
 
 def test_a_second_owner_of_the_directory_is_refused(

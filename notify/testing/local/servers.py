@@ -161,8 +161,8 @@ class PrivateServers:
         with ExitStack() as undo:
             for server in servers:
                 self._progress(f"{server.name}: starting")
-                undo.callback(server.stop)
                 server.start()
+                undo.callback(server.stop)
             for server in servers:
                 server.wait_until_ready()
                 self._progress(f"{server.name}: ready after {time.monotonic() - started:.1f} s")

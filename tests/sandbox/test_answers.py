@@ -5,7 +5,7 @@ import pytest
 
 from notify.errors import InvalidInput
 from notify.testing.sandbox import ACCEPT, EVERYONE, SMTP_CONNECTION, Answer
-from notify.testing.sandbox.scripts import Scripts
+from notify.testing.sandbox.answers import AnswerScripts
 
 FULL = Answer(
     status=429,
@@ -63,22 +63,22 @@ def test_a_wrong_answer_is_refused_by_name(data: Any, problem: str) -> None:
 def test_a_stage_before_the_recipient_needs_the_connection_script() -> None:
     greylisted = Answer(smtp_stage="mail", smtp_reply="451 no")
     with pytest.raises(InvalidInput, match=r"script 'smtp:\*' instead"):
-        Scripts().script("a@example.org", [greylisted], ACCEPT)
+        AnswerScripts().script("a@example.org", [greylisted], ACCEPT)
 
 
 def test_a_recipients_stage_cannot_be_scripted_for_connections() -> None:
     refused = Answer(smtp_stage="rcpt", smtp_reply="550 no")
     with pytest.raises(InvalidInput, match="belongs to a recipient"):
-        Scripts().script(SMTP_CONNECTION, [], refused)
+        AnswerScripts().script(SMTP_CONNECTION, [], refused)
 
 
 def test_a_script_needs_a_recipient() -> None:
     with pytest.raises(InvalidInput, match="recipient"):
-        Scripts().script("", [], ACCEPT)
+        AnswerScripts().script("", [], ACCEPT)
 
 
 def test_everyone_is_whoever_has_no_script() -> None:
-    scripts = Scripts()
+    scripts = AnswerScripts()
     scripts.script(EVERYONE, [Answer(status=500)], Answer(status=501))
     scripts.script("+491", [], Answer(status=201))
     taken = [scripts.take(to).status for to in ("+491", "+492", "+493", "+492")]
@@ -86,7 +86,7 @@ def test_everyone_is_whoever_has_no_script() -> None:
 
 
 def test_a_new_script_replaces_the_old_one() -> None:
-    scripts = Scripts()
+    scripts = AnswerScripts()
     scripts.script("+491", [Answer(status=500)], ACCEPT)
     scripts.script("+491", [], ACCEPT)
     assert scripts.take("+491") == ACCEPT

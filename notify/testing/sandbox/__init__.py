@@ -3,10 +3,15 @@
 It records durably what it received and when: for the demo, tests, drills and benchmarks.
 """
 
-from notify.testing.sandbox.answers import ACCEPT, Answer
+from notify.testing.sandbox.answers import (
+    ACCEPT,
+    EVERYONE,
+    HTTP_CONNECTION,
+    SMTP_CONNECTION,
+    Answer,
+)
 from notify.testing.sandbox.client import SandboxClient
 from notify.testing.sandbox.records import Received, read_record
-from notify.testing.sandbox.scripts import EVERYONE, HTTP_CONNECTION, SMTP_CONNECTION
 from notify.testing.sandbox.server import Sandbox
 
 __all__ = [

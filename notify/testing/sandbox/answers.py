@@ -1,18 +1,30 @@
-"""What the sandbox does with one request: a value, scripted per recipient."""
+"""What the sandbox does with a request, and which answer is next for each recipient."""
 
 import re
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, fields
+from threading import Lock
 from types import NoneType
 from typing import Final, Literal, Self, get_args
 
 from notify.errors import InvalidInput
 
 Reset = Literal["", "before", "after"]
-Stage = Literal["", "connect", "ehlo", "mail", "rcpt", "data", "dot"]
+SmtpStage = Literal["", "connect", "ehlo", "mail", "rcpt", "data", "dot"]
+
+EVERYONE: Final = "*"
+"""Whoever has no script of their own."""
+
+HTTP_CONNECTION: Final = "http:*"
+"""New HTTP connections: ``reset="before"`` resets one before a byte of it is read."""
+
+SMTP_CONNECTION: Final = "smtp:*"
+"""What happens before an SMTP client names a recipient: connect, ehlo, mail."""
 
 MAIL_ACCEPTED: Final = "250 2.0.0 OK"
 
+_BEFORE_RECIPIENT: Final = ("connect", "ehlo", "mail")
 _TYPES: Final[Mapping[str, tuple[type, ...]]] = {
     "status": (int,),
     "body": (str, NoneType),
@@ -33,7 +45,15 @@ _FINAL: Final = re.compile(r"[245]\d\d [^\r\n]+")
 
 @dataclass(frozen=True, kw_only=True)
 class Answer:
-    """One answer; the default accepts. Times are seconds."""
+    """One answer; the default accepts. Times are seconds.
+
+    For both protocols: ``delay`` passes before the answer, and ``drip`` between its bytes.
+    ``reset`` cuts the connection instead, ``"before"`` or ``"after"`` the request is recorded.
+
+    For HTTP: ``status``, ``body``, ``headers`` and ``retry_after`` make the response.
+
+    For SMTP: at ``smtp_stage`` the server sends ``smtp_reply``, or hangs up (``smtp_drop``).
+    """
 
     status: int = 200
     body: str | None = None
@@ -42,15 +62,17 @@ class Answer:
     retry_after: str | None = None
     reset: Reset = ""
     drip: float = 0.0
-    smtp_stage: Stage = ""
+    smtp_stage: SmtpStage = ""
     smtp_reply: str = ""
     smtp_drop: bool = False
 
     def __post_init__(self) -> None:
         for name, types in _TYPES.items():
-            _require(type(getattr(self, name)) in types, name, f"must be {_names(types)}")
+            names = " or ".join("null" if each is NoneType else each.__name__ for each in types)
+            _require(type(getattr(self, name)) in types, name, f"must be {names}")
+        for name in ("delay", "drip"):
+            _require(0 <= getattr(self, name) < float("inf"), name, "must be a time from 0 up")
         _check_http(self)
-        _check_times(self)
         _check_smtp(self)
 
     @property
@@ -66,7 +88,7 @@ class Answer:
         return "drop" if self.smtp_drop else self.smtp_reply or MAIL_ACCEPTED
 
     @property
-    def stage(self) -> Stage:
+    def stage(self) -> SmtpStage:
         """The SMTP stage a recipient's answer acts at; one that names none acts at the end."""
         return self.smtp_stage or ("rcpt" if self.reset == "before" else "dot")
 
@@ -90,10 +112,6 @@ def _require(condition: bool, name: str, problem: str) -> None:
         raise InvalidInput(f"answer: {name}: {problem}")
 
 
-def _names(types: tuple[type, ...]) -> str:
-    return " or ".join("null" if each is NoneType else each.__name__ for each in types)
-
-
 def _check_http(answer: Answer) -> None:
     _require(200 <= answer.status <= 599, "status", "must be between 200 and 599")
     for name, value in answer.headers.items():
@@ -107,18 +125,17 @@ def _is_value(value: object) -> bool:
     return isinstance(value, str) and bool(_VALUE.fullmatch(value))
 
 
-def _check_times(answer: Answer) -> None:
-    for name in ("delay", "drip"):
-        _require(0 <= getattr(answer, name) < float("inf"), name, "must be a time from 0 up")
-
-
 def _check_smtp(answer: Answer) -> None:
-    stages = get_args(Stage)
+    stages = get_args(SmtpStage)
     _require(answer.smtp_stage in stages, "smtp_stage", f"must be one of {', '.join(stages[1:])}")
-    acts = bool(answer.smtp_reply or answer.smtp_drop or answer.reset)
-    _require(acts or not answer.smtp_stage, "smtp_stage", "needs smtp_reply, smtp_drop or reset")
-    asks = bool(answer.smtp_reply or answer.smtp_drop)
-    _require(bool(answer.smtp_stage) or not asks, "smtp_stage", "is missing: when to say so?")
+    has_action = bool(answer.smtp_reply or answer.smtp_drop or answer.reset)
+    _require(
+        has_action or not answer.smtp_stage, "smtp_stage", "needs smtp_reply, smtp_drop or reset"
+    )
+    needs_stage = bool(answer.smtp_reply or answer.smtp_drop)
+    _require(
+        bool(answer.smtp_stage) or not needs_stage, "smtp_stage", "is missing: when to say so?"
+    )
     if answer.smtp_reply:
         allowed = _FINAL if answer.smtp_stage == "dot" else _REFUSAL
         expected = "a code (4xx, 5xx; also 2xx at 'dot'), a space and a text on one line"
@@ -126,3 +143,65 @@ def _check_smtp(answer: Answer) -> None:
 
 
 ACCEPT: Final = Answer()
+
+
+@dataclass(kw_only=True)
+class _AnswerQueue:
+    answers: deque[Answer]
+    then: Answer
+
+    def peek(self) -> Answer:
+        return self.answers[0] if self.answers else self.then
+
+    def take(self) -> Answer:
+        return self.answers.popleft() if self.answers else self.then
+
+
+class AnswerScripts:
+    """Hands every scripted answer out exactly once, then the last one forever."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._scripts: dict[str, _AnswerQueue] = {}
+
+    def script(self, recipient: str, answers: Iterable[Answer], then: Answer) -> None:
+        """Replace the recipient's script."""
+        script = _AnswerQueue(answers=deque(answers), then=then)
+        for answer in (*script.answers, then):
+            _check_stage(recipient, answer)
+        with self._lock:
+            self._scripts[recipient] = script
+
+    def take(self, recipient: str) -> Answer:
+        """Return the next answer for a recipient."""
+        with self._lock:
+            script = self._scripts.get(recipient) or self._scripts.get(EVERYONE)
+            return script.take() if script else ACCEPT
+
+    def take_for_connection(self) -> Answer:
+        """Return the next answer for a new HTTP connection."""
+        with self._lock:
+            script = self._scripts.get(HTTP_CONNECTION)
+            return script.take() if script else ACCEPT
+
+    def take_at(self, stage: SmtpStage) -> Answer | None:
+        """Return the next answer for SMTP connections if it is meant for this stage."""
+        with self._lock:
+            script = self._scripts.get(SMTP_CONNECTION)
+            if script is None or (script.peek().smtp_stage or "connect") != stage:
+                return None
+            return script.take()
+
+
+def _check_stage(recipient: str, answer: Answer) -> None:
+    if not recipient:
+        raise InvalidInput("script: recipient: must not be empty")
+    if not answer.smtp_stage:
+        return
+    early = answer.smtp_stage in _BEFORE_RECIPIENT
+    if early and recipient != SMTP_CONNECTION:
+        problem = f"comes before the recipient is known: script {SMTP_CONNECTION!r} instead"
+        raise InvalidInput(f"script: {recipient}: smtp_stage {answer.smtp_stage!r} {problem}")
+    if not early and recipient == SMTP_CONNECTION:
+        problem = f"belongs to a recipient: script an address or {EVERYONE!r} instead"
+        raise InvalidInput(f"script: {recipient}: smtp_stage {answer.smtp_stage!r} {problem}")

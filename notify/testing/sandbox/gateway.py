@@ -1,9 +1,15 @@
-"""The HTTP gateway: SMS, webhooks and the control API, answered as scripted."""
+"""The sandbox's HTTP server.
+
+``POST /sms`` and ``POST /hook/…`` are recorded and answered as scripted. Below ``/_sandbox/`` is
+the control API, through which ``SandboxClient`` sets scripts and reads what was received.
+"""
 
 import json
 import struct
 import sys
-from collections.abc import Callable, Mapping
+import time
+from base64 import b64encode
+from collections.abc import Mapping
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
@@ -12,16 +18,15 @@ from socket import SHUT_RD, SHUT_RDWR, SHUT_WR, SO_LINGER, SOL_SOCKET, socket
 from socketserver import TCPServer, ThreadingMixIn
 from threading import Condition, Event, Thread
 from typing import Any, Final
-from urllib.parse import unquote, urlsplit
+from urllib.parse import parse_qs, parse_qsl, unquote, urlsplit
 
 from notify.errors import InvalidInput
-from notify.testing.sandbox.answers import Answer
-from notify.testing.sandbox.arrivals import hook_received, parse_sms, sms_received
-from notify.testing.sandbox.control import PREFIX, Control, Refused
-from notify.testing.sandbox.records import Log, Received
-from notify.testing.sandbox.scripts import Scripts
+from notify.testing.sandbox.answers import Answer, AnswerScripts
+from notify.testing.sandbox.records import Received, RequestLog
 
 MAX_BODY: Final = 20 * 1024 * 1024
+_CONTROL: Final = "/_sandbox/"
+_MAX_WAIT: Final = 20.0
 _PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 _LINGER_SECONDS: Final = 5.0
 _STOP_WITHIN: Final = 0.05
@@ -33,14 +38,14 @@ class Gateway(ThreadingMixIn, TCPServer):
     daemon_threads = True
 
     def __init__(
-        self, listening: socket, scripts: Scripts, log: Log, describe: Callable[[], object]
+        self, listening: socket, scripts: AnswerScripts, log: RequestLog, smtp_port: int
     ) -> None:
-        super().__init__(listening.getsockname(), _Connection, bind_and_activate=False)
+        super().__init__(listening.getsockname(), _GatewayHandler, bind_and_activate=False)
         self.socket.close()
         self.socket = listening
         self.scripts = scripts
         self.log = log
-        self.control = Control(scripts, log, describe)
+        self.smtp_port = smtp_port
         self.numbers = count(1)
         self.closing = Event()
         self._live: set[Any] = set()
@@ -79,12 +84,22 @@ class Gateway(ThreadingMixIn, TCPServer):
             self._changed.notify_all()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A client that went away is none."""
+        """Report an error, unless the client just went away."""
         if not isinstance(sys.exception(), OSError):
             super().handle_error(request, client_address)
 
 
-class _Connection(BaseHTTPRequestHandler):
+class _BadRequest(Exception):
+    """A request that is answered with an error of HTTP itself."""
+
+    def __init__(self, status: int, problem: str) -> None:
+        super().__init__(problem)
+        self.status = status
+
+
+class _GatewayHandler(BaseHTTPRequestHandler):
+    """Answers the requests of one connection."""
+
     server: Gateway
     protocol_version = default_request_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -96,40 +111,72 @@ class _Connection(BaseHTTPRequestHandler):
             super().handle()
 
     def do_POST(self) -> None:
+        path = unquote(urlsplit(self.path).path)
         try:
-            self._answer(unquote(urlsplit(self.path).path))
-        except Refused as refusal:
+            if self.headers.defects:
+                raise _BadRequest(HTTPStatus.BAD_REQUEST, "malformed header")
+            if path.startswith(_CONTROL):
+                self.wfile.write(_response(HTTPStatus.OK, json.dumps(self._control(path))))
+            elif path == "/sms" or path.startswith("/hook/"):
+                self._receive(path)
+            else:
+                raise _BadRequest(HTTPStatus.NOT_FOUND, f"no {path}")
+        except _BadRequest as refusal:
             self.send_error(refusal.status, str(refusal))
         except InvalidInput as error:
             self.send_error(HTTPStatus.BAD_REQUEST, str(error))
 
     do_GET = do_PUT = do_DELETE = do_POST
 
-    def _answer(self, path: str) -> None:
-        if self.headers.defects:
-            raise Refused(HTTPStatus.BAD_REQUEST, "malformed header")
-        if path.startswith(PREFIX):
-            what, query = path.removeprefix(PREFIX), urlsplit(self.path).query
-            result = self.server.control.answer(self.command, what, query, self._read_body())
-            self.wfile.write(_response(HTTPStatus.OK, json.dumps(result)))
-            return
-        hook = path.startswith("/hook/")
-        if not hook and path != "/sms":
-            raise Refused(HTTPStatus.NOT_FOUND, f"no {path}")
+    def _control(self, path: str) -> object:
+        """Carry out a request of the control API; return the answer as JSON data."""
+        log, body = self.server.log, self._read_body()
+        match self.command, path.removeprefix(_CONTROL):
+            case "PUT", "script":
+                self.server.scripts.script(*_parse_script(body))
+                return {"status": "scripted"}
+            case "GET", "received":
+                query = parse_qs(urlsplit(self.path).query)
+                since, wait = int(_number(query, "since")), min(_number(query, "wait"), _MAX_WAIT)
+                items, following = log.page(since, query.get("recipient", [None])[0], wait)
+                return {"items": [item.to_json() for item in items], "next": following}
+            case "DELETE", "received":
+                log.clear()
+                return {"status": "cleared"}
+            case "GET", "health":
+                return {"status": "ok", "smtp_port": self.server.smtp_port, "received": log.end}
+        raise _BadRequest(HTTPStatus.NOT_FOUND, f"no {self.command} {path}")
+
+    def _receive(self, path: str) -> None:
+        """Read a text or a webhook, and answer it as its recipient's script says."""
         if self.command != "POST":
-            raise Refused(HTTPStatus.METHOD_NOT_ALLOWED, f"{path} takes POST only")
+            raise _BadRequest(HTTPStatus.METHOD_NOT_ALLOWED, f"{path} takes POST only")
         headers = {name.lower(): ", ".join(self.headers.get_all(name, [])) for name in self.headers}
-        if not hook:
+        if path == "/sms":
             body = self._read_body()
-            sms = parse_sms(headers, body)
-            answer = self.server.scripts.take(sms.to)
-            self._perform(answer, sms_received(sms, headers, body, answer))
-            return
-        answer = self.server.scripts.take(path)
-        if answer.reset == "before":
-            self._reset()
+            recipient, text, id = _parse_sms(headers, body)
+            answer = self.server.scripts.take(recipient)
         else:
-            self._perform(answer, hook_received(path, headers, self._read_body(), answer))
+            # A webhook's recipient is its path, so it can be reset before its body is read.
+            answer = self.server.scripts.take(path)
+            if answer.reset == "before":
+                self._reset()
+                return
+            body = self._read_body()
+            recipient, text, id = path, body.decode(errors="replace"), headers.get("webhook-id", "")
+        item = Received(
+            channel="sms" if path == "/sms" else "webhook",
+            recipient=recipient,
+            id=id,
+            body=text,
+            subject="",
+            headers=headers,
+            raw=b64encode(body).decode(),
+            at=time.time(),
+            accepted=answer.http_outcome.startswith("2"),
+            answered=answer.http_outcome,
+        )
+        self._perform(answer, item)
 
     def _perform(self, answer: Answer, item: Received) -> None:
         """Record a request, then do with it what the script says."""
@@ -160,7 +207,7 @@ class _Connection(BaseHTTPRequestHandler):
                 return
 
     def _read_body(self) -> bytes:
-        """However its length is announced."""
+        """Read the body, by Content-Length or in chunks."""
         if self.headers.get("transfer-encoding", "").lower() != "chunked":
             return self._read(self.headers.get("content-length", "0"))
         body = b""
@@ -177,10 +224,10 @@ class _Connection(BaseHTTPRequestHandler):
         except ValueError:
             size = -1
         if size < 0:
-            raise Refused(HTTPStatus.BAD_REQUEST, "malformed length")
+            raise _BadRequest(HTTPStatus.BAD_REQUEST, "malformed length")
         if before + size > MAX_BODY:
             message = f"the body is longer than {MAX_BODY} bytes"
-            raise Refused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, message)
+            raise _BadRequest(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, message)
         found = self.rfile.read(size)
         if len(found) < size:
             raise ConnectionResetError("closed in the middle of a request")
@@ -205,11 +252,11 @@ class _Connection(BaseHTTPRequestHandler):
         self.connection.close()
 
     def log_message(self, *_: object) -> None:
-        """What was received is in the record."""
+        """Log nothing: the record has every request."""
 
 
 def _response(status: int, body: str, headers: Mapping[str, str] | None = None) -> bytes:
-    """The whole of it; a given header replaces the one it would get."""
+    """Build a whole response; ``headers`` replace the default ones."""
     content = b"" if status in (204, 304) else body.encode()
     fields = {"content-type": "application/json", "content-length": str(len(content))}
     if status in (204, 304):
@@ -218,3 +265,49 @@ def _response(status: int, body: str, headers: Mapping[str, str] | None = None) 
     lines = "".join(f"{name.title()}: {value}\r\n" for name, value in fields.items())
     start = f"HTTP/1.1 {status} {_PHRASES.get(status, 'Scripted')}\r\n"
     return f"{start}{lines}\r\n".encode("latin-1") + content
+
+
+def _parse_sms(headers: Mapping[str, str], body: bytes) -> tuple[str, str, str]:
+    """Read recipient, text and id from the body of ``POST /sms``: JSON, or a form."""
+    try:
+        values: object
+        if headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
+            values = dict(parse_qsl(body.decode(), keep_blank_values=True, errors="strict"))
+        else:
+            values = json.loads(body)
+    except (ValueError, RecursionError) as error:
+        raise InvalidInput(f"sms: malformed body: {error}") from error
+    if not isinstance(values, dict):
+        raise InvalidInput("sms: the body must be an object")
+    values.setdefault("id", headers.get("idempotency-key", ""))
+    for key in ("to", "text", "id"):
+        if not isinstance(values.get(key), str):
+            raise InvalidInput(f"sms: {key}: must be a string")
+    return values["to"], values["text"], values["id"]
+
+
+def _parse_script(body: bytes) -> tuple[str, list[Answer], Answer]:
+    """Read the arguments of ``AnswerScripts.script`` from the body of ``PUT /_sandbox/script``."""
+    try:
+        data = json.loads(body)
+    except ValueError as error:
+        raise InvalidInput(f"malformed JSON: {error}") from error
+    if not isinstance(data, dict):
+        raise InvalidInput("the body must be an object")
+    if unknown := set(data) - {"recipient", "answers", "then"}:
+        raise InvalidInput(f"script: unknown key {min(unknown)!r}")
+    recipient, answers = data.get("recipient"), data.get("answers", [])
+    if not isinstance(recipient, str) or not isinstance(answers, list):
+        raise InvalidInput("script: needs a recipient (text) and answers (a list)")
+    then = Answer.from_json(data.get("then", {}))
+    return recipient, [Answer.from_json(each) for each in answers], then
+
+
+def _number(query: dict[str, list[str]], name: str) -> float:
+    try:
+        value = float(query.get(name, ["0"])[0])
+    except ValueError:
+        value = -1.0
+    if not 0 <= value < float("inf"):
+        raise InvalidInput(f"{name}: must be a number from 0 up")
+    return value

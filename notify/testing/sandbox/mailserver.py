@@ -2,7 +2,13 @@
 
 import asyncio
 import struct
+import time
+from base64 import b64encode
 from collections import defaultdict
+from email import message_from_bytes, policy
+from email.errors import MessageError
+from email.header import decode_header, make_header
+from email.message import EmailMessage
 from itertools import count
 from socket import SO_LINGER, SOL_SOCKET, SOMAXCONN, socket
 from threading import Event, Thread
@@ -10,12 +16,60 @@ from typing import AnyStr, Final, NoReturn
 
 from aiosmtpd.smtp import SMTP, Envelope, Session
 
-from notify.testing.sandbox.answers import MAIL_ACCEPTED, Answer, Stage
-from notify.testing.sandbox.arrivals import mail_received
-from notify.testing.sandbox.records import Log
-from notify.testing.sandbox.scripts import SMTP_CONNECTION, Scripts
+from notify.testing.sandbox.answers import (
+    MAIL_ACCEPTED,
+    SMTP_CONNECTION,
+    Answer,
+    AnswerScripts,
+    SmtpStage,
+)
+from notify.testing.sandbox.records import Received, RequestLog
 
 MAX_MAIL: Final = 30 * 1024 * 1024
+
+
+class MailServer:
+    """Runs the protocol on a port, in an event loop with a thread of its own."""
+
+    def __init__(self, listening: socket, scripts: AnswerScripts, log: RequestLog) -> None:
+        self._mail_handler = MailHandler(scripts, log)
+        self._socket = listening
+        self.port: int = listening.getsockname()[1]
+        self._live: set[ScriptedSMTP] = set()
+        self._ready = Event()
+        self._thread = Thread(target=self._run, name="sandbox-smtp", daemon=True)
+
+    def start(self) -> None:
+        """Start answering."""
+        self._thread.start()
+        self._ready.wait()
+
+    def close(self) -> None:
+        """Stop answering and hang up."""
+        self._loop.call_soon_threadsafe(self._closing.set)
+        self._thread.join()
+
+    def _run(self) -> None:
+        try:
+            asyncio.run(self._serve())
+        finally:
+            self._ready.set()
+
+    async def _serve(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._closing = asyncio.Event()
+        server = await self._loop.create_server(
+            lambda: ScriptedSMTP(self._mail_handler, self._live),
+            sock=self._socket,
+            backlog=SOMAXCONN,
+        )
+        self._ready.set()
+        await self._closing.wait()
+        server.close()
+        while self._live:
+            for connection in self._live:
+                connection.abort()
+            await asyncio.sleep(0)
 
 
 class ScriptedEnvelope(Envelope):
@@ -25,24 +79,39 @@ class ScriptedEnvelope(Envelope):
         super().__init__()
         self.scripted: list[tuple[str, Answer]] = []
 
-    def at(self, stage: Stage) -> Answer | None:
+    def at(self, stage: SmtpStage) -> Answer | None:
         """Return the answer that decides a stage for all: SMTP has one reply for everyone."""
         answers = [answer for _, answer in self.scripted if answer.stage == stage]
         return min(answers, key=lambda each: each.smtp_outcome.startswith("2"), default=None)
 
 
-class Hooks:
-    """What happens to recipients and mails; called by the protocol."""
+class MailHandler:
+    """aiosmtpd's handler: accepts or refuses recipients, and records mails."""
 
-    def __init__(self, scripts: Scripts, log: Log) -> None:
+    def __init__(self, scripts: AnswerScripts, log: RequestLog) -> None:
         self.scripts = scripts
         self._log = log
         self._numbers = count(1)
 
     def record(self, recipients: list[str], content: bytes, answered: str) -> None:
-        """Record a mail once for each recipient."""
+        """Record a mail once for each recipient; it has no content if it was refused before."""
+        message = message_from_bytes(content, policy=policy.default)
+        headers = {name.lower(): _decode(str(value)) for name, value in message.raw_items()}
+        message_id = headers.get("message-id", "").strip().removeprefix("<").removesuffix(">")
         for recipient in recipients:
-            self._log.add(mail_received(recipient, content, answered))
+            item = Received(
+                channel="email",
+                recipient=recipient,
+                id=headers.get("x-notification-id") or message_id.rpartition("@")[0] or message_id,
+                body=_text(message),
+                subject=headers.get("subject", ""),
+                headers=headers,
+                raw=b64encode(content).decode(),
+                at=time.time(),
+                accepted=answered.startswith("2"),
+                answered=answered,
+            )
+            self._log.add(item)
 
     async def handle_RCPT(
         self,
@@ -75,10 +144,10 @@ class Hooks:
 class ScriptedSMTP(SMTP):
     """The protocol on one connection, asking the script before each stage."""
 
-    def __init__(self, hooks: Hooks, live: set["ScriptedSMTP"]) -> None:
+    def __init__(self, handler: MailHandler, live: set["ScriptedSMTP"]) -> None:
         loop = asyncio.get_running_loop()
         super().__init__(
-            hooks,
+            handler,
             data_size_limit=MAX_MAIL,
             enable_SMTPUTF8=True,
             hostname="localhost",
@@ -86,7 +155,7 @@ class ScriptedSMTP(SMTP):
             loop=loop,
         )
         self.command_size_limits = defaultdict(lambda: self.command_size_limit)
-        self._hooks = hooks
+        self._mail_handler = handler
         self._live = live
         self._drip = 0.0
 
@@ -128,8 +197,8 @@ class ScriptedSMTP(SMTP):
         await self.push(await self.refuse(answer, envelope.rcpt_tos))
         self.envelope = self._create_envelope()
 
-    async def _refused_at(self, stage: Stage) -> bool:
-        answer = self._hooks.scripts.take_at(stage)
+    async def _refused_at(self, stage: SmtpStage) -> bool:
+        answer = self._mail_handler.scripts.take_at(stage)
         if answer is None:
             return False
         if not answer.smtp_stage and not answer.reset:
@@ -141,7 +210,7 @@ class ScriptedSMTP(SMTP):
     async def refuse(self, answer: Answer, recipients: list[str]) -> str:
         """Record a refusal that comes before the mail's content, and return the reply."""
         if answer.reset != "before":
-            self._hooks.record(recipients, b"", answer.smtp_outcome)
+            self._mail_handler.record(recipients, b"", answer.smtp_outcome)
         return await self.perform(answer, answer.smtp_outcome)
 
     async def perform(self, answer: Answer, reply: str) -> str:
@@ -176,49 +245,23 @@ class ScriptedSMTP(SMTP):
         self._writer.transport.abort()
 
 
-class MailServer:
-    """Runs the protocol on a port, in an event loop with a thread of its own."""
+def _decode(value: str) -> str:
+    """Decode raw UTF-8 (RFC 6532) as well as encoded words (RFC 2047)."""
+    line = "".join(value.encode("utf-8", "surrogateescape").decode(errors="replace").splitlines())
+    try:
+        return str(make_header(decode_header(line)))
+    except (MessageError, LookupError, ValueError):
+        return line
 
-    def __init__(self, listening: socket, scripts: Scripts, log: Log) -> None:
-        self._hooks = Hooks(scripts, log)
-        self._socket = listening
-        self.port: int = listening.getsockname()[1]
-        self._live: set[ScriptedSMTP] = set()
-        self._ready = Event()
-        self._thread = Thread(target=self._run, name="sandbox-smtp", daemon=True)
 
-    def start(self) -> None:
-        """Start answering."""
-        self._thread.start()
-        self._ready.wait()
-
-    def close(self) -> None:
-        """Stop answering and hang up."""
-        self._loop.call_soon_threadsafe(self._closing.set)
-        self._thread.join()
-
-    def _run(self) -> None:
-        try:
-            asyncio.run(self._serve())
-        finally:
-            self._ready.set()
-
-    async def _serve(self) -> None:
-        self._loop = asyncio.get_running_loop()
-        self._closing = asyncio.Event()
-        server = await self._loop.create_server(
-            self._protocol, sock=self._socket, backlog=SOMAXCONN
-        )
-        self._ready.set()
-        await self._closing.wait()
-        server.close()
-        while self._live:
-            self._hang_up_on_all()
-            await asyncio.sleep(0)
-
-    def _protocol(self) -> ScriptedSMTP:
-        return ScriptedSMTP(self._hooks, self._live)
-
-    def _hang_up_on_all(self) -> None:
-        for connection in self._live:
-            connection.abort()
+def _text(message: EmailMessage) -> str:
+    """The mail's text with plain newlines; bytes that cannot be decoded are replaced."""
+    part = message.get_body(("plain", "html"))
+    if part is None:
+        return ""
+    try:
+        text = str(part.get_content())
+    except (LookupError, ValueError):
+        payload = part.get_payload(decode=True)
+        text = payload.decode(errors="replace") if isinstance(payload, bytes) else ""
+    return text.replace("\r\n", "\n")

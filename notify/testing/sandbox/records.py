@@ -4,6 +4,7 @@ import json
 import os
 import time
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import Condition
@@ -42,8 +43,8 @@ class Received:
         return cls(**data)  # type: ignore[arg-type]
 
 
-class Log:
-    """Everything received, in order; recorded in a file before anyone hears of it."""
+class RequestLog:
+    """Everything received, in order; an item is written to the file before it is answered."""
 
     def __init__(self, path: Path | None = None, *, sync: bool = False) -> None:
         self._changed = Condition()
@@ -54,24 +55,19 @@ class Log:
         self._file = _open(path) if path else None
         self._sync = sync
 
-    def add(self, item: Received) -> Received:
+    def add(self, item: Received) -> None:
         """Number an item, record it durably, and wake whoever waits for it."""
         key = (item.channel, item.recipient, item.id)
         with self._changed:
             numbered = replace(item, attempt_no=self._attempts[key] + 1)
-            self._record(numbered)
+            if self._file is not None:
+                self._file.write(json.dumps(numbered.to_json()).encode() + b"\n")
+                self._file.flush()
+                if self._sync:
+                    os.fsync(self._file.fileno())
             self._attempts[key] += 1
             self._items.append(numbered)
             self._changed.notify_all()
-        return numbered
-
-    def _record(self, item: Received) -> None:
-        if self._file is None:
-            return
-        self._file.write(json.dumps(vars(item)).encode() + b"\n")
-        self._file.flush()
-        if self._sync:
-            os.fsync(self._file.fileno())
 
     @property
     def end(self) -> int:
@@ -84,31 +80,16 @@ class Log:
             return [each for each in self._items if recipient in (None, each.recipient)]
 
     def page(self, since: int, recipient: str | None, wait: float) -> tuple[list[Received], int]:
-        """Return some items from a position on, and where to go on; wait for news at the end."""
+        """Return the items from position ``since`` on, at most a page, and the next position.
+
+        If there are none yet, wait for one for up to ``wait`` seconds.
+        """
         with self._changed:
             self._changed.wait_for(lambda: self._released or self.end > since, wait)
             start = max(since, self._dropped)
-            chunk = self._from(start)[:PAGE]
+            first = start - self._dropped
+            chunk = self._items[first : first + PAGE]
         return [each for each in chunk if recipient in (None, each.recipient)], start + len(chunk)
-
-    def wait_for(
-        self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True
-    ) -> list[Received]:
-        """Return the matching items once there are ``count``; raise TimeoutError otherwise."""
-        waiting = Waiting(count=count, recipient=recipient, accepted_only=accepted_only)
-        deadline = time.monotonic() + timeout
-        position = 0
-        with self._changed:
-            while not waiting.add(self._from(position)):
-                position = self.end
-                remaining = deadline - time.monotonic()
-                if remaining <= 0:
-                    raise waiting.too_late(timeout)
-                self._changed.wait(remaining)
-        return waiting.found
-
-    def _from(self, position: int) -> list[Received]:
-        return self._items[max(0, position - self._dropped) :]
 
     def clear(self) -> None:
         """Forget everything; the file keeps it."""
@@ -119,7 +100,7 @@ class Log:
             self._changed.notify_all()
 
     def release(self) -> None:
-        """Let nobody wait for news any longer."""
+        """End every wait in ``page``, now and later."""
         with self._changed:
             self._released = True
             self._changed.notify_all()
@@ -130,60 +111,54 @@ class Log:
             self._file.close()
 
 
-class Waiting:
-    """Counts the items somebody waits for."""
-
-    def __init__(self, *, count: int, recipient: str | None, accepted_only: bool) -> None:
-        self.found: list[Received] = []
-        self._count = count
-        self._recipient = recipient
-        self._accepted_only = accepted_only
-
-    def add(self, items: list[Received]) -> bool:
-        """Look at more items; say whether there are enough."""
-        self.found += [each for each in items if self._wanted(each)]
-        return len(self.found) >= self._count
-
-    def _wanted(self, item: Received) -> bool:
-        mine = self._recipient in (None, item.recipient)
-        return mine and (item.accepted or not self._accepted_only)
-
-    def too_late(self, timeout: float) -> TimeoutError:
-        """Say how many there were when the time was over."""
-        kind = "accepted" if self._accepted_only else "received"
-        whose = f" for {self._recipient}" if self._recipient else ""
-        return TimeoutError(
-            f"{len(self.found)} of {self._count} {kind}{whose} within {timeout:g} s"
-        )
+def wait_for_items(
+    page: Callable[[int, str | None, float], tuple[list[Received], int]],
+    count: int,
+    timeout: float,
+    recipient: str | None,
+    accepted_only: bool,
+) -> list[Received]:
+    """Read pages until ``count`` items match, and return all that do; or raise TimeoutError."""
+    deadline = time.monotonic() + timeout
+    found: list[Received] = []
+    position, wait = 0, 0.0
+    while True:
+        items, following = page(position, recipient, wait)
+        found += [each for each in items if each.accepted or not accepted_only]
+        full_page = following - position >= PAGE
+        position, wait = following, 0.0
+        if full_page:
+            continue
+        if len(found) >= count:
+            return found
+        wait = deadline - time.monotonic()
+        if wait <= 0:
+            kind = "accepted" if accepted_only else "received"
+            whose = f" for {recipient}" if recipient else ""
+            raise TimeoutError(f"{len(found)} of {count} {kind}{whose} within {timeout:g} s")
 
 
 def read_record(path: Path) -> list[Received]:
     """Read a record file; a last line that was never finished was never answered."""
-    lines = path.read_bytes().split(b"\n")[:-1]
-    return [_read_line(path, number, line) for number, line in enumerate(lines, start=1)]
-
-
-def _read_line(path: Path, number: int, line: bytes) -> Received:
-    try:
-        return Received.from_json(json.loads(line))
-    except (ValueError, TypeError) as error:
-        raise InvalidInput(f"{path}:{number}: not a record: {error}") from error
+    items = []
+    for number, line in enumerate(path.read_bytes().split(b"\n")[:-1], start=1):
+        try:
+            items.append(Received.from_json(json.loads(line)))
+        except (ValueError, TypeError) as error:
+            raise InvalidInput(f"{path}:{number}: not a record: {error}") from error
+    return items
 
 
 def _open(path: Path) -> BinaryIO:
     try:
-        # Recipients and content are in it.
+        # Not readable by all: the file holds recipients and content.
         handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o640)
         file = os.fdopen(handle, "a+b")
     except OSError as error:
         raise InvalidInput(f"record: cannot write {path}: {error.strerror}") from error
-    _drop_torn_line(file)
-    return file
-
-
-def _drop_torn_line(file: BinaryIO) -> None:
-    """Cut off what a killed process left of a line, so that the next one starts clean."""
+    # Cut off what a killed process left of a line, so that the next one starts clean.
     file.seek(0)
     keep = sum(len(line) for line in file if line.endswith(b"\n"))
     file.truncate(keep)
     file.seek(0, os.SEEK_END)
+    return file

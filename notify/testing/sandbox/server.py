@@ -7,11 +7,10 @@ from socket import SOMAXCONN, create_server, socket
 from typing import Final, Self
 
 from notify.errors import Unavailable
-from notify.testing.sandbox.answers import ACCEPT, Answer
+from notify.testing.sandbox.answers import ACCEPT, Answer, AnswerScripts
 from notify.testing.sandbox.gateway import Gateway
 from notify.testing.sandbox.mailserver import MailServer
-from notify.testing.sandbox.records import Log, Received
-from notify.testing.sandbox.scripts import Scripts
+from notify.testing.sandbox.records import Received, RequestLog, wait_for_items
 
 _HOST: Final = "127.0.0.1"
 
@@ -29,28 +28,27 @@ class Sandbox:
         self._record = record
         self._ports = http_port, smtp_port
         self._sync = sync
-        self._scripts = Scripts()
+        self._scripts = AnswerScripts()
         self._running = ExitStack()
 
     def __enter__(self) -> Self:
+        http_port, smtp_port = self._ports
         with ExitStack() as starting:
-            self._start(starting)
+            self._log = RequestLog(self._record, sync=self._sync)
+            starting.callback(self._log.close)
+
+            mail = MailServer(_listen(smtp_port), self._scripts, self._log)
+            mail.start()
+            starting.callback(mail.close)
+            self.smtp_port = mail.port
+
+            listening = _listen(http_port)
+            self.http_url = f"http://{_HOST}:{listening.getsockname()[1]}"
+            self._gateway = Gateway(listening, self._scripts, self._log, self.smtp_port)
+            starting.callback(self._gateway.close)
+            starting.callback(self._log.release)
             self._running = starting.pop_all()
         return self
-
-    def _start(self, starting: ExitStack) -> None:
-        http_port, smtp_port = self._ports
-        self._log = Log(self._record, sync=self._sync)
-        starting.callback(self._log.close)
-        mail = MailServer(_listen(smtp_port), self._scripts, self._log)
-        mail.start()
-        starting.callback(mail.close)
-        self.smtp_port = mail.port
-        listening = _listen(http_port)
-        self.http_url = f"http://{_HOST}:{listening.getsockname()[1]}"
-        self._gateway = Gateway(listening, self._scripts, self._log, self._describe)
-        starting.callback(self._gateway.close)
-        starting.callback(self._log.release)
 
     def __exit__(self, *_: object) -> None:
         self._running.close()
@@ -58,9 +56,6 @@ class Sandbox:
     def drain(self) -> None:
         """Take no further HTTP request; return when all that had come are answered."""
         self._gateway.drain()
-
-    def _describe(self) -> object:
-        return {"status": "ok", "smtp_port": self.smtp_port, "received": self._log.end}
 
     def script(self, recipient: str, *answers: Answer, then: Answer = ACCEPT) -> None:
         """Answer a recipient's requests with these, one after the other, ``then`` with the last.
@@ -78,7 +73,7 @@ class Sandbox:
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True
     ) -> list[Received]:
         """Return what matches once there is enough of it, or raise TimeoutError."""
-        return self._log.wait_for(count, timeout, recipient, accepted_only)
+        return wait_for_items(self._log.page, count, timeout, recipient, accepted_only)
 
     def clear(self) -> None:
         """Forget what was received. Scripts stay, and so does the record file."""
@@ -86,7 +81,7 @@ class Sandbox:
 
 
 def _listen(port: int) -> socket:
-    """On a port of this machine only; 0 takes a free one."""
+    """Listen on a loopback port; 0 takes a free one."""
     try:
         return create_server((_HOST, port), backlog=SOMAXCONN)
     except OSError as error:

@@ -9,18 +9,17 @@ import click
 
 from notify.cli.context import FAILED
 from notify.testing.demo import run_demo
-from notify.testing.demo.screen import Screen as DemoScreen
-from notify.testing.drill import (
+from notify.testing.drill.plan import (
     DRILLS,
     LONGEST_OUTAGE,
     OUTAGE,
     RATE,
     REPLAY_RATE,
-    Kind,
-    Plan,
-    run_drill,
+    DrillPlan,
+    FaultKind,
 )
-from notify.testing.drill.screen import Screen
+from notify.testing.drill.report import DrillScreen
+from notify.testing.drill.run import run_drill
 
 _SEEDS = 10_000
 _DEMO = "demo"
@@ -87,17 +86,17 @@ def drill(
     if name == _DEMO:
         own = {"--count": count, "--rate": rate, "--archive": archive}
         _refuse(own | {"--every": every, "--outage": outage, "--seed": seed}, name)
-        command.exit(0 if run_demo(data, DemoScreen(as_json=as_json)) else FAILED)
+        command.exit(0 if run_demo(data, as_json=as_json) else FAILED)
     chosen = DRILLS[name]
     if chosen.replayed:
         _refuse({"--every": every, "--outage": outage, "--seed": seed}, name)
     else:
         _refuse({"--archive": archive}, name)
-    if outage is not None and Kind.PROVIDER_OUTAGE not in chosen.kinds:
+    if outage is not None and FaultKind.PROVIDER_OUTAGE not in chosen.kinds:
         raise click.UsageError("--outage is for provider-outage only")
     count = count or chosen.count
     lasts = OUTAGE if outage is None else outage
-    plan = Plan(
+    plan = DrillPlan(
         name=name,
         count=count,
         every=every or chosen.every,
@@ -107,7 +106,7 @@ def drill(
         outage=lasts,
         archive=archive or "",
     )
-    command.exit(0 if run_drill(plan, data, Screen(as_json=as_json)) else FAILED)
+    command.exit(0 if run_drill(plan, data, DrillScreen(as_json=as_json)) else FAILED)
 
 
 def _refuse(options: Mapping[str, object], name: str) -> None:

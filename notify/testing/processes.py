@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from types import TracebackType
 from typing import Final, Self
 from urllib.parse import urlsplit, urlunsplit
 
@@ -21,7 +20,7 @@ from notify.testing.local.process import GuardedProcess
 from notify.testing.sandbox import Sandbox
 
 _START_SECONDS: Final = 90.0
-_LOOK_EVERY: Final = 0.2
+_POLL_SECONDS: Final = 0.2
 # As RestartSec in the units, but shorter: this machine has nothing else to do.
 _RESTART_AFTER: Final = 1.0
 
@@ -38,17 +37,17 @@ class Supervisor:
         *,
         logs: Path,
         environ: Mapping[str, str],
-        say: Callable[[str], None],
+        announce: Callable[[str], None],
     ) -> None:
         self._commands = commands
         self._logs = logs
         self._environ = environ
-        self._say = say
+        self._announce = announce
         self._lock = threading.Lock()
         self._running: dict[str, GuardedProcess] = {}
         self._starts = dict.fromkeys(commands, 0)
         self._due: dict[str, float] = {}
-        self._leaving = threading.Event()
+        self._stopping = threading.Event()
         self._watcher = threading.Thread(target=self._watch, name="supervisor", daemon=True)
         self.ended_by_themselves: list[str] = []
 
@@ -66,18 +65,13 @@ class Supervisor:
         self._watcher.start()
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self._leaving.set()
+    def __exit__(self, *_: object) -> None:
+        self._stopping.set()
         self._watcher.join()
         self._stop_all()
 
     def kill(self, name: str) -> float:
-        """SIGKILL, and a new process at once; returns when the old one was gone."""
+        """Kill a process and start a new one at once; return the time when the old one ended."""
         with self._lock:
             self._running[name].kill()
             gone = time.time()
@@ -93,7 +87,7 @@ class Supervisor:
         )
 
     def _watch(self) -> None:
-        while not self._leaving.wait(_LOOK_EVERY):
+        while not self._stopping.wait(_POLL_SECONDS):
             with self._lock:
                 for name, process in self._running.items():
                     if not process.alive():
@@ -104,7 +98,7 @@ class Supervisor:
         if due is None:
             self._due[name] = time.monotonic() + _RESTART_AFTER
             self.ended_by_themselves.append(process.log.name)
-            self._say(f"{name}: ended by itself; see {process.log.name}")
+            self._announce(f"{name}: ended by itself; see {process.log.name}")
         elif time.monotonic() >= due:
             process.abandon()
             self._start(name)
@@ -132,8 +126,9 @@ def environment(servers: Servers, sandbox: Sandbox, data: Path, name: str) -> di
     ``name`` becomes the virtual host and the prefix of the keys in Redis: on servers that
     are in use for something else, nothing of theirs is touched.
     """
+    urls = (urlunsplit(urlsplit(url)._replace(path=f"/{name}")) for url in servers.broker_urls)
     own = {
-        "NOTIFY_BROKER_URLS": ",".join(_with_host(url, name) for url in servers.broker_urls),
+        "NOTIFY_BROKER_URLS": ",".join(urls),
         "NOTIFY_REDIS_PREFIX": name,
         "NOTIFY_ARCHIVE_URL": f"sqlite:///{data.absolute() / 'archive.sqlite3'}",
         "NOTIFY_SANDBOX_HTTP": sandbox.http_url,
@@ -144,15 +139,11 @@ def environment(servers: Servers, sandbox: Sandbox, data: Path, name: str) -> di
     return dict(os.environ) | servers.environment() | own
 
 
-def _with_host(url: str, name: str) -> str:
-    return urlunsplit(urlsplit(url)._replace(path=f"/{name}"))
-
-
 @contextmanager
 def own_virtual_host(settings: Settings) -> Iterator[None]:
     """Declares everything in a virtual host that is empty at the start and gone at the end.
 
-    Only for a virtual host of our own: the servers may be somebody's.
+    Only for a virtual host of our own: the servers may be in use for something else.
     """
     api = management(settings)
     api.delete_virtual_host()
@@ -172,7 +163,7 @@ def wait_until_consumed(settings: Settings) -> None:
         )
         if all(counts.values()):
             return
-        time.sleep(_LOOK_EVERY)
+        time.sleep(_POLL_SECONDS)
     without = ", ".join(name for name, count in counts.items() if not count)
     raise Unavailable(f"no consumer on {without}; see the logs")
 

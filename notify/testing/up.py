@@ -20,11 +20,11 @@ from notify.testing.processes import Supervisor, commands, environment, find_con
 from notify.testing.sandbox import Sandbox
 
 _NAME: Final = "notify-up"
-_LOOK_EVERY: Final = 0.2
+_POLL_SECONDS: Final = 0.2
 _COLOURS: Final = ("cyan", "yellow", "green", "magenta", "blue")
 
 
-def run_up(directory: Path, say: Callable[[str], None]) -> None:
+def run_up(directory: Path, announce: Callable[[str], None]) -> None:
     """Runs until SIGINT or SIGTERM.
 
     Raises ``Unavailable`` with one line that says what does not start.
@@ -32,7 +32,7 @@ def run_up(directory: Path, say: Callable[[str], None]) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with ExitStack() as stack:
         servers = servers_from_environment() or stack.enter_context(
-            PrivateServers(directory / "servers", progress=say)
+            PrivateServers(directory / "servers", progress=announce)
         )
         directory.mkdir(parents=True, exist_ok=True)
         sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))
@@ -41,14 +41,14 @@ def run_up(directory: Path, say: Callable[[str], None]) -> None:
             {"NOTIFY_LOG_FORMAT": "text"} | environment(servers, sandbox, directory, _NAME) | config
         )
         provision.declare_all(load_settings(environ=environ))
-        say(_how_to_use(environ))
+        announce(_instructions(environ))
         wanted, logs = commands() | {"exporter": notify("exporter")}, directory / "log"
-        stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, say=say))
+        stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, announce=announce))
         with suppress(KeyboardInterrupt):
-            _follow(logs, wanted)
+            _follow_logs(logs, wanted)
 
 
-def _how_to_use(environ: Mapping[str, str]) -> str:
+def _instructions(environ: Mapping[str, str]) -> str:
     names = (
         "NOTIFY_BROKER_URLS",
         "NOTIFY_MANAGEMENT_URL",
@@ -63,7 +63,7 @@ def _how_to_use(environ: Mapping[str, str]) -> str:
     return "\n".join(["ready; in another terminal:", *lines, "  notify send sms …", ""])
 
 
-def _follow(logs: Path, names: Iterable[str]) -> NoReturn:
+def _follow_logs(logs: Path, names: Iterable[str]) -> NoReturn:
     """Shows each line that the processes write, with the name of its process."""
     console = Console(highlight=False, soft_wrap=True)
     colours = dict(zip(names, cycle(_COLOURS), strict=False))
@@ -78,4 +78,4 @@ def _follow(logs: Path, names: Iterable[str]) -> NoReturn:
                 shown[path] = shown.get(path, 0) + len(lines) + 1
             for line in lines.decode(errors="replace").splitlines():
                 console.print(Text.assemble((f"{name:<8} | ", colours.get(name, "")), line))
-        time.sleep(_LOOK_EVERY)
+        time.sleep(_POLL_SECONDS)

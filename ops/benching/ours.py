@@ -11,7 +11,7 @@ from typing import Any, Final
 from benching.children import ROOT, Child, python
 from benching.values import Broken
 from notify import Client, load_settings
-from notify.testing.drill.config import to_toml
+from notify.testing.drill.site import to_toml
 
 READY: Final = '"event":"ready"'
 # Everything on, and nothing limited by it: the limiter is asked about each message.

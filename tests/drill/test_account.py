@@ -10,14 +10,14 @@ from notify.testing.drill.account import (
     LATE_LOG,
     SETTLING,
     TRANSIT,
-    Account,
+    Arrival,
+    DrillAccount,
     Evidence,
-    Letter,
-    Seen,
+    OpenLetter,
     recoveries,
     take_account,
 )
-from notify.testing.drill.plan import Fault, Kind
+from notify.testing.drill.plan import Fault, FaultKind
 
 DELAY = 0.4
 QUEUES = {
@@ -29,18 +29,18 @@ QUEUES = {
 }
 
 
-def fault(kind: Kind = Kind.WORKER_KILL, queue: str = "", at: float = 100.0) -> Fault:
+def fault(kind: FaultKind = FaultKind.WORKER_KILL, queue: str = "", at: float = 100.0) -> Fault:
     return Fault(kind=kind, queue=queue, at=at, struck=at, until=at)
 
 
-def seen(
+def arrival_of(
     id: str, at: float, *, accepted: bool = True, cut: bool = False, spare: bool = False
-) -> Seen:
-    return Seen(id=id, at=at, accepted=accepted, cut=cut, spare=spare)
+) -> Arrival:
+    return Arrival(id=id, at=at, accepted=accepted, cut=cut, spare=spare)
 
 
-def letter(id: str | None, reason: str, at: float = 110.0) -> Letter:
-    return Letter(id=id, reason=reason, at=at)
+def letter(id: str | None, reason: str, at: float = 110.0) -> OpenLetter:
+    return OpenLetter(id=id, reason=reason, at=at)
 
 
 # All five delivered, but for the one that its recipient refuses.
@@ -48,12 +48,12 @@ GOOD = Evidence(
     published=tuple(QUEUES),
     queues=QUEUES,
     resending=("email", "webhook"),
-    seen=(
-        seen("text", 90.0),
-        seen("other", 91.0),
-        seen("mail", 99.9),
-        seen("hook", 93.0),
-        seen("gone", 94.0, accepted=False),
+    arrivals=(
+        arrival_of("text", 90.0),
+        arrival_of("other", 91.0),
+        arrival_of("mail", 99.9),
+        arrival_of("hook", 93.0),
+        arrival_of("gone", 94.0, accepted=False),
     ),
     letters=(letter("gone", "endpoint_gone"),),
     faults=(fault(queue="email-normal"),),
@@ -61,15 +61,15 @@ GOOD = Evidence(
 )
 
 
-def account(**changes: Any) -> Account:
+def account(**changes: Any) -> DrillAccount:
     return take_account(replace(GOOD, **changes))
 
 
-def more(*items: Seen) -> Sequence[Seen]:
-    return (*GOOD.seen, *items)
+def more(*items: Arrival) -> Sequence[Arrival]:
+    return (*GOOD.arrivals, *items)
 
 
-def letters(*items: Letter) -> Sequence[Letter]:
+def letters(*items: OpenLetter) -> Sequence[OpenLetter]:
     return (*GOOD.letters, *items)
 
 
@@ -83,7 +83,7 @@ def test_a_good_account_adds_up() -> None:
 
 
 def test_a_mail_in_flight_at_the_kill_of_its_worker_may_come_twice() -> None:
-    found = account(seen=more(seen("mail", 108.0)))
+    found = account(arrivals=more(arrival_of("mail", 108.0)))
     assert found.problems == ()
     assert (found.repeated, found.unknown) == (1, 1)
     assert "mail" not in found.once
@@ -98,21 +98,25 @@ def test_an_unknown_text_is_archived_and_may_have_been_delivered() -> None:
 
 
 def test_one_that_is_neither_here_nor_there_is_lost() -> None:
-    found = account(seen=GOOD.seen[1:])
+    found = account(arrivals=GOOD.arrivals[1:])
     assert found.lost == {"text"}
     assert found.problems == ("1 lost",)
 
 
 def test_a_failed_attempt_is_no_delivery() -> None:
-    assert account(seen=(seen("text", 90.0, accepted=False), *GOOD.seen[1:])).lost == {"text"}
+    assert account(
+        arrivals=(arrival_of("text", 90.0, accepted=False), *GOOD.arrivals[1:])
+    ).lost == {"text"}
 
 
 def test_one_that_was_never_confirmed_is_not_lost() -> None:
-    assert account(published=tuple(QUEUES)[1:], seen=GOOD.seen[1:]).problems == ()
+    assert account(published=tuple(QUEUES)[1:], arrivals=GOOD.arrivals[1:]).problems == ()
 
 
 def test_a_text_that_comes_twice_fails_even_when_it_was_in_flight() -> None:
-    found = account(faults=(fault(queue="sms-normal", at=90.2),), seen=more(seen("text", 98.0)))
+    found = account(
+        faults=(fault(queue="sms-normal", at=90.2),), arrivals=more(arrival_of("text", 98.0))
+    )
     assert found.wrongly_repeated == {"text"}
     assert found.problems == ("1 delivered again without a fault or against the policy",)
 
@@ -123,56 +127,63 @@ WINDOW = (100.0 - DELAY - SETTLING, 100.0 + TRANSIT)
 @pytest.mark.parametrize(
     ("arrival", "queue", "kind", "allowed"),
     [
-        (WINDOW[0], "webhook-urgent", Kind.WORKER_KILL, True),
-        (WINDOW[1], "webhook-urgent", Kind.WORKER_KILL, True),
-        (WINDOW[0] - 0.01, "webhook-urgent", Kind.WORKER_KILL, False),
-        (WINDOW[1] + 0.01, "webhook-urgent", Kind.WORKER_KILL, False),
+        (WINDOW[0], "webhook-urgent", FaultKind.WORKER_KILL, True),
+        (WINDOW[1], "webhook-urgent", FaultKind.WORKER_KILL, True),
+        (WINDOW[0] - 0.01, "webhook-urgent", FaultKind.WORKER_KILL, False),
+        (WINDOW[1] + 0.01, "webhook-urgent", FaultKind.WORKER_KILL, False),
         # Another worker's death explains nothing.
-        (100.0, "webhook-normal", Kind.WORKER_KILL, False),
-        (100.0, "", Kind.REDIS_KILL, True),
-        (100.0, "", Kind.GATEWAY_CLOSED, True),
+        (100.0, "webhook-normal", FaultKind.WORKER_KILL, False),
+        (100.0, "", FaultKind.REDIS_KILL, True),
+        (100.0, "", FaultKind.GATEWAY_CLOSED, True),
         # These leave nothing unknown.
-        (100.0, "", Kind.BROKER_RESTART, False),
-        (100.0, "", Kind.BROKER_KILL, False),
-        (100.0, "", Kind.ARCHIVER_KILL, False),
-        (100.0, "", Kind.GATEWAY_BUSY, False),
-        (100.0, "", Kind.PROVIDER_OUTAGE, False),
-        (100.0, "", Kind.DISK_FULL, False),
+        (100.0, "", FaultKind.BROKER_RESTART, False),
+        (100.0, "", FaultKind.BROKER_KILL, False),
+        (100.0, "", FaultKind.ARCHIVER_KILL, False),
+        (100.0, "", FaultKind.GATEWAY_BUSY, False),
+        (100.0, "", FaultKind.PROVIDER_OUTAGE, False),
+        (100.0, "", FaultKind.DISK_FULL, False),
     ],
 )
-def test_what_counts_as_in_flight(arrival: float, queue: str, kind: Kind, allowed: bool) -> None:
-    sent = [each for each in GOOD.seen if each.id != "hook"]
-    twice = (*sent, seen("hook", arrival), seen("hook", 120.0))
-    found = account(faults=(fault(kind, queue),), seen=twice)
+def test_what_counts_as_in_flight(
+    arrival: float, queue: str, kind: FaultKind, allowed: bool
+) -> None:
+    sent = [each for each in GOOD.arrivals if each.id != "hook"]
+    twice = (*sent, arrival_of("hook", arrival), arrival_of("hook", 120.0))
+    found = account(faults=(fault(kind, queue),), arrivals=twice)
     assert (found.wrongly_repeated == set()) is allowed
     assert bool(found.problems) is not allowed
 
 
 def test_a_fault_that_lasts_has_sends_in_flight_all_the_time() -> None:
-    away = Fault(kind=Kind.REDIS_KILL, at=80.0, struck=80.1, until=99.0)
+    away = Fault(kind=FaultKind.REDIS_KILL, at=80.0, struck=80.1, until=99.0)
     assert account(faults=(away,)).in_flight == 4
 
 
 def test_redis_may_have_forgotten_its_last_seconds() -> None:
     """It excuses; but what is merely excused does not raise the number of sends in flight."""
     arrival = 100.0 - DELAY - SETTLING - LATE_LOG
-    sent = [each for each in GOOD.seen if each.id not in ("hook", "mail")]
-    twice = (*sent, seen("mail", 99.9), seen("hook", arrival), seen("hook", 120.0))
-    found = account(faults=(fault(Kind.REDIS_KILL),), seen=twice)
+    sent = [each for each in GOOD.arrivals if each.id not in ("hook", "mail")]
+    twice = (
+        *sent,
+        arrival_of("mail", 99.9),
+        arrival_of("hook", arrival),
+        arrival_of("hook", 120.0),
+    )
+    found = account(faults=(fault(FaultKind.REDIS_KILL),), arrivals=twice)
     assert (found.problems, found.unknown, found.in_flight) == ((), 1, 1)
 
 
 def test_each_delivery_but_the_last_needs_an_excuse() -> None:
-    found = account(seen=more(seen("mail", 105.0), seen("mail", 109.0)))
+    found = account(arrivals=more(arrival_of("mail", 105.0), arrival_of("mail", 109.0)))
     assert found.wrongly_repeated == {"mail"}
     assert found.unknown == 2
 
 
 def test_a_request_that_the_gateway_cut_is_in_flight() -> None:
-    cut = seen("text", 90.0, accepted=False, cut=True)
+    cut = arrival_of("text", 90.0, accepted=False, cut=True)
     found = account(
         faults=(),
-        seen=(cut, *GOOD.seen[1:]),
+        arrivals=(cut, *GOOD.arrivals[1:]),
         letters=letters(letter("text", "unknown_outcome")),
     )
     assert (found.problems, found.in_flight, found.unknown) == ((), 1, 1)
@@ -180,16 +191,17 @@ def test_a_request_that_the_gateway_cut_is_in_flight() -> None:
 
 def test_too_many_unknown_fail() -> None:
     """As many as there are, and one that nobody saw: a worker died before its request left."""
-    unseen = tuple(each for each in GOOD.seen if each.id not in ("text", "other"))
+    unseen = tuple(each for each in GOOD.arrivals if each.id not in ("text", "other"))
     unknown = letters(letter("text", "unknown_outcome"), letter("other", "unknown_outcome"))
-    found = account(seen=unseen, letters=unknown)
+    found = account(arrivals=unseen, letters=unknown)
     assert found.problems == ("2 unknown, but only 1 sends in flight",)
-    assert account(seen=GOOD.seen[1:], letters=unknown[:-1]).problems == ()
+    assert account(arrivals=GOOD.arrivals[1:], letters=unknown[:-1]).problems == ()
 
 
 def test_unknown_repeats_and_unknown_letters_are_added_up() -> None:
     found = account(
-        seen=more(seen("mail", 108.0))[1:], letters=letters(letter("text", "unknown_outcome"))
+        arrivals=more(arrival_of("mail", 108.0))[1:],
+        letters=letters(letter("text", "unknown_outcome")),
     )
     assert (found.unknown, found.in_flight) == (2, 1)
     assert found.problems == ("2 unknown, but only 1 sends in flight",)
@@ -204,7 +216,7 @@ def test_what_was_known_to_be_delivered_must_not_be_archived(reason: str) -> Non
 
 
 def test_a_letter_without_id_is_counted_and_hides_no_loss() -> None:
-    found = account(seen=GOOD.seen[1:], letters=letters(letter(None, "unparseable")))
+    found = account(arrivals=GOOD.arrivals[1:], letters=letters(letter(None, "unparseable")))
     assert found.archived["unparseable"] == 1
     assert found.problems == ("1 lost",)
 
@@ -213,13 +225,13 @@ def test_recovery_is_the_first_delivery_through_the_queue_that_suffered() -> Non
     faults = (
         fault(queue="webhook-urgent", at=92.0),
         fault(queue="sms-urgent", at=92.0),
-        fault(Kind.BROKER_KILL, at=92.0),
-        fault(Kind.ARCHIVER_KILL, at=92.0),
+        fault(FaultKind.BROKER_KILL, at=92.0),
+        fault(FaultKind.ARCHIVER_KILL, at=92.0),
         fault(queue="email-urgent", at=92.0),
     )
     assert recoveries(replace(GOOD, faults=faults)) == [1.0, None, 1.0, 18.0, None]
 
 
 def test_what_was_under_way_is_no_recovery() -> None:
-    struck = Fault(kind=Kind.BROKER_RESTART, at=90.5, struck=93.0, until=98.0)
+    struck = Fault(kind=FaultKind.BROKER_RESTART, at=90.5, struck=93.0, until=98.0)
     assert recoveries(replace(GOOD, faults=(struck,))) == [pytest.approx(9.4)]

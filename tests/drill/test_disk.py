@@ -8,8 +8,7 @@ import pytest
 
 from notify.archive import Filter, Store
 from notify.errors import StoreUnavailable
-from notify.testing.drill.cramped import cramp
-from notify.testing.drill.disk import SmallDisk
+from notify.testing.drill.disk import SmallDisk, limit_pages
 from tests.archive.letters import dead
 
 
@@ -21,7 +20,7 @@ def disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SmallDisk:
     small = SmallDisk(tmp_path / "archive.sqlite3", letters=50)
     # To be put back after the test.
     monkeypatch.setattr(sqlite3.dbapi2, "connect", sqlite3.dbapi2.connect)
-    cramp(small.pages)
+    limit_pages(small.pages)
     return small
 
 

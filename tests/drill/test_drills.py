@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from notify.cli.drill import drill
 from notify.errors import UsageError
-from notify.testing.drill.plan import Kind
+from notify.testing.drill.plan import FaultKind
 from notify.testing.local import servers_from_environment
 
 COUNT = 300
@@ -49,11 +49,11 @@ def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None
     assert (facts["account"]["published"], facts["account"]["lost"]) == (COUNT, 0)
     injected = {fault["kind"] for fault in facts["faults"]}
     assert injected == {
-        Kind.WORKER_KILL,
-        Kind.ARCHIVER_KILL,
-        Kind.BROKER_RESTART,
-        Kind.BROKER_KILL,
-        Kind.REDIS_KILL,
+        FaultKind.WORKER_KILL,
+        FaultKind.ARCHIVER_KILL,
+        FaultKind.BROKER_RESTART,
+        FaultKind.BROKER_KILL,
+        FaultKind.REDIS_KILL,
     }
 
 

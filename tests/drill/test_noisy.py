@@ -1,36 +1,46 @@
-"""The drill in which some receivers are in trouble: who they are, and what the others waited."""
+"""The drill in which some receivers misbehave: who they are, and what the others waited."""
 
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from notify.testing.drill.account import Seen
-from notify.testing.drill.plan import Fault, Kind, Plan
-from notify.testing.drill.report import p99, waits_of_others
-from notify.testing.drill.traffic import TROUBLES, traffic
+from notify.testing.drill.account import Arrival
+from notify.testing.drill.plan import DrillPlan, Fault, FaultKind
+from notify.testing.drill.report import latencies_of_others, p99
+from notify.testing.drill.traffic import MISBEHAVIOURS, traffic
 from tests.drill.test_drills import run
 
 
 def test_a_tenth_of_the_receivers_has_trouble_of_each_kind_and_all_get_both_priorities() -> None:
-    plan = Plan(name="noisy-receiver", count=800, every=1.0, rate=50.0, seed=1, run="r")
+    plan = DrillPlan(name="noisy-receiver", count=800, every=1.0, rate=50.0, seed=1, run="r")
     items = traffic(plan)
-    receivers = {(item.receiver, item.trouble) for item in items}
-    assert Counter(trouble for _, trouble in receivers) == {"": 36, **dict.fromkeys(TROUBLES, 1)}
+    receivers = {(item.receiver, item.misbehaviour) for item in items}
+    assert Counter(misbehaviour for _, misbehaviour in receivers) == {
+        "": 36,
+        **dict.fromkeys(MISBEHAVIOURS, 1),
+    }
     assert Counter((i.receiver, i.priority) for i in items).most_common()[-1][1] == 10
 
 
 def test_only_those_for_others_are_timed_from_the_first_publish_to_the_first_arrival() -> None:
-    plan = Plan(name="noisy-receiver", count=12, every=1.0, rate=50.0, seed=1, run="r")
+    plan = DrillPlan(name="noisy-receiver", count=12, every=1.0, rate=50.0, seed=1, run="r")
     items = traffic(plan)
     ids = [item.id for item in items]
-    faults = [Fault(kind=Kind.NOISY_RECEIVERS, at=9.0, struck=10.0, until=12.0)]
+    faults = [Fault(kind=FaultKind.NOISY_RECEIVERS, at=9.0, struck=10.0, until=12.0)]
     begun = dict.fromkeys(ids, 10.0) | {ids[9]: 9.5}
-    seen = [Seen(id=id, at=10.5, accepted=True) for id in ids[:11]]
-    seen += [Seen(id=ids[8], at=10.25, accepted=False), Seen(id=ids[10], at=19.0, accepted=True)]
-    waits = waits_of_others(items, begun, seen, faults)
-    assert waits == {"others, urgent": [0.25, 0.5], "others, normal": [float("inf")]}
-    assert [p99(waits["others, urgent"]), p99([0.1] * 99 + [9.0]), p99([0.1] * 98 + [9.0] * 2)] == [
+    arrivals = [Arrival(id=id, at=10.5, accepted=True) for id in ids[:11]]
+    arrivals += [
+        Arrival(id=ids[8], at=10.25, accepted=False),
+        Arrival(id=ids[10], at=19.0, accepted=True),
+    ]
+    latencies = latencies_of_others(items, begun, arrivals, faults)
+    assert latencies == {"others, urgent": [0.25, 0.5], "others, normal": [float("inf")]}
+    assert [
+        p99(latencies["others, urgent"]),
+        p99([0.1] * 99 + [9.0]),
+        p99([0.1] * 98 + [9.0] * 2),
+    ] == [
         0.5,
         0.1,
         9.0,

@@ -12,16 +12,16 @@ from notify.archive import Store
 from notify.cli.drill import drill
 from notify.errors import UsageError
 from notify.testing.drill.account import take_account
-from notify.testing.drill.plan import DRILLS, Plan
-from notify.testing.drill.replay import Replay, expected
-from notify.testing.drill.report import Result
+from notify.testing.drill.plan import DRILLS, DrillPlan
+from notify.testing.drill.replay import ReplayReport, expected
+from notify.testing.drill.report import DrillResult
 from notify.testing.drill.traffic import traffic
 from tests.archive.letters import dead
 from tests.drill.test_account import GOOD as EVIDENCE
 
 COUNT = 200
-PLAN = Plan(name="outage-replay", count=15, every=1.0, rate=200.0, seed=1, run="r")
-GOOD = Replay(
+PLAN = DrillPlan(name="outage-replay", count=15, every=1.0, rate=200.0, seed=1, run="r")
+GOOD = ReplayReport(
     expected=expected(traffic(PLAN)),
     died=expected(traffic(PLAN)),
     found=11,
@@ -43,7 +43,7 @@ def test_who_dies_of_what() -> None:
 
 
 @pytest.mark.parametrize(
-    ("changes", "said"),
+    ("changes", "message"),
     [
         ({"died": {"refused": 15}}, "archived {'refused': 15}"),
         ({"found": 12}, "the dry run found 12, not 11"),
@@ -52,14 +52,14 @@ def test_who_dies_of_what() -> None:
         ({"killed_after": 11}, "was not killed in the middle"),
     ],
 )
-def test_what_is_wrong_is_said(changes: dict[str, Any], said: str) -> None:
+def test_what_is_wrong_is_said(changes: dict[str, Any], message: str) -> None:
     assert GOOD.problems == ()
     (problem,) = replace(GOOD, **changes).problems
-    assert said in problem
+    assert message in problem
 
 
 def test_urgent_ones_are_not_held_up() -> None:
-    result = Result(
+    result = DrillResult(
         plan=PLAN,
         broker="4.3.0",
         account=take_account(EVIDENCE),
@@ -69,11 +69,11 @@ def test_urgent_ones_are_not_held_up() -> None:
         repeats=0,
         settled=True,
         ended_by_themselves=[],
-        waits={"urgent before": [0.1], "urgent during": [0.1, 1.9]},
+        latencies={"urgent before": [0.1], "urgent during": [0.1, 1.9]},
         replay=GOOD,
     )
     assert result.passed
-    late = replace(result, waits={"urgent during": [0.1, 2.5]})
+    late = replace(result, latencies={"urgent during": [0.1, 2.5]})
     assert late.problems == ("urgent during: a hundredth took 2.5 s or more",)
     assert replace(result, replay=replace(GOOD, sent=10)).problems
 
@@ -108,7 +108,7 @@ def test_an_archive_in_which_something_is_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (("outage-replay", "--seed", "3"), "--seed is not for outage-replay"),
         (("outage-replay", "--outage", "30"), "--outage is not for outage-replay"),
@@ -116,8 +116,8 @@ def test_an_archive_in_which_something_is_is_refused(tmp_path: Path) -> None:
     ],
 )
 def test_options_of_other_drills_are_refused(
-    arguments: tuple[str, ...], said: str, tmp_path: Path
+    arguments: tuple[str, ...], message: str, tmp_path: Path
 ) -> None:
     done = CliRunner().invoke(drill, [*arguments, "--data", str(tmp_path)])
     assert done.exit_code == 2
-    assert said in done.output
+    assert message in done.output

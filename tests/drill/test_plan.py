@@ -6,25 +6,25 @@ from itertools import islice
 import pytest
 
 from notify.config import load_settings
-from notify.testing.drill.plan import DRILLS, RATE, Kind, Plan
+from notify.testing.drill.plan import DRILLS, RATE, DrillPlan, FaultKind
 from notify.testing.drill.traffic import LONGEST_DELAY, delays, traffic
 
 
-def plan(name: str = "mixed", **changes: object) -> Plan:
+def plan(name: str = "mixed", **changes: object) -> DrillPlan:
     values = {"count": 6000, "every": DRILLS[name].every, "rate": 100.0, "seed": 7, "run": "r"}
-    return Plan(name=name, **values | changes)  # type: ignore[arg-type]
+    return DrillPlan(name=name, **values | changes)  # type: ignore[arg-type]
 
 
 def test_a_seed_repeats_the_faults_and_another_does_not() -> None:
-    first, again, other = (list(islice(plan(seed=s).again(), 20)) for s in (7, 7, 8))
+    first, again, other = (list(islice(plan(seed=s).recurring(), 20)) for s in (7, 7, 8))
     assert first == again
     assert first != other
 
 
-@pytest.mark.parametrize("name", [name for name in DRILLS if DRILLS[name].again])
+@pytest.mark.parametrize("name", [name for name in DRILLS if DRILLS[name].recurring])
 def test_repeated_faults_come_at_the_rate_that_was_asked_for(name: str) -> None:
-    planned = list(islice(plan(name, every=5.0).again(), 40))
-    assert {each.kind for each in planned} == set(DRILLS[name].again)
+    planned = list(islice(plan(name, every=5.0).recurring(), 40))
+    assert {each.kind for each in planned} == set(DRILLS[name].recurring)
     assert all(abs(each.after - 5.0 * n) <= 1.0 for n, each in enumerate(planned, start=1))
     assert all(0 <= each.draw < 1 for each in planned)
 
@@ -32,22 +32,22 @@ def test_repeated_faults_come_at_the_rate_that_was_asked_for(name: str) -> None:
 def test_a_broker_is_restarted_in_order_before_it_is_killed() -> None:
     """So that its queues are on the disk by then."""
     for name in ("broker-restart", "mixed"):
-        wanted = [*plan(name).once(), *islice(plan(name).again(), 10)]
+        wanted = [*plan(name).once(), *islice(plan(name).recurring(), 10)]
         kinds = [each.kind for each in wanted]
-        assert kinds.index(Kind.BROKER_RESTART) < kinds.index(Kind.BROKER_KILL)
+        assert kinds.index(FaultKind.BROKER_RESTART) < kinds.index(FaultKind.BROKER_KILL)
 
 
 def test_mixed_has_everything_and_while_publishing() -> None:
     once = list(plan().once())
     assert Counter(each.kind for each in once) == {
-        Kind.BROKER_RESTART: 1,
-        Kind.BROKER_KILL: 1,
-        Kind.REDIS_KILL: 1,
+        FaultKind.BROKER_RESTART: 1,
+        FaultKind.BROKER_KILL: 1,
+        FaultKind.REDIS_KILL: 1,
     }
     assert all(0 < each.after < 60 for each in once)
-    assert {each.kind for each in islice(plan().again(), 8)} == {
-        Kind.WORKER_KILL,
-        Kind.ARCHIVER_KILL,
+    assert {each.kind for each in islice(plan().recurring(), 8)} == {
+        FaultKind.WORKER_KILL,
+        FaultKind.ARCHIVER_KILL,
     }
 
 
@@ -63,8 +63,8 @@ def test_the_first_provider_is_away_in_the_middle_of_publishing(
     made = plan("provider-outage", count=count, outage=outage, rate=asked)
     (only,) = made.once()
     assert only.after == pytest.approx(begins)
-    assert (only.kind, only.lasts) == (Kind.PROVIDER_OUTAGE, outage)
-    assert list(made.again()) == []
+    assert (only.kind, only.lasts) == (FaultKind.PROVIDER_OUTAGE, outage)
+    assert list(made.recurring()) == []
     assert only.after + only.lasts < made.span
 
 

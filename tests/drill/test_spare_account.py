@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from notify.testing.drill.account import Account, Evidence, Letter, Seen, take_account
-from notify.testing.drill.plan import Fault, Kind
+from notify.testing.drill.account import Arrival, DrillAccount, Evidence, OpenLetter, take_account
+from notify.testing.drill.plan import Fault, FaultKind
 from notify.testing.drill.report import account_dict, account_lines, wrong_ids
 
 # Somebody hung up on everyone at the first gateway, and it was away for four seconds.
-CLOSED = Fault(kind=Kind.GATEWAY_CLOSED, at=100.0, struck=100.1, until=104.0)
+CLOSED = Fault(kind=FaultKind.GATEWAY_CLOSED, at=100.0, struck=100.1, until=104.0)
 QUEUES = {
     "text": "sms-urgent",
     "other": "sms-normal",
@@ -21,12 +21,12 @@ QUEUES = {
 }
 
 
-def seen(id: str, at: float, *, accepted: bool = True, spare: bool = False) -> Seen:
-    return Seen(id=id, at=at, accepted=accepted, spare=spare)
+def arrival_of(id: str, at: float, *, accepted: bool = True, spare: bool = False) -> Arrival:
+    return Arrival(id=id, at=at, accepted=accepted, spare=spare)
 
 
-def letter(id: str, reason: str) -> Letter:
-    return Letter(id=id, reason=reason, at=110.0)
+def letter(id: str, reason: str) -> OpenLetter:
+    return OpenLetter(id=id, reason=reason, at=110.0)
 
 
 GOOD = Evidence(
@@ -35,13 +35,13 @@ GOOD = Evidence(
     queues=QUEUES,
     resending=("email", "webhook"),
     spared=("sms", "email"),
-    seen=(
-        seen("text", 90.0),
-        seen("hook", 91.0),
-        seen("other", 92.0, accepted=False),
-        seen("other", 92.1, spare=True),
-        seen("mail", 101.0, spare=True),
-        seen("nobody", 102.0, accepted=False, spare=True),
+    arrivals=(
+        arrival_of("text", 90.0),
+        arrival_of("hook", 91.0),
+        arrival_of("other", 92.0, accepted=False),
+        arrival_of("other", 92.1, spare=True),
+        arrival_of("mail", 101.0, spare=True),
+        arrival_of("nobody", 102.0, accepted=False, spare=True),
     ),
     letters=(letter("nobody", "refused"),),
     faults=(CLOSED,),
@@ -49,7 +49,7 @@ GOOD = Evidence(
 )
 
 
-def account(**changes: Any) -> Account:
+def account(**changes: Any) -> DrillAccount:
     return take_account(replace(GOOD, **changes))
 
 
@@ -63,8 +63,8 @@ def test_what_the_spare_delivered_is_counted_by_channel() -> None:
 
 
 def test_a_spare_that_had_nothing_to_do_is_shown_with_zero() -> None:
-    only_first = [replace(each, spare=False) for each in GOOD.seen]
-    assert account(seen=only_first).by_spare == {"email": 0, "sms": 0}
+    only_first = [replace(each, spare=False) for each in GOOD.arrivals]
+    assert account(arrivals=only_first).by_spare == {"email": 0, "sms": 0}
     assert account(spared=()).by_spare == {}
 
 
@@ -81,35 +81,40 @@ IN_FLIGHT = 99.9
 @pytest.mark.parametrize(
     ("sends", "allowed"),
     [
-        ([seen("mail", IN_FLIGHT), seen("mail", 101.0, spare=True)], True),
+        ([arrival_of("mail", IN_FLIGHT), arrival_of("mail", 101.0, spare=True)], True),
         # The first outcome was known.
-        ([seen("mail", 95.0), seen("mail", 101.0, spare=True)], False),
+        ([arrival_of("mail", 95.0), arrival_of("mail", 101.0, spare=True)], False),
         # The spare answers whatever happens to the first, and in whatever order it is written.
-        ([seen("mail", IN_FLIGHT, spare=True), seen("mail", 107.0)], False),
-        ([seen("mail", 107.0), seen("mail", IN_FLIGHT, spare=True)], False),
-        ([seen("mail", IN_FLIGHT, spare=True), seen("mail", 107.0, spare=True)], False),
+        ([arrival_of("mail", IN_FLIGHT, spare=True), arrival_of("mail", 107.0)], False),
+        ([arrival_of("mail", 107.0), arrival_of("mail", IN_FLIGHT, spare=True)], False),
+        ([arrival_of("mail", IN_FLIGHT, spare=True), arrival_of("mail", 107.0, spare=True)], False),
         # Texts are not sent again when the outcome is unknown.
-        ([seen("text", IN_FLIGHT), seen("text", 101.0, spare=True)], False),
+        ([arrival_of("text", IN_FLIGHT), arrival_of("text", 101.0, spare=True)], False),
         # It was not taken.
-        ([seen("text", IN_FLIGHT, accepted=False), seen("text", 101.0, spare=True)], True),
+        (
+            [arrival_of("text", IN_FLIGHT, accepted=False), arrival_of("text", 101.0, spare=True)],
+            True,
+        ),
     ],
 )
 def test_both_accept_only_what_was_in_flight_at_the_first(
-    sends: Sequence[Seen], allowed: bool
+    sends: Sequence[Arrival], allowed: bool
 ) -> None:
     id = sends[0].id
-    rest = [each for each in GOOD.seen if each.id != id]
-    found = account(seen=[*rest, *sends])
+    rest = [each for each in GOOD.arrivals if each.id != id]
+    found = account(arrivals=[*rest, *sends])
     assert found.wrongly_repeated == (set() if allowed else {id})
     assert bool(found.problems) is not allowed
 
 
 @pytest.mark.parametrize("spare", [False, True])
 def test_a_killed_worker_leaves_sends_in_flight_at_both(spare: bool) -> None:
-    killed = Fault(kind=Kind.WORKER_KILL, queue="email-normal", at=100.0, struck=100.0, until=100.0)
-    rest = [each for each in GOOD.seen if each.id != "mail"]
-    twice = [seen("mail", IN_FLIGHT, spare=spare), seen("mail", 108.0, spare=spare)]
-    found = account(faults=(killed,), seen=[*rest, *twice])
+    killed = Fault(
+        kind=FaultKind.WORKER_KILL, queue="email-normal", at=100.0, struck=100.0, until=100.0
+    )
+    rest = [each for each in GOOD.arrivals if each.id != "mail"]
+    twice = [arrival_of("mail", IN_FLIGHT, spare=spare), arrival_of("mail", 108.0, spare=spare)]
+    found = account(faults=(killed,), arrivals=[*rest, *twice])
     assert (found.problems, found.in_flight, found.unknown) == ((), 1, 1)
 
 
@@ -134,10 +139,10 @@ def test_a_killed_worker_leaves_sends_in_flight_at_both(spare: bool) -> None:
 def test_what_a_second_provider_leaves_no_reason_to_archive(
     id: str, reason: str, arrivals: Sequence[float], allowed: bool
 ) -> None:
-    rest = [each for each in GOOD.seen if each.id != id]
+    rest = [each for each in GOOD.arrivals if each.id != id]
     others = [each for each in GOOD.letters if each.id != id]
     found = account(
-        seen=[*rest, *(seen(id, at, accepted=False) for at in arrivals)],
+        arrivals=[*rest, *(arrival_of(id, at, accepted=False) for at in arrivals)],
         letters=[*others, letter(id, reason)],
     )
     assert found.needlessly_archived == (set() if allowed else {id})
@@ -149,16 +154,16 @@ def test_what_a_second_provider_leaves_no_reason_to_archive(
 
 
 def test_an_unknown_text_that_nobody_saw_is_left_to_the_number_of_sends_in_flight() -> None:
-    unseen = [each for each in GOOD.seen if each.id != "text"]
+    unseen = [each for each in GOOD.arrivals if each.id != "text"]
     letters = [*GOOD.letters, letter("text", "unknown_outcome")]
-    found = account(seen=unseen, letters=letters)
+    found = account(arrivals=unseen, letters=letters)
     assert found.problems == ("1 unknown, but only 0 sends in flight",)
-    cut = Seen(id="hook", at=101.0, accepted=False, cut=True)
-    assert account(seen=[*unseen, cut], letters=letters).problems == ()
+    cut = Arrival(id="hook", at=101.0, accepted=False, cut=True)
+    assert account(arrivals=[*unseen, cut], letters=letters).problems == ()
 
 
 def test_a_provider_that_goes_in_good_order_excuses_nothing() -> None:
-    outage = replace(CLOSED, kind=Kind.PROVIDER_OUTAGE)
-    twice = [*GOOD.seen, seen("mail", IN_FLIGHT)]
+    outage = replace(CLOSED, kind=FaultKind.PROVIDER_OUTAGE)
+    twice = [*GOOD.arrivals, arrival_of("mail", IN_FLIGHT)]
     assert account(faults=(outage,)).problems == ()
-    assert account(faults=(outage,), seen=twice).wrongly_repeated == {"mail"}
+    assert account(faults=(outage,), arrivals=twice).wrongly_repeated == {"mail"}

@@ -16,19 +16,19 @@ Make = Callable[..., Supervisor]
 
 
 @pytest.fixture
-def said() -> list[str]:
+def events() -> list[str]:
     return []
 
 
 @pytest.fixture
 def supervisor(
-    tmp_path: Path, said: list[str], monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, events: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> Callable[..., Iterator[Supervisor]]:
     monkeypatch.chdir(tmp_path)
 
     def make(**commands: list[str]) -> Supervisor:
         return Supervisor(
-            commands, logs=tmp_path / "log", environ=dict(os.environ), say=said.append
+            commands, logs=tmp_path / "log", environ=dict(os.environ), announce=events.append
         )
 
     return make  # type: ignore[return-value]
@@ -44,7 +44,7 @@ def gone(pid: int) -> bool:
 
 
 def test_a_killed_process_is_gone_and_started_again_at_once(
-    supervisor: Make, said: list[str]
+    supervisor: Make, events: list[str]
 ) -> None:
     with supervisor(one=LASTING) as running:
         first = eventually(pids, "the first process")[0]
@@ -53,14 +53,14 @@ def test_a_killed_process_is_gone_and_started_again_at_once(
         second = eventually(lambda: pids()[1:], "the second process")[0]
         assert not gone(second)
     assert gone(second)
-    assert (said, running.ended_by_themselves) == ([], [])
+    assert (events, running.ended_by_themselves) == ([], [])
     assert sorted(path.name for path in Path("log").iterdir()) == ["one.0001.log", "one.0002.log"]
 
 
-def test_what_ends_by_itself_is_told_and_started_again(supervisor: Make, said: list[str]) -> None:
+def test_what_ends_by_itself_is_told_and_started_again(supervisor: Make, events: list[str]) -> None:
     with supervisor(brief=BRIEF) as running:
         eventually(lambda: len(pids("brief")) >= 2, "a second start")
-    assert said[0] == "brief: ended by itself; see brief.0001.log"
+    assert events[0] == "brief: ended by itself; see brief.0001.log"
     assert running.ended_by_themselves[0] == "brief.0001.log"
 
 

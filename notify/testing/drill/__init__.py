@@ -1,23 +1,6 @@
-"""``notify drill``: break things on purpose while notifications flow, then count."""
+"""``notify drill``: break things on purpose while notifications flow, then count.
 
-from notify.testing.drill.plan import (
-    DRILLS,
-    LONGEST_OUTAGE,
-    OUTAGE,
-    RATE,
-    REPLAY_RATE,
-    Kind,
-    Plan,
-)
-from notify.testing.drill.run import run_drill
-
-__all__ = [
-    "DRILLS",
-    "LONGEST_OUTAGE",
-    "OUTAGE",
-    "RATE",
-    "REPLAY_RATE",
-    "Kind",
-    "Plan",
-    "run_drill",
-]
+``run`` conducts a drill from a ``plan``. It starts a ``site``, publishes the ``traffic`` and
+injects the ``faults``. Then ``account`` judges what arrived, and ``report`` shows the result.
+``disk`` and ``replay`` each serve one drill: full-disk and outage-replay.
+"""

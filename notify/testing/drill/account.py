@@ -5,7 +5,7 @@ Nothing here comes from the pipeline's own counters or its ledger. Per id:
 - *delivered once*, or *more than once*: how often the sandbox accepted it, or both of them
   together where the drill has a spare one;
 - *archived*, by reason: its open dead letters. A notification can be delivered and archived
-  as ``unknown_outcome``: that is what the word says;
+  as ``unknown_outcome``;
 - *lost*: published with a confirm, but neither delivered nor archived.
 
 A send is *in flight at a fault* when nobody but the gateway may know what came of it. A send
@@ -52,18 +52,18 @@ from dataclasses import dataclass
 from typing import Final
 
 from notify.core.outcomes import Reason
-from notify.testing.drill.plan import Fault, Kind
+from notify.testing.drill.plan import Fault, FaultKind
 
 SETTLING: Final = 0.25
 TRANSIT: Final = 0.1
 LATE_LOG: Final = 2.0
-_OF_ARCHIVE: Final = (Kind.ARCHIVER_KILL, Kind.DISK_FULL)
-_LEAVE_UNKNOWN: Final = (Kind.WORKER_KILL, Kind.REDIS_KILL, Kind.GATEWAY_CLOSED)
+_OF_ARCHIVE: Final = (FaultKind.ARCHIVER_KILL, FaultKind.DISK_FULL)
+_LEAVE_UNKNOWN: Final = (FaultKind.WORKER_KILL, FaultKind.REDIS_KILL, FaultKind.GATEWAY_CLOSED)
 _REFUSALS: Final = (Reason.REFUSED, Reason.RECIPIENT_REFUSED, Reason.ENDPOINT_GONE)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Seen:
+class Arrival:
     """A request that arrived at a sandbox, at the ``spare`` one or the first.
 
     ``cut`` when it was answered with a reset.
@@ -77,7 +77,7 @@ class Seen:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Letter:
+class OpenLetter:
     """An open dead letter; ``at`` is when it was archived."""
 
     id: str | None
@@ -98,15 +98,18 @@ class Evidence:
     queues: Mapping[str, str]
     resending: Collection[str]
     spared: Collection[str] = ()
-    seen: Sequence[Seen]
-    letters: Sequence[Letter]
+    arrivals: Sequence[Arrival]
+    letters: Sequence[OpenLetter]
     faults: Sequence[Fault]
     longest_delay: float
 
+    def channel(self, id: str) -> str:
+        return self.queues.get(id, "").partition("-")[0]
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Account:
-    """Sets of ids, so that what is wrong has a name."""
+class DrillAccount:
+    """The verdict. It keeps ids rather than counts, so that a failure can be looked into."""
 
     published: frozenset[str]
     once: frozenset[str]
@@ -140,25 +143,45 @@ class Account:
         return tuple(lines)
 
 
-def take_account(evidence: Evidence) -> Account:
-    """Counts; decides nothing that is not in the module's own words."""
+def take_account(evidence: Evidence) -> DrillAccount:
+    """Apply the rules of this module's docstring to the evidence."""
     in_flight = _in_flight(evidence)
     excused = _in_flight(evidence, late_log=LATE_LOG)
-    accepted = _by_id(seen for seen in evidence.seen if seen.accepted)
+    accepted = _by_id(arrival for arrival in evidence.arrivals if arrival.accepted)
     archived = {letter.id for letter in evidence.letters}
     published = frozenset(evidence.published)
     unknown = {x.id for x in evidence.letters if x.reason == Reason.UNKNOWN_OUTCOME}
-    return Account(
+
+    # Every delivery but the last must be one whose outcome could be unknown.
+    wrongly_repeated = frozenset(
+        id
+        for id, sends in accepted.items()
+        if len(sends) > 1
+        and not (
+            evidence.channel(id) in evidence.resending
+            and all(send in excused for send in sends[:-1])
+        )
+    )
+    # If a notification was delivered and archived, none of its deliveries may have been known.
+    wrongly_archived = frozenset(
+        id
+        for id, sends in accepted.items()
+        if id in archived and not all(send in excused for send in sends)
+    )
+    by_spare = Counter(
+        evidence.channel(id) for id, sends in accepted.items() if any(send.spare for send in sends)
+    )
+    return DrillAccount(
         published=published,
         once=frozenset(id for id, sends in accepted.items() if len(sends) == 1),
         deliveries={id: len(sends) for id, sends in accepted.items()},
-        by_spare=_by_spare(accepted, evidence),
+        by_spare={channel: by_spare[channel] for channel in sorted(evidence.spared)},
         archived=Counter(letter.reason for letter in evidence.letters),
         lost=frozenset(published - accepted.keys() - archived),
         unknown=len(unknown) + sum(len(sends) - 1 for sends in accepted.values()),
         in_flight=len(in_flight),
-        wrongly_repeated=_wrongly_repeated(accepted, excused, evidence),
-        wrongly_archived=_wrongly_archived(accepted, excused, evidence),
+        wrongly_repeated=wrongly_repeated,
+        wrongly_archived=wrongly_archived,
         needlessly_archived=_needlessly_archived(excused, evidence),
     )
 
@@ -171,36 +194,31 @@ def recoveries(evidence: Evidence) -> list[float | None]:
     """
     archived = sorted(letter.at for letter in evidence.letters)
     delivered: dict[str, list[float]] = {}
-    for seen in sorted(evidence.seen, key=lambda each: each.at):
-        if seen.accepted:
-            for queue in {"", evidence.queues.get(seen.id, "")}:
-                delivered.setdefault(queue, []).append(seen.at)
-    return [
-        _first_after(
-            fault, archived if fault.kind in _OF_ARCHIVE else delivered.get(fault.queue, [])
-        )
-        for fault in evidence.faults
-    ]
+    for arrival in sorted(evidence.arrivals, key=lambda each: each.at):
+        if arrival.accepted:
+            for queue in {"", evidence.queues.get(arrival.id, "")}:
+                delivered.setdefault(queue, []).append(arrival.at)
+    seconds = []
+    for fault in evidence.faults:
+        times = archived if fault.kind in _OF_ARCHIVE else delivered.get(fault.queue, [])
+        position = bisect_right(times, fault.struck + TRANSIT)
+        seconds.append(times[position] - fault.at if position < len(times) else None)
+    return seconds
 
 
-def _first_after(fault: Fault, times: Sequence[float]) -> float | None:
-    position = bisect_right(times, fault.struck + TRANSIT)
-    return times[position] - fault.at if position < len(times) else None
-
-
-def _in_flight(evidence: Evidence, *, late_log: float = 0.0) -> set[Seen]:
-    hung_up = [fault for fault in evidence.faults if fault.kind is Kind.GATEWAY_CLOSED]
+def _in_flight(evidence: Evidence, *, late_log: float = 0.0) -> set[Arrival]:
+    hung_up = [fault for fault in evidence.faults if fault.kind is FaultKind.GATEWAY_CLOSED]
     elsewhere = [fault for fault in evidence.faults if fault not in hung_up]
     at_first = _windows(evidence.faults, evidence.longest_delay, late_log)
     at_spare = _windows(elsewhere, evidence.longest_delay, late_log)
     return {
-        seen
-        for seen in evidence.seen
-        if seen.cut
+        arrival
+        for arrival in evidence.arrivals
+        if arrival.cut
         or any(
-            begin <= seen.at <= end
-            for queue in ("", evidence.queues.get(seen.id, ""))
-            for begin, end in (at_spare if seen.spare else at_first).get(queue, ())
+            begin <= arrival.at <= end
+            for queue in ("", evidence.queues.get(arrival.id, ""))
+            for begin, end in (at_spare if arrival.spare else at_first).get(queue, ())
         )
     }
 
@@ -212,73 +230,33 @@ def _windows(
     found: dict[str, list[tuple[float, float]]] = {}
     for fault in faults:
         if fault.kind in _LEAVE_UNKNOWN:
-            late = late_log if fault.kind is Kind.REDIS_KILL else 0.0
+            late = late_log if fault.kind is FaultKind.REDIS_KILL else 0.0
             begin = fault.at - longest_delay - SETTLING - late
             found.setdefault(fault.queue, []).append((begin, fault.until + TRANSIT))
     return found
 
 
-def _by_id(seen: Iterable[Seen]) -> dict[str, list[Seen]]:
-    """In order of arrival."""
-    found: dict[str, list[Seen]] = {}
-    for each in sorted(seen, key=lambda each: each.at):
+def _by_id(arrivals: Iterable[Arrival]) -> dict[str, list[Arrival]]:
+    """Group arrivals by id, each group in order of time."""
+    found: dict[str, list[Arrival]] = {}
+    for each in sorted(arrivals, key=lambda each: each.at):
         found.setdefault(each.id, []).append(each)
     return found
 
 
-def _by_spare(accepted: Mapping[str, Sequence[Seen]], evidence: Evidence) -> dict[str, int]:
-    taken = [id for id, sends in accepted.items() if any(send.spare for send in sends)]
-    found = Counter(_channel(id, evidence) for id in taken)
-    return {channel: found[channel] for channel in sorted(evidence.spared)}
-
-
-def _wrongly_repeated(
-    accepted: Mapping[str, Sequence[Seen]], excused: Collection[Seen], evidence: Evidence
-) -> frozenset[str]:
-    """Every delivery but the last must be one whose outcome could be unknown."""
-    return frozenset(
-        id
-        for id, sends in accepted.items()
-        if len(sends) > 1
-        and not (
-            _channel(id, evidence) in evidence.resending
-            and all(send in excused for send in sends[:-1])
+def _needlessly_archived(excused: Collection[Arrival], evidence: Evidence) -> frozenset[str]:
+    """Return the archived ids that a spare provider should have delivered."""
+    arrivals = _by_id(evidence.arrivals)
+    needless = set()
+    for letter in evidence.letters:
+        if letter.id is None or evidence.channel(letter.id) not in evidence.spared:
+            continue
+        sends = arrivals.get(letter.id, [])
+        refused = letter.reason in _REFUSALS and letter.id in evidence.refused
+        # An unknown outcome without any arrival is left to the rule that counts sends in flight.
+        unknown = letter.reason == Reason.UNKNOWN_OUTCOME and (
+            not sends or any(send in excused for send in sends)
         )
-    )
-
-
-def _wrongly_archived(
-    accepted: Mapping[str, Sequence[Seen]], excused: Collection[Seen], evidence: Evidence
-) -> frozenset[str]:
-    """What was delivered and is archived all the same: no delivery of it may be known."""
-    archived = {letter.id for letter in evidence.letters}
-    return frozenset(
-        id
-        for id, sends in accepted.items()
-        if id in archived and not all(send in excused for send in sends)
-    )
-
-
-def _needlessly_archived(excused: Collection[Seen], evidence: Evidence) -> frozenset[str]:
-    """What is archived of channels with a spare provider, and should have been delivered."""
-    seen = _by_id(evidence.seen)
-    return frozenset(
-        letter.id
-        for letter in evidence.letters
-        if letter.id is not None
-        and _channel(letter.id, evidence) in evidence.spared
-        and not (letter.reason in _REFUSALS and letter.id in evidence.refused)
-        and not (
-            letter.reason == Reason.UNKNOWN_OUTCOME
-            and _may_be_unknown(seen.get(letter.id), excused)
-        )
-    )
-
-
-def _may_be_unknown(sends: Sequence[Seen] | None, excused: Collection[Seen]) -> bool:
-    """Whether the outcome may be unknown; what nobody saw is left to the rule that counts."""
-    return sends is None or any(send in excused for send in sends)
-
-
-def _channel(id: str, evidence: Evidence) -> str:
-    return evidence.queues.get(id, "").partition("-")[0]
+        if not refused and not unknown:
+            needless.add(letter.id)
+    return frozenset(needless)

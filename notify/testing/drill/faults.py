@@ -1,97 +1,119 @@
-"""Injects the planned faults: each lane one after the other, both lanes at once."""
+"""Injects the faults of a drill: into processes, servers, the disk and the gateways."""
 
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from functools import partial
-from typing import Final
+from itertools import islice
+from pathlib import Path
+from typing import Final, Self
 
 from notify.testing.drill.disk import SmallDisk
-from notify.testing.drill.gateways import Gateways
-from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, Kind, Planned
+from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, FaultKind, PlannedFault
+from notify.testing.drill.traffic import (
+    BUSY,
+    MISBEHAVIOURS,
+    RESET,
+    Misbehaviour,
+    TrafficItem,
+    delays,
+    refusal,
+)
 from notify.testing.local import PrivateServers
 from notify.testing.processes import Supervisor
+from notify.testing.sandbox import EVERYONE, Answer, Received, Sandbox
 
 ARCHIVER: Final = "archiver"
 BEATS: Final = ("beat-1", "beat-2")
-# After something was mended: so that the next fault finds something flowing.
-_PEACE: Final = 3.0
+# The pause after a repair, so that the next fault finds something flowing.
+_RECOVERY_SECONDS: Final = 3.0
 # Longer than any answer of the gateways takes, on a busy machine too.
-_ANSWERED_BY_THEN: Final = 2.0
+_DRAIN_SECONDS: Final = 2.0
+# A gateway's script repeats this many random delays this often: more answers than a drill needs
+# between two outages.
+_DELAYS: Final = 200
+_REPEATS: Final = 100
 
 
-class Breaker:
-    """Breaks one thing, sees to it that it is mended, and says when that was."""
+class FaultInjector:
+    """Breaks one thing, repairs it, and reports the times of both."""
 
     def __init__(
         self,
         *,
         processes: Supervisor,
-        gateways: Gateways,
+        gateways: "DrillGateways",
         workers: Sequence[str],
         servers: PrivateServers | None,
         disk: SmallDisk | None,
     ) -> None:
         self._processes = processes
         self._gateways = gateways
-        self._victims: dict[Kind, Sequence[str]] = {
-            Kind.WORKER_KILL: workers,
-            Kind.ARCHIVER_KILL: (ARCHIVER,),
-            Kind.BEAT_KILL: BEATS,
+        self._victims: dict[FaultKind, Sequence[str]] = {
+            FaultKind.WORKER_KILL: workers,
+            FaultKind.ARCHIVER_KILL: (ARCHIVER,),
+            FaultKind.BEAT_KILL: BEATS,
         }
-        # How each is broken, and how it is mended.
-        self._acts: dict[Kind, tuple[Callable[[], object], Callable[[], object]]] = {
-            Kind.GATEWAY_BUSY: (gateways.be_busy, gateways.recover),
-            Kind.GATEWAY_RESET: (gateways.cut_connections, gateways.recover),
-            Kind.GATEWAY_CLOSED: (gateways.close, gateways.reopen),
-            Kind.PROVIDER_OUTAGE: (gateways.take_nothing, gateways.reopen),
-            Kind.NOISY_RECEIVERS: (gateways.trouble_receivers, gateways.calm_receivers),
+        # For each kind, how to break and how to repair.
+        self._actions: dict[FaultKind, tuple[Callable[[], object], Callable[[], object]]] = {
+            FaultKind.GATEWAY_BUSY: (gateways.be_busy, gateways.recover),
+            FaultKind.GATEWAY_RESET: (gateways.cut_connections, gateways.recover),
+            FaultKind.GATEWAY_CLOSED: (gateways.close, gateways.reopen),
+            FaultKind.PROVIDER_OUTAGE: (gateways.take_nothing, gateways.reopen),
+            FaultKind.NOISY_RECEIVERS: (gateways.break_receivers, gateways.repair_receivers),
         }
         if servers is not None:
-            self._acts |= {
-                Kind.BROKER_RESTART: (servers.stop_broker, servers.start_broker),
-                Kind.BROKER_KILL: (partial(servers.stop_broker, kill=True), servers.start_broker),
-                Kind.REDIS_KILL: (partial(servers.stop_redis, kill=True), servers.start_redis),
+            self._actions |= {
+                FaultKind.BROKER_RESTART: (servers.stop_broker, servers.start_broker),
+                FaultKind.BROKER_KILL: (
+                    partial(servers.stop_broker, kill=True),
+                    servers.start_broker,
+                ),
+                FaultKind.REDIS_KILL: (partial(servers.stop_redis, kill=True), servers.start_redis),
             }
         if disk is not None:
-            self._acts[Kind.DISK_FULL] = (disk.fill, disk.clear)
+            self._actions[FaultKind.DISK_FULL] = (disk.fill, disk.clear)
 
-    def victim(self, planned: Planned) -> str:
+    def victim(self, planned: PlannedFault) -> str:
         """The process that a draw picks; empty where a fault kills none."""
         pool = self._victims.get(planned.kind, ())
         return pool[int(planned.draw * len(pool))] if pool else ""
 
-    def inject(self, planned: Planned) -> Fault:
-        """Returns when what was broken is in order again."""
+    def inject(self, planned: PlannedFault) -> Fault:
+        """Inject the fault, and return once it is repaired."""
         kind, at = planned.kind, time.time()
         if victim := self.victim(planned):
             gone = self._processes.kill(victim)
-            queue = victim if kind is Kind.WORKER_KILL else ""
+            queue = victim if kind is FaultKind.WORKER_KILL else ""
             return Fault(kind=kind, queue=queue, at=at, struck=gone, until=gone)
-        strike, mend = self._acts[kind]
+        strike, repair = self._actions[kind]
         strike()
         struck = time.time()
-        if kind is Kind.PROVIDER_OUTAGE:
-            # It takes nothing new before it goes, so that no outcome can be unknown.
-            time.sleep(_ANSWERED_BY_THEN)
-            self._gateways.leave()
-        if kind not in NEEDS_PRIVATE_SERVERS:
+        if kind is FaultKind.PROVIDER_OUTAGE:
+            # The provider accepts nothing for a while before it goes, so no outcome is unknown.
+            time.sleep(_DRAIN_SECONDS)
+            self._gateways.drain()
+        if kind not in NEEDS_PRIVATE_SERVERS:  # servers are restarted at once
             time.sleep(max(0.0, struck + planned.lasts - time.time()))
-        mend()  # servers at once
+        repair()
         return Fault(kind=kind, at=at, struck=struck, until=time.time())
 
 
-class Lane:
-    """Faults one after the other, in a thread; what comes too late comes a little later."""
+class FaultThread:
+    """Injects faults one after the other; each waits until the one before is repaired."""
 
     def __init__(
-        self, planned: Iterable[Planned], breaker: Breaker, say: Callable[[str], None]
+        self,
+        planned: Iterable[PlannedFault],
+        injector: FaultInjector,
+        announce: Callable[[str], None],
     ) -> None:
         self._planned = planned
-        self._breaker = breaker
-        self._say = say
-        self._peace_until = 0.0
-        self._enough = threading.Event()
+        self._injector = injector
+        self._announce = announce
+        self._not_before = 0.0
+        self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="drill-faults", daemon=True)
         self.faults: list[Fault] = []
         self.error: Exception | None = None
@@ -100,26 +122,155 @@ class Lane:
         self._begun = time.monotonic()
         self._thread.start()
 
-    def finish(self) -> None:
-        """No further fault; the one under way is mended first."""
-        self._enough.set()
+    def stop(self) -> None:
+        """Inject no further fault, and wait until the current one is repaired."""
+        self._stopping.set()
         self._thread.join()
 
     def _run(self) -> None:
         try:
             for planned in self._planned:
-                due = max(self._begun + planned.after, self._peace_until)
-                if self._enough.wait(max(0.0, due - time.monotonic())):
+                due = max(self._begun + planned.after, self._not_before)
+                if self._stopping.wait(max(0.0, due - time.monotonic())):
                     return
                 self._inject(planned)
-        except Exception as error:  # raised again by the drill, which looks here
+        except Exception as error:  # the drill finds it here, and raises it
             self.error = error
 
-    def _inject(self, planned: Planned) -> None:
-        victim = self._breaker.victim(planned)
-        self._say(f"{planned.kind}: {victim}" if victim else f"{planned.kind}")
-        fault = self._breaker.inject(planned)
+    def _inject(self, planned: PlannedFault) -> None:
+        victim = self._injector.victim(planned)
+        self._announce(f"{planned.kind}: {victim}" if victim else f"{planned.kind}")
+        fault = self._injector.inject(planned)
         self.faults.append(fault)
         if fault.until > fault.struck:
-            self._peace_until = time.monotonic() + _PEACE
-            self._say(f"{planned.kind}: in order again after {fault.until - fault.at:.1f} s")
+            self._not_before = time.monotonic() + _RECOVERY_SECONDS
+            self._announce(f"{planned.kind}: in order again after {fault.until - fault.at:.1f} s")
+
+
+class DrillGateways:
+    """The sandboxes that play a drill's providers; they run while this is entered.
+
+    The main sandbox takes the faults, and keeps its ports and its record when it is reopened.
+    If ``spare`` names a record, a second sandbox plays the spare providers: it refuses the same
+    recipients, and no fault touches it. Each misbehaving receiver has a sandbox of its own.
+    """
+
+    def __init__(
+        self, record: Path, items: Sequence[TrafficItem], seed: int, *, spare: Path | None = None
+    ) -> None:
+        self._record = record
+        self._items = items
+        self._delays = delays(seed)
+        self._lock = threading.Lock()
+        self._earlier: list[Received] = []
+        self._open = False
+        self._running = ExitStack()
+        self.sandbox = Sandbox(record)
+        self.spare = Sandbox(spare) if spare else None
+        misbehaviours = dict.fromkeys(item.misbehaviour for item in items if item.misbehaviour)
+        self.noisy = {each: Sandbox(noisy_record(record, each)) for each in misbehaviours}
+
+    def __enter__(self) -> Self:
+        with ExitStack() as starting:
+            self.sandbox.__enter__()
+            self._open = True
+            starting.callback(self.close)
+            self._script_fates()
+            if self.spare is not None:
+                starting.enter_context(self.spare)
+                for item, delay in self._fated():
+                    if item.fate == "refused":
+                        self.spare.script(item.address, then=refusal(item, delay))
+                self._accept(self.spare)
+            for sandbox in self.noisy.values():
+                starting.enter_context(sandbox)
+            self._running = starting.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._running.close()
+
+    def recover(self) -> None:
+        """Accept, after a short delay, every recipient that has no script of its own."""
+        self._accept(self.sandbox)
+
+    def _accept(self, sandbox: Sandbox) -> None:
+        answers = [Answer(delay=delay) for delay in islice(self._delays, _DELAYS)]
+        sandbox.script(EVERYONE, *answers * _REPEATS, then=answers[0])
+
+    def accept_all(self) -> None:
+        """Accept every recipient at once, whatever its fate was."""
+        for item, _ in self._fated():
+            self.sandbox.script(item.address)
+        self.sandbox.script(EVERYONE)
+
+    def be_busy(self) -> None:
+        self.sandbox.script(EVERYONE, then=BUSY)
+
+    def take_nothing(self) -> None:
+        """Answer "busy" at once, also to recipients that have a script of their own."""
+        for item, _ in self._fated():
+            self.sandbox.script(item.address, then=BUSY)
+        self.be_busy()
+
+    def cut_connections(self) -> None:
+        """Read every request, and hang up instead of answering."""
+        self.sandbox.script(EVERYONE, then=RESET)
+
+    def close(self) -> None:
+        """Hang up on whoever waits for an answer; new connections are refused."""
+        if self._open:
+            self._open = False
+            self.sandbox.__exit__()
+
+    def drain(self) -> None:
+        """As ``close``, but whoever waits for an answer over HTTP gets it."""
+        self.sandbox.drain()
+        self.close()
+
+    def reopen(self) -> None:
+        http_port = int(self.sandbox.http_url.rpartition(":")[2])
+        again = Sandbox(self._record, http_port, self.sandbox.smtp_port)
+        again.__enter__()
+        with self._lock:
+            self._earlier += self.sandbox.received()
+            self.sandbox = again
+        self._open = True
+        self._script_fates()
+
+    def break_receivers(self) -> None:
+        """Make each noisy receiver fail in its own way."""
+        for misbehaviour, sandbox in self.noisy.items():
+            sandbox.script(EVERYONE, then=MISBEHAVIOURS[misbehaviour])
+
+    def repair_receivers(self) -> None:
+        """Make the noisy receivers accept again."""
+        for sandbox in self.noisy.values():
+            sandbox.script(EVERYONE)
+
+    def received(self) -> list[Received]:
+        """Return every request so far: the main sandbox's, then those of the others."""
+        with self._lock:
+            first = [*self._earlier, *self.sandbox.received()]
+        others = [*self.noisy.values(), *([self.spare] if self.spare else [])]
+        return first + [item for sandbox in others for item in sandbox.received()]
+
+    def _script_fates(self) -> None:
+        failed_before = {each.recipient for each in self._earlier}
+        for item, delay in self._fated():
+            if item.fate == "refused":
+                self.sandbox.script(item.address, then=refusal(item, delay))
+            elif item.fate == "cut":
+                self.sandbox.script(item.address, then=RESET)
+            elif item.fate == "fails first" and item.address not in failed_before:
+                self.sandbox.script(item.address, BUSY, then=Answer(delay=delay))
+        self.recover()
+
+    def _fated(self) -> Iterator[tuple[TrafficItem, float]]:
+        fated = (item for item in self._items if item.fate != "accepted")
+        return zip(fated, self._delays, strict=False)
+
+
+def noisy_record(record: Path, misbehaviour: Misbehaviour) -> Path:
+    """Return the path of the record of a misbehaving receiver."""
+    return record.with_name(f"{record.stem}-{misbehaviour}{record.suffix}")

@@ -10,7 +10,7 @@ from typing import Final
 from notify.core.notification import CHANNELS
 
 
-class Kind(StrEnum):
+class FaultKind(StrEnum):
     """What is broken on purpose."""
 
     WORKER_KILL = "worker-kill"
@@ -27,28 +27,34 @@ class Kind(StrEnum):
     DISK_FULL = "disk-full"
 
 
-_SPREAD: Final = 0.2
-# An outage in the middle of publishing takes so much of its time.
-_MIDDLE: Final = 0.6
+_JITTER: Final = 0.2
+# The share of the time between two recurring faults for which one lasts.
+_LASTING_SHARE: Final = 0.4
+# The share of the publishing time that a provider's outage takes, in the middle of it.
+_OUTAGE_SHARE: Final = 0.6
 
 RATE: Final = 100.0
 REPLAY_RATE: Final = 200.0
 _AT_ONCE: Final = 10_000.0
 OUTAGE: Final = 30.0
 LONGEST_OUTAGE: Final = 1200.0
-NEEDS_PRIVATE_SERVERS: Final = {Kind.BROKER_RESTART, Kind.BROKER_KILL, Kind.REDIS_KILL}
+NEEDS_PRIVATE_SERVERS: Final = {
+    FaultKind.BROKER_RESTART,
+    FaultKind.BROKER_KILL,
+    FaultKind.REDIS_KILL,
+}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Fault:
     """A fault that was injected; times are epoch seconds.
 
-    ``at`` is just before, ``struck`` when the damage was done, ``until`` when what was
-    broken was in order again. A process that was killed is not: something else starts it.
-    ``queue`` is the one that is concerned (``sms-urgent``); empty for all.
+    ``at`` is just before the fault, ``struck`` when the damage was done, and ``until`` when it
+    was repaired. For a killed process ``until`` equals ``struck``: the supervisor restarts it.
+    ``queue`` is the queue that is concerned (``sms-urgent``); empty for all.
     """
 
-    kind: Kind
+    kind: FaultKind
     queue: str = ""
     at: float
     struck: float
@@ -56,11 +62,11 @@ class Fault:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Planned:
+class PlannedFault:
     """A fault to come: seconds after the first publish, how long it lasts, and a draw that
     picks its victim (from 0 up to 1)."""
 
-    kind: Kind
+    kind: FaultKind
     after: float
     lasts: float = 0.0
     draw: float = 0.0
@@ -68,42 +74,39 @@ class Planned:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Drill:
-    """One kind of drill.
+    """One kind of drill: its faults, its traffic and its limits."""
 
-    ``again`` are injected in turn, one each ``every`` seconds, for ``lasts`` of that time
-    where they last; ``once`` are injected at these shares of the time of publishing.
-    ``refused`` and ``failing`` are the shares of recipients that the gateways refuse for
-    good, and at the first attempt. With ``spare``, texts and mails have a second provider,
-    which nothing disturbs. With ``scheduled``, each is a schedule that two beats fire.
-    With ``noisy``, all are webhooks, and of their receivers a tenth is in trouble.
-    With ``replayed``, all are texts that die while their provider is down; then it is up
-    again, and somebody replays those that died of it while urgent ones flow.
-    Nothing may hold up 99 of 100 of those that should be ``soon`` for so many seconds.
-    """
-
-    again: tuple[Kind, ...] = ()
+    recurring: tuple[FaultKind, ...] = ()
+    """Faults that are injected in turn, one in ``every`` seconds."""
     every: float = 1.0
-    lasts: float = 0.4
-    once: Mapping[float, Kind] = field(default_factory=dict)
+    once: Mapping[float, FaultKind] = field(default_factory=dict)
+    """Faults that are injected once, by the share of the publishing time that has passed."""
     refused: float = 0.05
+    """The share of recipients that the gateways refuse for good."""
     failing: float = 0.0
+    """The share of recipients whose first attempt fails."""
     spare: bool = False
+    """Texts and mails have a second provider, which no fault touches."""
     scheduled: bool = False
+    """Each notification is a schedule, and two beats fire them."""
     replayed: bool = False
-    soon: float = 1.0
+    """Texts die while their provider is down, and are then replayed while urgent ones flow."""
+    max_p99: float = 1.0
+    """Seconds within which 99 of 100 must arrive, of those that nothing should hold up."""
     count: int = 5000
 
     @property
     def noisy(self) -> bool:
-        return Kind.NOISY_RECEIVERS in self.kinds
+        """Whether all notifications are webhooks, and a tenth of their receivers misbehave."""
+        return FaultKind.NOISY_RECEIVERS in self.kinds
 
     @property
     def channels(self) -> tuple[str, ...]:
         return ("webhook",) if self.noisy else ("sms",) if self.replayed else tuple(CHANNELS)
 
     @property
-    def kinds(self) -> set[Kind]:
-        return {*self.again, *self.once.values()}
+    def kinds(self) -> set[FaultKind]:
+        return {*self.recurring, *self.once.values()}
 
     def rate(self, count: int, outage: float) -> float:
         """Notifications a second when nothing else is asked for.
@@ -112,39 +115,52 @@ class Drill:
         """
         if self.replayed:
             return REPLAY_RATE
-        if Kind.PROVIDER_OUTAGE not in self.kinds:
+        if FaultKind.PROVIDER_OUTAGE not in self.kinds:
             return RATE
-        return min(RATE, count * _MIDDLE / outage)
+        return min(RATE, count * _OUTAGE_SHARE / outage)
 
 
 # The orderly restart comes before the SIGKILL: RabbitMQ 3.10 may forget a queue that was
 # declared a second or two before a SIGKILL, and after an orderly restart the disk has it.
 DRILLS: Final[Mapping[str, Drill]] = {
-    "worker-kill": Drill(again=(Kind.WORKER_KILL,), every=2.0),
-    "broker-restart": Drill(again=(Kind.BROKER_RESTART, Kind.BROKER_KILL), every=25.0),
-    "redis-restart": Drill(again=(Kind.REDIS_KILL,), every=8.0),
-    "archiver-kill": Drill(again=(Kind.ARCHIVER_KILL,), every=1.0),
-    # Longer than a lock lives that is left behind.
-    "beat-kill": Drill(again=(Kind.BEAT_KILL,), every=15.0, scheduled=True),
-    "gateway-outage": Drill(
-        again=(Kind.GATEWAY_BUSY, Kind.GATEWAY_RESET, Kind.GATEWAY_CLOSED), every=10.0, spare=True
+    "worker-kill": Drill(recurring=(FaultKind.WORKER_KILL,), every=2.0),
+    "broker-restart": Drill(
+        recurring=(FaultKind.BROKER_RESTART, FaultKind.BROKER_KILL), every=25.0
     ),
-    "provider-outage": Drill(once={(1 - _MIDDLE) / 2: Kind.PROVIDER_OUTAGE}, spare=True),
-    # They are well at first, and so are trusted when the trouble begins.
-    "noisy-receiver": Drill(once={0.15: Kind.NOISY_RECEIVERS}, refused=0.0),
-    "full-disk": Drill(again=(Kind.DISK_FULL,), every=15.0),
-    "outage-replay": Drill(replayed=True, soon=2.0, count=50_000),
+    "redis-restart": Drill(recurring=(FaultKind.REDIS_KILL,), every=8.0),
+    "archiver-kill": Drill(recurring=(FaultKind.ARCHIVER_KILL,), every=1.0),
+    # The interval is longer than a killed beat's lock lives.
+    "beat-kill": Drill(recurring=(FaultKind.BEAT_KILL,), every=15.0, scheduled=True),
+    "gateway-outage": Drill(
+        recurring=(FaultKind.GATEWAY_BUSY, FaultKind.GATEWAY_RESET, FaultKind.GATEWAY_CLOSED),
+        every=10.0,
+        spare=True,
+    ),
+    "provider-outage": Drill(once={(1 - _OUTAGE_SHARE) / 2: FaultKind.PROVIDER_OUTAGE}, spare=True),
+    # The receivers work at first, so the workers trust them when they begin to fail.
+    "noisy-receiver": Drill(once={0.15: FaultKind.NOISY_RECEIVERS}, refused=0.0),
+    "full-disk": Drill(recurring=(FaultKind.DISK_FULL,), every=15.0),
+    "outage-replay": Drill(replayed=True, max_p99=2.0, count=50_000),
     "mixed": Drill(
-        again=(Kind.WORKER_KILL, Kind.WORKER_KILL, Kind.WORKER_KILL, Kind.ARCHIVER_KILL),
+        recurring=(
+            FaultKind.WORKER_KILL,
+            FaultKind.WORKER_KILL,
+            FaultKind.WORKER_KILL,
+            FaultKind.ARCHIVER_KILL,
+        ),
         every=3.0,
-        once={0.15: Kind.BROKER_RESTART, 0.45: Kind.REDIS_KILL, 0.65: Kind.BROKER_KILL},
+        once={
+            0.15: FaultKind.BROKER_RESTART,
+            0.45: FaultKind.REDIS_KILL,
+            0.65: FaultKind.BROKER_KILL,
+        },
         failing=0.03,
     ),
 }
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Plan:
+class DrillPlan:
     """One drill as it was asked for; the seed fixes its faults and who is refused.
 
     ``outage`` is how long the first provider is away, where the drill has such an outage.
@@ -178,21 +194,21 @@ class Plan:
         """How long publishing takes when nothing holds it up."""
         return self.count / self.publish_rate
 
-    def again(self) -> Iterator[Planned]:
+    def recurring(self) -> Iterator[PlannedFault]:
         """The faults that go on until the drill has had enough of them."""
         rng = random.Random(f"faults {self.seed}")
-        if not self.drill.again:
+        if not self.drill.recurring:
             return
-        lasts = self.every * self.drill.lasts
-        for number, kind in zip(count(1), cycle(self.drill.again), strict=False):
+        lasts = self.every * _LASTING_SHARE
+        for number, kind in zip(count(1), cycle(self.drill.recurring), strict=False):
             # Not in step with publishing, which has a rhythm of its own.
-            after = (number + rng.uniform(-_SPREAD, _SPREAD)) * self.every
-            yield Planned(kind=kind, after=after, lasts=lasts, draw=rng.random())
+            after = (number + rng.uniform(-_JITTER, _JITTER)) * self.every
+            yield PlannedFault(kind=kind, after=after, lasts=lasts, draw=rng.random())
 
-    def once(self) -> Iterator[Planned]:
+    def once(self) -> Iterator[PlannedFault]:
         """The faults that all have to happen, in this order."""
         for share, kind in sorted(self.drill.once.items()):
             rest = (1 - share) * self.span
-            lasting = {Kind.PROVIDER_OUTAGE: self.outage, Kind.NOISY_RECEIVERS: rest}
+            lasting = {FaultKind.PROVIDER_OUTAGE: self.outage, FaultKind.NOISY_RECEIVERS: rest}
             lasts = lasting.get(kind, 0.0)
-            yield Planned(kind=kind, after=share * self.span, lasts=lasts)
+            yield PlannedFault(kind=kind, after=share * self.span, lasts=lasts)

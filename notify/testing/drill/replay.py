@@ -1,4 +1,4 @@
-"""Somebody at the command line replays what died of an outage, with the runbook beside them."""
+"""The drill outage-replay: an operator's commands, as the runbook gives them after an outage."""
 
 import json
 import subprocess
@@ -13,8 +13,8 @@ from typing import Any, Final
 from notify.batches.store import BatchStore
 from notify.core.outcomes import Reason
 from notify.errors import NotifyError
-from notify.testing.drill.stage import Stage
-from notify.testing.drill.traffic import Fate, Item
+from notify.testing.drill.site import DrillSite
+from notify.testing.drill.traffic import Fate, TrafficItem
 from notify.testing.local.process import GuardedProcess
 from notify.testing.processes import notify
 
@@ -24,16 +24,16 @@ _DIES_OF: Final[Mapping[Fate, Reason]] = {
     "too late": Reason.EXPIRED,
     "cut": Reason.UNKNOWN_OUTCOME,
 }
-_MEANT: Final = Reason.RETRIES_EXHAUSTED
+_REPLAYED: Final = Reason.RETRIES_EXHAUSTED
 _NAME: Final = "outage-drill"
-_COMMAND: Final = ("dead", "replay", "--reason", _MEANT, "--name", _NAME)
-_LOOK_EVERY: Final = 0.5
-_PATIENCE: Final = 600.0
+_COMMAND: Final = ("dead", "replay", "--reason", _REPLAYED, "--name", _NAME)
+_POLL_SECONDS: Final = 0.5
+_TIMEOUT: Final = 600.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Replay:
-    """What came of it. ``expected`` and ``died`` count what was archived before, by reason.
+class ReplayReport:
+    """How the replay went. ``expected`` and ``died`` count the dead letters before, by reason.
 
     ``found`` is what the dry run would send again; ``sent`` what the replay did. It was killed
     after ``killed_after``. Times are epoch seconds.
@@ -49,15 +49,15 @@ class Replay:
 
     @property
     def problems(self) -> tuple[str, ...]:
-        meant = self.expected.get(_MEANT, 0)
+        wanted = self.expected.get(_REPLAYED, 0)
         found = []
         if self.died != self.expected:
             found.append(f"archived {dict(self.died)}, not {dict(self.expected)}")
-        if self.found != meant:
-            found.append(f"the dry run found {self.found}, not {meant}")
-        if self.sent != meant:
-            found.append(f"{self.sent} were sent again, not {meant}")
-        if not 0 < self.killed_after < meant:
+        if self.found != wanted:
+            found.append(f"the dry run found {self.found}, not {wanted}")
+        if self.sent != wanted:
+            found.append(f"{self.sent} were sent again, not {wanted}")
+        if not 0 < self.killed_after < wanted:
             found.append("the replay was not killed in the middle")
         return tuple(found)
 
@@ -69,34 +69,36 @@ class Replay:
         }
 
 
-def expected(items: Sequence[Item]) -> dict[str, int]:
-    """Dead letters by reason."""
+def expected(items: Sequence[TrafficItem]) -> dict[str, int]:
+    """Count the dead letters that these items should become, by reason."""
     return dict(Counter(str(_DIES_OF[item.fate]) for item in items))
 
 
 def replay(
-    ready: Stage,
-    items: Sequence[Item],
+    site: DrillSite,
+    items: Sequence[TrafficItem],
     rate: float,
     *,
-    say: Callable[[str], None],
-    look: Callable[[], object],
-) -> Replay:
-    """Counts, reads one story, looks at what would be done, and does it at this rate.
+    announce: Callable[[str], None],
+    poll: Callable[[], object],
+) -> ReplayReport:
+    """Count the dead letters, read one, make a dry run, and replay at this rate.
 
-    The replay is killed in the middle, and started again with the same command. ``look`` is
+    The replay is killed in the middle, and started again with the same command. ``poll`` is
     called again and again meanwhile; it may raise.
     """
-    died = _ask(ready, "dead", "count", "--by", "reason")["counts"]
-    say(f"person: counts {died}")
-    (first,) = _ask(ready, "dead", "list", "--reason", _MEANT, "--limit", "1")["dead_letters"]
-    (story,) = _ask(ready, "dead", "show", str(first["seq"]))
-    say(f"person: reads of letter {first['seq']}: {story['means']}")
+    died = _run_json(site, "dead", "count", "--by", "reason")["counts"]
+    announce(f"person: counts {died}")
+    (first,) = _run_json(site, "dead", "list", "--reason", _REPLAYED, "--limit", "1")[
+        "dead_letters"
+    ]
+    (letter,) = _run_json(site, "dead", "show", str(first["seq"]))
+    announce(f"person: reads of letter {first['seq']}: {letter['means']}")
     command = (*_COMMAND, "--rate", f"{rate:g}")
-    found = int(_ask(ready, *command)["ready"])
-    say(f"person: {found} would be sent again; replays them at {rate:g} a second")
+    found = int(_run_json(site, *command)["ready"])
+    announce(f"person: {found} would be sent again; replays them at {rate:g} a second")
 
-    with closing(BatchStore(ready.settings.archive.url)) as batches:
+    with closing(BatchStore(site.settings.archive.url)) as batches:
 
         def sent() -> int:
             batch = batches.find(_NAME)
@@ -104,22 +106,25 @@ def replay(
 
         def run(log: str, enough: Callable[[], bool]) -> int:
             process = GuardedProcess(
-                notify(*command, "--yes"), log=ready.logs / log, cwd=Path.cwd(), env=ready.environ
+                notify(*command, "--yes"),
+                log=site.directory / "log" / log,
+                cwd=Path.cwd(),
+                env=site.environ,
             )
             try:
                 while process.alive() and not enough():
-                    look()
-                    time.sleep(_LOOK_EVERY)
+                    poll()
+                    time.sleep(_POLL_SECONDS)
             finally:
                 process.kill()
             return sent()
 
         begun = time.time()
         killed_after = run("replay.0001.log", lambda: sent() >= found // 2)
-        say(f"replay: killed after {killed_after}; started again")
-        give_up = begun + found / rate + _PATIENCE
+        announce(f"replay: killed after {killed_after}; started again")
+        give_up = begun + found / rate + _TIMEOUT
         all_sent = run("replay.0002.log", lambda: time.time() > give_up)
-    return Replay(
+    return ReplayReport(
         expected=expected(items),
         died=died,
         found=found,
@@ -130,14 +135,14 @@ def replay(
     )
 
 
-def _ask(ready: Stage, *arguments: str) -> Any:
-    """What a command says as JSON. Raises ``NotifyError`` where it fails."""
+def _run_json(site: DrillSite, *arguments: str) -> Any:
+    """Run a command and return its JSON output. Raises ``NotifyError`` if it fails."""
     done = subprocess.run(
         notify(*arguments, "--json"),
-        env=dict(ready.environ),
+        env=dict(site.environ),
         capture_output=True,
         text=True,
-        timeout=_PATIENCE,
+        timeout=_TIMEOUT,
         check=False,
     )
     if done.returncode not in (0, 5):

@@ -1,35 +1,47 @@
-"""The account of a drill as JSON data and as text. Pure."""
+"""The result of a drill: as a value, as JSON, and on the screen."""
 
+import json
+import sys
+import threading
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import ceil, inf
+from pathlib import Path
 from statistics import median
-from typing import Any, Final
+from typing import Any, Final, Self
 
-from notify.testing.drill.account import Account, Evidence, Seen, recoveries
-from notify.testing.drill.plan import Fault, Plan
-from notify.testing.drill.replay import Replay
-from notify.testing.drill.traffic import PRESSING, Item
+from rich.console import Console
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
+from rich.table import Table
+from rich.text import Text
 
-_NAMED: Final = 50
+from notify.telemetry.logs import legible
+from notify.testing.drill.account import Arrival, DrillAccount, Evidence, recoveries
+from notify.testing.drill.plan import DrillPlan, Fault
+from notify.testing.drill.replay import ReplayReport
+from notify.testing.drill.traffic import TIMED_PRIORITIES, TrafficItem
+
+_MAX_IDS: Final = 50
+_BARS = ("published", "delivered", "archived")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Result:
+class DrillResult:
     """A finished drill. ``begun`` is when publishing began (epoch seconds)."""
 
-    plan: Plan
+    plan: DrillPlan
     broker: str
-    account: Account
+    account: DrillAccount
     evidence: Evidence
     begun: float
     seconds: float
     repeats: int
     settled: bool
     ended_by_themselves: Sequence[str]
-    waits: Mapping[str, Sequence[float]] = field(default_factory=dict)
-    """How long those took to the gateway that nothing should hold up, by what they are."""
-    replay: Replay | None = None
+    latencies: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    """Seconds from publishing to the gateway, for each group that nothing should hold up."""
+    replay: ReplayReport | None = None
 
     @property
     def problems(self) -> tuple[str, ...]:
@@ -38,8 +50,8 @@ class Result:
         unpublished = (f"{missing} never confirmed",) if missing else ()
         late = tuple(
             f"{name}: a hundredth took {p99(found):.1f} s or more"
-            for name, found in self.waits.items()
-            if p99(found) >= self.plan.drill.soon
+            for name, found in self.latencies.items()
+            if p99(found) >= self.plan.drill.max_p99
         )
         replayed = self.replay.problems if self.replay else ()
         return (*self.account.problems, *unsettled, *unpublished, *late, *replayed)
@@ -57,10 +69,17 @@ class Result:
             "problems": list(self.problems),
             "account": account_dict(self.account)
             | (self.replay.to_dict() if self.replay else {})
-            | waits_dict(self.waits),
+            | latencies_dict(self.latencies),
             "recovery": recovery_dict(self.evidence.faults, times),
             "faults": [
-                self._fault(*pair) for pair in zip(self.evidence.faults, times, strict=True)
+                {
+                    "kind": fault.kind,
+                    "queue": fault.queue,
+                    "at": round(fault.at - self.begun, 2),
+                    "lasted": round(fault.until - fault.at, 2),
+                    "recovered after": None if recovered is None else round(recovered, 2),
+                }
+                for fault, recovered in zip(self.evidence.faults, times, strict=True)
             ],
             "publishes repeated": self.repeats,
             "ended by themselves": list(self.ended_by_themselves),
@@ -74,60 +93,8 @@ class Result:
             "seconds": round(self.seconds, 1),
         }
 
-    def _fault(self, fault: Fault, recovered: float | None) -> dict[str, Any]:
-        return {
-            "kind": fault.kind,
-            "queue": fault.queue,
-            "at": round(fault.at - self.begun, 2),
-            "lasted": round(fault.until - fault.at, 2),
-            "recovered after": None if recovered is None else round(recovered, 2),
-        }
 
-
-def waits(begun: Mapping[str, float], seen: Iterable[Seen]) -> list[float]:
-    """Seconds from publishing to the first arrival at the gateway, shortest first.
-
-    What never arrived took for ever.
-    """
-    first = dict.fromkeys(begun, inf)
-    for each in seen:
-        if each.id in first:
-            first[each.id] = min(each.at, first[each.id])
-    return sorted(first[id] - at for id, at in begun.items())
-
-
-def waits_of_others(
-    items: Sequence[Item],
-    begun: Mapping[str, float],
-    seen: Sequence[Seen],
-    faults: Sequence[Fault],
-) -> dict[str, list[float]]:
-    """Of all that were published while receivers were in trouble, and not for one of these."""
-    counted = {id for id, at in begun.items() if any(f.struck <= at <= f.until for f in faults)}
-    others = [item for item in items if item.id in counted and not item.trouble]
-    return {
-        f"others, {priority}": waits(
-            {item.id: begun[item.id] for item in others if item.priority == priority}, seen
-        )
-        for priority in PRESSING
-    }
-
-
-def p99(found: Sequence[float]) -> float:
-    """What 99 of 100 do not exceed; of sorted values."""
-    return found[ceil(0.99 * len(found)) - 1] if found else 0.0
-
-
-def waits_dict(all_waits: Mapping[str, Sequence[float]]) -> dict[str, Any]:
-    return {
-        f"{whose}: {name} s": round(value, 3) if value < inf else None
-        for whose, found in all_waits.items()
-        if found
-        for name, value in (("median", median(found)), ("p99", p99(found)), ("longest", found[-1]))
-    }
-
-
-def account_dict(account: Account) -> dict[str, Any]:
+def account_dict(account: DrillAccount) -> dict[str, Any]:
     spare = {f"delivered by the spare, {name}": n for name, n in account.by_spare.items()}
     return {
         "published": len(account.published),
@@ -141,15 +108,15 @@ def account_dict(account: Account) -> dict[str, Any]:
     }
 
 
-def wrong_ids(account: Account) -> dict[str, list[str]]:
-    """What has to be looked into, by name: ``notify status ID`` and the logs tell the rest."""
+def wrong_ids(account: DrillAccount) -> dict[str, list[str]]:
+    """The ids to look into, by what is wrong: ``notify status ID`` and the logs tell more."""
     wrong = {
         "lost": account.lost,
         "wrongly repeated": account.wrongly_repeated,
         "wrongly archived": account.wrongly_archived,
         "needlessly archived": account.needlessly_archived,
     }
-    return {name: sorted(ids)[:_NAMED] for name, ids in wrong.items() if ids}
+    return {name: sorted(ids)[:_MAX_IDS] for name, ids in wrong.items() if ids}
 
 
 def recovery_dict(
@@ -159,16 +126,132 @@ def recovery_dict(
     times: dict[str, list[float | None]] = {}
     for fault, seconds in zip(faults, recovered, strict=True):
         times.setdefault(fault.kind, []).append(seconds)
-    return {kind: _summary(found) for kind, found in sorted(times.items())}
+    summary = {}
+    for kind, found in sorted(times.items()):
+        known = [seconds for seconds in found if seconds is not None]
+        summary[kind] = {
+            "faults": len(found),
+            "median s": round(median(known), 1) if known else None,
+            "longest s": round(max(known), 1) if known else None,
+        }
+    return summary
 
 
-def _summary(times: Sequence[float | None]) -> dict[str, Any]:
-    known = [time for time in times if time is not None]
+def latencies(begun: Mapping[str, float], arrivals: Iterable[Arrival]) -> list[float]:
+    """Seconds from publishing to the first arrival at the gateway, shortest first.
+
+    A notification that never arrived counts as infinite.
+    """
+    first = dict.fromkeys(begun, inf)
+    for each in arrivals:
+        if each.id in first:
+            first[each.id] = min(each.at, first[each.id])
+    return sorted(first[id] - at for id, at in begun.items())
+
+
+def latencies_of_others(
+    items: Sequence[TrafficItem],
+    begun: Mapping[str, float],
+    arrivals: Sequence[Arrival],
+    faults: Sequence[Fault],
+) -> dict[str, list[float]]:
+    """Latencies to the healthy receivers while others misbehaved, by priority."""
+    counted = {id for id, at in begun.items() if any(f.struck <= at <= f.until for f in faults)}
+    others = [item for item in items if item.id in counted and not item.misbehaviour]
     return {
-        "faults": len(times),
-        "median s": round(median(known), 1) if known else None,
-        "longest s": round(max(known), 1) if known else None,
+        f"others, {priority}": latencies(
+            {item.id: begun[item.id] for item in others if item.priority == priority}, arrivals
+        )
+        for priority in TIMED_PRIORITIES
     }
+
+
+def p99(found: Sequence[float]) -> float:
+    """The 99th percentile of sorted values."""
+    return found[ceil(0.99 * len(found)) - 1] if found else 0.0
+
+
+def latencies_dict(groups: Mapping[str, Sequence[float]]) -> dict[str, Any]:
+    return {
+        f"{group}: {name} s": round(value, 3) if value < inf else None
+        for group, found in groups.items()
+        if found
+        for name, value in (("median", median(found)), ("p99", p99(found)), ("longest", found[-1]))
+    }
+
+
+class DrillScreen:
+    """On a terminal: events above bars that grow. Elsewhere one line for each event.
+
+    ``as_json``: the account is one JSON document on standard output, and all else goes to
+    standard error.
+    """
+
+    def __init__(self, *, as_json: bool = False) -> None:
+        self._as_json = as_json
+        self._begun = time.monotonic()
+        self._lock = threading.Lock()
+        self._console = Console(stderr=as_json, highlight=False, soft_wrap=True)
+        self._progress = Progress(
+            TextColumn("{task.description}"),
+            BarColumn(),
+            MofNCompleteColumn(),
+            console=self._console,
+            transient=True,
+            disable=not self._console.is_terminal,
+        )
+        self._bars = {name: self._progress.add_task(name, total=None) for name in _BARS}
+
+    def __enter__(self) -> Self:
+        self._progress.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._progress.stop()
+
+    def announce(self, text: str) -> None:
+        """One event, with the seconds since the start. From any thread."""
+        topic, colon, rest = legible(text).partition(":")
+        with self._lock:
+            at = time.monotonic() - self._begun
+            self._console.print(
+                Text.assemble((f"{at:6.1f} s  ", "dim"), (topic + colon, "bold"), rest)
+            )
+
+    def show(self, total: int, **completed: int) -> None:
+        """Move the bars: ``published``, ``delivered`` and ``archived``."""
+        for name, bar in self._bars.items():
+            self._progress.update(bar, completed=completed[name], total=total)
+
+    def finish(self, facts: dict[str, Any], saved: Path) -> None:
+        self._progress.stop()
+        if self._as_json:
+            sys.stdout.write(json.dumps(facts, indent=2) + "\n")
+            return
+        self._console.print()
+        if facts["faults"]:
+            columns = ("fault", "times", "median s", "longest s")
+            table = Table(
+                *columns, box=None, pad_edge=False, header_style="dim", title_justify="left"
+            )
+            table.title = "from the fault to the first delivery after it"
+            for kind, summary in facts["recovery"].items():
+                table.add_row(
+                    kind, *("" if each is None else str(each) for each in summary.values())
+                )
+            self._console.print(table)
+
+        table = Table("", "", box=None, pad_edge=False, show_header=False, title_justify="left")
+        table.title = f"drill {facts['drill']} on RabbitMQ {facts['rabbitmq']}"
+        for name, value in account_lines(facts):
+            table.add_row(name, value)
+        self._console.print(table)
+
+        for problem in facts["problems"]:
+            self._console.print(Text(legible(f"FAILED: {problem}"), style="bold red"))
+        if facts["passed"]:
+            self._console.print(Text("passed", style="bold green"))
+        self._console.print(f"the whole account: {saved}")
 
 
 def account_lines(facts: Mapping[str, Any]) -> list[tuple[str, str]]:
@@ -181,10 +264,3 @@ def account_lines(facts: Mapping[str, Any]) -> list[tuple[str, str]]:
         else:
             rows.append((name, str(value)))
     return rows
-
-
-def recovery_lines(facts: Mapping[str, Any]) -> list[tuple[str, ...]]:
-    return [
-        (kind, *("" if value is None else str(value) for value in summary.values()))
-        for kind, summary in facts["recovery"].items()
-    ]

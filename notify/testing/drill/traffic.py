@@ -1,58 +1,60 @@
-"""The notifications of a drill, and what the gateways will say to each. Pure."""
+"""The notifications of a drill, what the gateways will answer to each, and their publishing."""
 
 import random
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from typing import Final, Literal
+from itertools import cycle, product
+from typing import Any, Final, Literal
 
-from notify.config import WORKERS
+from notify.client import Client
+from notify.config import WORKERS, Settings
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
-from notify.testing.drill.plan import Plan
+from notify.errors import NotifyError, Unavailable
+from notify.schedules.schedule import Schedule, read_schedule
+from notify.schedules.store import Schedules
+from notify.testing.drill.plan import DrillPlan
 from notify.testing.sandbox import Answer
 
 Fate = Literal["accepted", "refused", "fails first", "too late", "cut"]
-Trouble = Literal["", "patience", "silence", "drip", "reset"]
+Misbehaviour = Literal["", "patience", "silence", "drip", "reset"]
 
-PRESSING: Final = ("urgent", "normal")
-"""What somebody waits for."""
+TIMED_PRIORITIES: Final = ("urgent", "normal")
+"""The priorities whose latency a drill measures."""
 LONGEST_DELAY: Final = 0.4
 _SHORTEST_DELAY: Final = 0.05
 
 BUSY: Final = Answer(status=503, smtp_stage="rcpt", smtp_reply="451 4.3.0 try again later")
 RESET: Final = Answer(reset="after")
-# What receivers in trouble do with each request; none of them takes it.
-TROUBLES: Final[Mapping[Trouble, Answer]] = {
+# How each misbehaving receiver answers; none of them accepts a request.
+MISBEHAVIOURS: Final[Mapping[Misbehaviour, Answer]] = {
     "patience": Answer(status=429, retry_after="30"),
     "silence": Answer(status=503, delay=3600.0),
     "drip": Answer(status=503, drip=1.0),
     "reset": Answer(status=503, reset="after"),
 }
-# Receivers of webhooks where some are in trouble: a tenth of them.
-_RECEIVERS: Final = 10 * len(TROUBLES)
+# So many receivers of webhooks that a tenth of them misbehave.
+_RECEIVERS: Final = 10 * len(MISBEHAVIOURS)
 
 # Of each ten that die in an outage: six meet a provider that is down, two a refusal, one would come
 # too late, and of one nobody knows what the provider did with it.
-_DYING: Final[tuple[Fate, ...]] = (
-    "accepted",
-    "accepted",
-    "accepted",
-    "accepted",
-    "accepted",
-    "accepted",
-    "refused",
-    "refused",
-    "too late",
-    "cut",
-)
+_DYING: Final[Mapping[Fate, int]] = {"accepted": 6, "refused": 2, "too late": 1, "cut": 1}
 # Shorter than the first delay between two attempts.
 _SHORT_LIFE: Final = timedelta(seconds=10)
 URGENT_RATE: Final = 10.0
 _LONGEST_REPLAY: Final = 1000.0
 
+_TICK: Final = 0.2
+# Longer than any server is away in a drill.
+_PUBLISH_TIMEOUT: Final = 120.0
+_SCHEDULE_AHEAD: Final = timedelta(seconds=2)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Item:
+class TrafficItem:
     """One notification; ``address`` is the recipient as the sandbox names it."""
 
     id: str
@@ -61,9 +63,9 @@ class Item:
     priority: str
     fate: Fate
     receiver: int | None = None
-    """Which of a few receivers of webhooks it is for; one of its own where there is none."""
-    trouble: Trouble = ""
-    """That of its receiver, which then is a sandbox of its own."""
+    """The number of a shared webhook receiver; None gives the item a receiver of its own."""
+    misbehaviour: Misbehaviour = ""
+    """How its receiver misbehaves; such a receiver is a separate sandbox."""
 
     @property
     def worker(self) -> str:
@@ -92,65 +94,46 @@ class Item:
         )
 
 
-def traffic(plan: Plan) -> tuple[Item, ...]:
-    """Every queue in turn, so that all are in use all the time."""
-    if plan.drill.noisy:
-        return tuple(_hook(plan, number) for number in range(plan.count))
-    if plan.drill.replayed:
-        return tuple(
-            _text(plan, number, "normal", _DYING[number % len(_DYING)])
-            for number in range(plan.count)
-        )
-    queues = [(channel, priority) for priority in PRIORITIES for channel in CHANNELS]
-    rng = random.Random(f"fates {plan.seed}")
-    return tuple(
-        Item(
-            id=f"drill-{plan.run}:{number}",
-            number=number,
-            channel=queues[number % len(queues)][0],
-            priority=queues[number % len(queues)][1],
-            fate=_fate(plan, rng.random()),
-        )
-        for number in range(plan.count)
-    )
+def traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
+    """Return the drill's notifications in the order of publishing."""
+    numbers, drill, items = range(plan.count), plan.drill, []
+    if drill.noisy:
+        # Each receiver in turn gets an urgent webhook, then a normal one.
+        misbehaving = dict(enumerate(MISBEHAVIOURS))
+        for number, priority in zip(numbers, cycle(TIMED_PRIORITIES)):
+            receiver = number // len(TIMED_PRIORITIES) % _RECEIVERS
+            item = _item(plan, number, "webhook", priority, "accepted")
+            items.append(
+                replace(item, receiver=receiver, misbehaviour=misbehaving.get(receiver, ""))
+            )
+    elif drill.replayed:
+        for number, fate in zip(numbers, cycle(Counter(_DYING).elements())):
+            items.append(_item(plan, number, "sms", "normal", fate))
+    else:
+        # Every queue in turn, so that all are in use all the time.
+        rng = random.Random(f"fates {plan.seed}")
+        for number, (priority, channel) in zip(numbers, cycle(product(PRIORITIES, CHANNELS))):
+            draw = rng.random()
+            if draw < drill.refused:
+                fate = "refused"
+            elif draw < drill.refused + drill.failing:
+                fate = "fails first"
+            else:
+                fate = "accepted"
+            items.append(_item(plan, number, channel, priority, fate))
+    return tuple(items)
 
 
-def _hook(plan: Plan, number: int) -> Item:
-    """For each receiver an urgent one, then a normal one."""
-    receiver = number // len(PRESSING) % _RECEIVERS
-    return Item(
-        id=f"drill-{plan.run}:{number}",
-        number=number,
-        channel="webhook",
-        priority=PRESSING[number % len(PRESSING)],
-        fate="accepted",
-        receiver=receiver,
-        trouble=dict(enumerate(TROUBLES)).get(receiver, ""),
-    )
+def urgent_traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
+    """Return urgent texts, enough to flow at ``URGENT_RATE`` for longer than a replay takes."""
+    count = round((_LONGEST_REPLAY + plan.count / plan.rate) * URGENT_RATE)
+    numbers = range(plan.count, plan.count + count)
+    return tuple(_item(plan, number, "sms", "urgent", "accepted") for number in numbers)
 
 
-def urgent_traffic(plan: Plan) -> tuple[Item, ...]:
-    """What flows at ``URGENT_RATE`` until a replay is over: more than that takes."""
-    number = round((_LONGEST_REPLAY + plan.count / plan.rate) * URGENT_RATE)
-    return tuple(
-        _text(plan, n, "urgent", "accepted") for n in range(plan.count, plan.count + number)
-    )
-
-
-def _text(plan: Plan, number: int, priority: str, fate: Fate) -> Item:
-    return Item(
-        id=f"drill-{plan.run}:{number}",
-        number=number,
-        channel="sms",
-        priority=priority,
-        fate=fate,
-    )
-
-
-def _fate(plan: Plan, draw: float) -> Fate:
-    if draw < plan.drill.refused:
-        return "refused"
-    return "fails first" if draw < plan.drill.refused + plan.drill.failing else "accepted"
+def _item(plan: DrillPlan, number: int, channel: str, priority: str, fate: Fate) -> TrafficItem:
+    id = f"drill-{plan.run}:{number}"
+    return TrafficItem(id=id, number=number, channel=channel, priority=priority, fate=fate)
 
 
 def delays(seed: int) -> Iterator[float]:
@@ -160,8 +143,100 @@ def delays(seed: int) -> Iterator[float]:
         yield rng.uniform(_SHORTEST_DELAY, LONGEST_DELAY)
 
 
-def refusal(item: Item, delay: float) -> Answer:
-    """No attempt will ever be accepted."""
+def refusal(item: TrafficItem, delay: float) -> Answer:
+    """Return the answer with which the item's gateway refuses it for good."""
     if item.channel == "email":
         return Answer(delay=delay, smtp_stage="rcpt", smtp_reply="550 5.1.1 no such user")
     return Answer(delay=delay, status=410 if item.channel == "webhook" else 400)
+
+
+class TrafficPublisher:
+    """Publishes items at a steady rate, in a thread.
+
+    An item without a confirm is published again under the same id, as any caller would do.
+    ``noisy_urls`` are the servers of the misbehaving receivers.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        items: Sequence[TrafficItem],
+        *,
+        http_url: str,
+        rate: float,
+        noisy_urls: Mapping[str, str] | None = None,
+    ) -> None:
+        self._settings = settings
+        self.items = items
+        self._http_url = http_url
+        self._noisy_urls = noisy_urls or {}
+        self._rate = rate
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="drill-publish", daemon=True)
+        self.confirmed: set[str] = set()
+        self.begun: dict[str, float] = {}
+        """When each was first published, in epoch seconds."""
+        self.repeats = 0
+        self.error: Exception | None = None
+
+    def start(self) -> None:
+        self._thread.start()
+
+    def stop(self) -> None:
+        self._stopping.set()
+        self._thread.join()
+
+    def _run(self) -> None:
+        size = max(1, round(self._rate * _TICK))
+        try:
+            with Client(self._settings) as client:
+                due = time.monotonic()
+                for first in range(0, len(self.items), size):
+                    # After a delay it goes on at the same rate: real callers keep no backlog.
+                    due = max(due + size / self._rate, time.monotonic())
+                    if self._stopping.wait(due - time.monotonic()):
+                        return
+                    self._publish(client, self.items[first : first + size])
+        except Exception as error:  # the drill finds it here, and raises it
+            self.error = error
+
+    def _publish(self, client: Client, items: Sequence[TrafficItem]) -> None:
+        give_up = time.monotonic() + _PUBLISH_TIMEOUT
+        unconfirmed = {item.id: item for item in items}
+        self.begun |= dict.fromkeys(unconfirmed, time.time())
+        while unconfirmed and not self._stopping.is_set():
+            notifications = [
+                item.notification(self._noisy_urls.get(item.misbehaviour, self._http_url))
+                for item in unconfirmed.values()
+            ]
+            error = None
+            for sent in client.send_many(notifications):
+                error = sent.error or error
+                if sent.error is None:
+                    self.confirmed.add(sent.id)
+                    del unconfirmed[sent.id]
+            if error is None:
+                return
+            if time.monotonic() > give_up:
+                raise Unavailable(f"publishing fails for {_PUBLISH_TIMEOUT:.0f} s: {error}")
+            self.repeats += len(unconfirmed)
+            self._stopping.wait(_TICK)
+
+
+class TrafficScheduler(TrafficPublisher):
+    """Stores items as schedules for the beats to fire; a stored one counts as published."""
+
+    def _publish(self, client: Client, items: Sequence[TrafficItem]) -> None:
+        at = datetime.now(UTC).replace(microsecond=0) + _SCHEDULE_AHEAD
+        with Schedules(self._settings) as schedules:
+            if not all(schedules.put(self._schedule(schedules, item, at) for item in items)):
+                raise NotifyError("not scheduled: an id is in use")
+        self.confirmed |= {item.id for item in items}
+
+    def _schedule(self, schedules: Schedules, item: TrafficItem, at: datetime) -> Schedule:
+        """Return a one-shot schedule whose name is the notification's id."""
+        fields = item.notification(self._http_url).to_dict()
+        names = ("channel", "recipient", "priority", "subject", "body")
+        values: dict[str, Any] = {name: fields[name] for name in names if name in fields}
+        values["at"] = at
+        return read_schedule(self._settings, schedules.templates, item.id, values, origin="once")

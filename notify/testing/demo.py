@@ -1,0 +1,359 @@
+"""``notify drill demo``: the main job told as a story, counted where the messages arrive.
+
+The demo publishes the notifications of ``demo.csv``. One is retried, two are archived, one of
+those is replayed, and a schedule fires. At the end every notification must be accounted for.
+"""
+
+import json
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
+from datetime import UTC, datetime, timedelta
+from importlib.resources import files
+from pathlib import Path
+from statistics import median
+from typing import Any, Self
+
+from rich.console import Console, Group
+from rich.live import Live
+from rich.table import Table
+from rich.text import Text
+
+from notify.archive import ArchivedLetter, Filter, Store
+from notify.batches.recipient_file import csv_rows
+from notify.batches.replay import open_replays
+from notify.batches.replay_rules import ReplayRequest
+from notify.client import Client
+from notify.config import Settings, load_settings
+from notify.core.notification import Notification
+from notify.delivery import provision
+from notify.errors import NotifyError, Unavailable
+from notify.schedules.schedule import notification as notification_of
+from notify.schedules.schedule import read_schedule
+from notify.schedules.store import Schedules
+from notify.telemetry.logs import legible
+from notify.testing.local import PrivateServers, servers_from_environment
+from notify.testing.processes import (
+    Supervisor,
+    commands,
+    environment,
+    find_config,
+    own_virtual_host,
+    wait_until_consumed,
+)
+from notify.testing.sandbox import Answer, Received, Sandbox
+
+# The recipients in demo.csv whose gateways fail.
+BUSY = "+491709999503"
+BOUNCING = "nobody@bounce.example.com"
+CLOSED = "/hook/closed"
+
+_NAME = "notify-demo"
+_SCHEDULE = "demo-reminder"
+_SETTLE_SECONDS = 45.0
+_NEWEST = 6
+
+
+def run_demo(directory: Path, *, as_json: bool = False) -> bool:
+    """Play the demo with its data below ``directory``; return whether the counts add up.
+
+    Raises ``Unavailable`` with one line that says what does not start.
+    """
+    with _DemoScreen(as_json=as_json) as screen, ExitStack() as stack:
+        announce = screen.announce
+        servers = servers_from_environment() or stack.enter_context(
+            PrivateServers(directory / "servers", progress=announce, fresh=True)
+        )
+        directory.mkdir(parents=True, exist_ok=True)
+        for path in [*directory.glob("archive.sqlite3*"), *directory.glob("received.jsonl")]:
+            path.unlink()
+        sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))
+
+        environ = environment(servers, sandbox, directory, _NAME) | {
+            "NOTIFY_RETRY_PRESET": "quick",
+            "NOTIFY_LOG_FORMAT": "json",
+            "NOTIFY_CONFIG": str(find_config({}).absolute()),
+        }
+        settings = load_settings(environ=environ)
+        stack.enter_context(own_virtual_host(settings))
+        announce(f"RabbitMQ: {len(provision.wanted(settings).queues)} quorum queues declared")
+        logs = directory / "log"
+        stack.enter_context(Supervisor(commands(), logs=logs, environ=environ, announce=announce))
+        wait_until_consumed(settings)
+        announce(f"processes: {', '.join(commands())}")
+
+        with closing(_Demo(settings, sandbox, screen)) as story:
+            return story.play()
+
+
+class _Demo:
+    """The steps of the demo, on processes that run already."""
+
+    def __init__(self, settings: Settings, sandbox: Sandbox, screen: "_DemoScreen") -> None:
+        self.settings = settings
+        self.sandbox = sandbox
+        self.screen = screen
+        self.published: dict[str, Notification] = {}
+        self._narrated = 0
+        self.ledger = provision.ledger(self.settings)
+        self.store = Store(self.settings.archive.url)
+        self.store.create()
+
+    def close(self) -> None:
+        self.store.close()
+        self.ledger.close()
+
+    def play(self) -> bool:
+        self._script_gateways()
+        self._plan_occurrence()
+        self._publish()
+        self._show_until(lambda: bool(self.store.get(self._id_of(CLOSED))))
+        self._replay()
+        self._show_until(self._all_settled)
+        account, times = self._account(), self._latencies()
+        self.screen.announce("all settled: stopping the processes")
+        self.screen.finish(account, times, self._attempts())
+        return bool(account["adds up"])
+
+    def _script_gateways(self) -> None:
+        self.sandbox.script(BUSY, Answer(status=503), Answer(status=503))
+        self.sandbox.script(CLOSED, Answer(status=404))
+        refusal = Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 No such user")
+        self.sandbox.script(BOUNCING, refusal, then=refusal)
+        self.screen.announce("gateways: one answers 503 twice, one has closed, one mailbox is gone")
+
+    def _plan_occurrence(self) -> None:
+        at = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=5)
+        reminder = {"channel": "sms", "recipient": "+4915155555555", "priority": "urgent"}
+        values = {"at": at, "body": "⏰ It is time.", **reminder}
+        with Schedules(self.settings) as schedules:
+            schedule = read_schedule(self.settings, schedules.templates, _SCHEDULE, values)
+            schedules.put([schedule])
+            planned = notification_of(schedule, at, schedules.templates)
+        # How late it is counts from the instant for which it is planned.
+        self.published[planned.id] = planned.evolve(created_at=at)
+        self.screen.announce(f"schedule: one text planned for {at:%H:%M:%S} UTC")
+
+    def _publish(self) -> None:
+        begun = time.monotonic()
+        with Client(self.settings) as client:
+            for sent in client.send_many(self._notifications()):
+                if sent.error is not None:
+                    raise sent.error
+        took = (time.monotonic() - begun) * 1000
+        count = len(self.published) - 1
+        self.screen.announce(f"published: {count} notifications, each confirmed, in {took:.0f} ms")
+
+    def _notifications(self) -> Iterator[Notification]:
+        text = (files("notify.testing") / "demo.csv").read_text(encoding="utf-8")
+        lines = text.replace("{sandbox}", self.sandbox.http_url).splitlines(keepends=True)
+        batch = f"demo-{int(time.time())}"
+        for row in csv_rows(lines, "demo.csv", batch):
+            if row.notification is None:
+                raise row.error("demo.csv")
+            self.published[row.notification.id] = row.notification
+            yield row.notification
+
+    def _show_until(self, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + _SETTLE_SECONDS
+        while not condition():
+            if time.monotonic() > deadline:
+                raise Unavailable("not everything was settled in time; see the logs")
+            time.sleep(0.1)
+            self._show()
+        self._show()
+
+    def _show(self) -> None:
+        received = self.sandbox.received()
+        for item in received[self._narrated :]:
+            self._narrate(item)
+        self._narrated = len(received)
+        self.screen.show(self.published, received, len(self._open_letters()))
+
+    def _narrate(self, item: Received) -> None:
+        """Announce what is out of the ordinary: a failure, a success after one, the schedule."""
+        if not item.accepted:
+            result = f"attempt {item.attempt_no} was answered {item.answered}"
+            self.screen.announce(f"{item.channel}: {result}; {self._next_step(item)}")
+        elif item.attempt_no > 1:
+            self.screen.announce(f"{item.channel}: attempt {item.attempt_no} was accepted")
+        elif item.id.startswith("schedule:"):
+            late = (item.at - self.published[item.id].created_at.timestamp()) * 1000
+            self.screen.announce(f"schedule: fired and delivered {late:.0f} ms after its instant")
+
+    def _next_step(self, item: Received) -> str:
+        """The next step as the ledger has it, a moment after the answer."""
+        # A mail that is refused before its content does not show its id.
+        id = item.id or self._id_of(item.recipient)
+        deadline = time.monotonic() + _SETTLE_SECONDS
+        while (record := self.ledger.record(id)) is None or record.step is None:
+            if time.monotonic() > deadline:
+                raise Unavailable("an attempt was not settled in time; see the logs")
+            time.sleep(0.01)
+        if record.step.do == "dead":
+            return "permanent, so it goes to the archive"
+        return f"the next in {record.step.seconds} s, waiting in RabbitMQ"
+
+    def _all_settled(self) -> bool:
+        archived = {row.letter.id for row in self._open_letters()}
+        delivered = {item.id for item in self.sandbox.received() if item.accepted}
+        return delivered | archived == set(self.published)
+
+    def _open_letters(self) -> Sequence[ArchivedLetter]:
+        return self.store.find(Filter(state="open", limit=1000))
+
+    def _replay(self) -> None:
+        row = self.store.get(self._id_of(CLOSED))[0]
+        self.screen.announce(
+            f"archive: dead letter {row.seq} is {row.letter.reason}; endpoint reopened"
+        )
+        self.sandbox.script(CLOSED)
+        with open_replays(self.settings) as replays:
+            done = replays.run(ReplayRequest(wanted=(row.seq,), actor="demo"))
+            (letter,) = replays.batches.letters(done.batch.name)
+        if not done.sent:
+            raise NotifyError(f"the replay was refused: {letter.note}")
+        self.screen.announce(f"replay: sent again as generation {letter.generation}")
+
+    def _id_of(self, recipient: str) -> str:
+        return next(n.id for n in self.published.values() if n.recipient.endswith(recipient))
+
+    def _attempts(self) -> list[dict[str, Any]]:
+        """The attempts of the gateway that was busy, as the sandbox saw them."""
+        seen = self.sandbox.received(BUSY)
+        return [
+            {
+                "attempt": item.attempt_no,
+                "answered": item.answered,
+                "after s": round(item.at - seen[0].at, 1),
+            }
+            for item in seen
+        ]
+
+    def _account(self) -> dict[str, Any]:
+        """Count at the sandbox and in the archive, without any of the pipeline's own counters."""
+        deliveries = Counter(item.id for item in self.sandbox.received() if item.accepted)
+        published, delivered = set(self.published), set(deliveries)
+        archived = {row.letter.id for row in self._open_letters() if row.letter.id}
+        repeated = sum(1 for times in deliveries.values() if times > 1)
+        return {
+            "published": len(published),
+            "delivered": len(delivered),
+            "archived": len(archived),
+            "delivered more than once": repeated,
+            "lost": len(published - delivered - archived),
+            "adds up": published == delivered | archived and not (delivered & archived or repeated),
+        }
+
+    def _latencies(self) -> list[dict[str, Any]]:
+        """For each provider and priority: how long from publish to the gateway, in ms.
+
+        First attempts only: a retry is late on purpose.
+        """
+        groups: dict[tuple[str, str, str], list[float]] = {}
+        for item in self.sandbox.received():
+            source = self.published.get(item.id)
+            if source is not None and item.accepted and item.attempt_no == 1:
+                took = (item.at - source.created_at.timestamp()) * 1000
+                record = self.ledger.record(item.id)
+                provider = record.provider if record else ""
+                groups.setdefault((item.channel, provider, source.priority), []).append(took)
+        return [
+            {
+                "channel": channel,
+                "provider": provider,
+                "priority": priority,
+                "delivered": len(times),
+                "median ms": round(median(times)),
+                "slowest ms": round(max(times)),
+            }
+            for (channel, provider, priority), times in sorted(groups.items())
+        ]
+
+
+class _DemoScreen:
+    """Writes to the terminal, or, with ``as_json``, one JSON document at the end."""
+
+    def __init__(self, *, as_json: bool = False) -> None:
+        self._as_json = as_json
+        self._begun = time.monotonic()
+        self._console = Console(quiet=as_json, highlight=False)
+        self._live = Live(console=self._console, refresh_per_second=10, transient=True)
+        self._events: list[dict[str, Any]] = []
+
+    def __enter__(self) -> Self:
+        self._live.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._live.stop()
+
+    def announce(self, text: str) -> None:
+        """One line of the story, with the seconds since the start."""
+        at = time.monotonic() - self._begun
+        self._events.append({"at": round(at, 1), "text": text})
+        topic, colon, rest = legible(text).partition(":")
+        line = Text.assemble((f"{at:5.1f} s  ", "dim"), (topic + colon, "bold"), rest)
+        self._console.print(line)
+
+    def show(
+        self, published: Mapping[str, Notification], received: Sequence[Received], archived: int
+    ) -> None:
+        """Refreshes the table below the story."""
+        accepted = [item for item in received if item.accepted]
+        newest = Table("", "", "", box=None, pad_edge=False, show_header=False)
+        for item in accepted[-_NEWEST:]:
+            source = published.get(item.id)
+            took = (item.at - source.created_at.timestamp()) * 1000 if source else 0
+            line = legible(" ".join((item.body or item.subject).split()))
+            excerpt = line if len(line) <= 48 else line[:47] + "…"
+            newest.add_row(item.channel, excerpt, f"{took:.0f} ms")
+        totals = (
+            f"published {len(published)}   delivered {len(accepted)}   "
+            f"failed attempts {len(received) - len(accepted)}   in the archive {archived}"
+        )
+        self._live.update(Group(newest, Text(totals, style="bold")))
+
+    def finish(
+        self,
+        account: dict[str, Any],
+        latencies: Sequence[dict[str, Any]],
+        backoff: Sequence[dict[str, Any]],
+    ) -> None:
+        self._live.update(Text(""))
+        if self._as_json:
+            facts = {
+                "account": account,
+                "latencies": latencies,
+                "backoff": backoff,
+                "story": self._events,
+                "seconds": round(time.monotonic() - self._begun, 1),
+            }
+            sys.stdout.write(json.dumps(facts, indent=2) + "\n")
+            return
+        self._console.print()
+        self._console.print(_table("the gateway that was busy", backoff))
+        self._console.print(_table("from publish to gateway, first attempts", latencies))
+        table = Table(
+            title="the account", title_justify="left", title_style="bold", show_header=False
+        )
+        for name, value in account.items():
+            if isinstance(value, bool):
+                table.add_row(name, Text("yes", "green") if value else Text("NO", "red"))
+            else:
+                table.add_row(name, str(value))
+        self._console.print(table)
+        self._console.print("published = delivered (at the sandbox) + archived (still open)")
+
+
+def _table(title: str, rows: Sequence[Mapping[str, Any]]) -> Table:
+    table = Table(title=title, title_justify="left", title_style="bold")
+    for name in rows[0] if rows else ():
+        table.add_column(
+            name, justify="right" if name not in ("channel", "priority", "provider") else "left"
+        )
+    for row in rows:
+        table.add_row(*(str(value) for value in row.values()))
+    return table

@@ -1,0 +1,259 @@
+"""The installation on which a drill runs: servers, gateways, configuration and processes.
+
+The configuration is generated as a whole, not derived from the one in use: a drill must never
+reach a real gateway. Its policies for an unknown outcome are the shipped ones.
+"""
+
+import json
+import shutil
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from notify.archive import Filter, Store
+from notify.config import WORKERS, Settings, load_settings
+from notify.delivery import provision
+from notify.delivery.provision import management
+from notify.errors import UsageError
+from notify.testing.drill.disk import SmallDisk
+from notify.testing.drill.faults import ARCHIVER, BEATS, DrillGateways, FaultInjector
+from notify.testing.drill.plan import Drill, DrillPlan, FaultKind
+from notify.testing.drill.traffic import TrafficItem
+from notify.testing.local import PrivateServers, servers_from_environment
+from notify.testing.processes import (
+    Supervisor,
+    environment,
+    notify,
+    own_virtual_host,
+    wait_until_consumed,
+)
+
+RECORD: Final = "received.jsonl"
+SPARE_RECORD: Final = "received-spare.jsonl"
+_NAME: Final = "notify-drill"
+
+_CONCURRENCY: Final = 8
+# Longer than any outage of a drill.
+_GIVE_UP: Final = "30m"
+
+_MAIN: Final[Mapping[str, Any]] = {
+    "broker": {"retry_delays": [1, 2, 4, 8, 15], "connect_timeout": "3s", "confirm_timeout": "5s"},
+    "redis": {"timeout": "2s"},
+    "log": {"level": "INFO", "format": "json"},
+}
+# Short, so that a killed worker's claims expire soon.
+_SEND: Final[Mapping[str, Any]] = {"deadline": "3s", "retention": "1h"}
+_RETRY: Final[Mapping[str, Any]] = {
+    "first": "1s",
+    "cap": "15s",
+    "jitter": 0.2,
+    "give_up_after": {"urgent": _GIVE_UP, "normal": _GIVE_UP},
+}
+_QUEUES: Final[Mapping[str, Any]] = {
+    "urgent": {"concurrency": _CONCURRENCY},
+    "normal": {"concurrency": _CONCURRENCY},
+}
+UNKNOWN: Final[Mapping[str, str]] = {"sms": "archive", "email": "resend", "webhook": "resend"}
+# Quick, so that a short outage has a breaker open, half open and closed again.
+_BREAKER: Final[Mapping[str, Any]] = {
+    "minimum": 10,
+    "window": "10s",
+    "open_for": "1s",
+    "longest": "4s",
+}
+_PROVIDERS: Final[Mapping[str, Mapping[str, Any]]] = {
+    "sms": {
+        "name": "sandbox-sms",
+        "type": "profile",
+        "profile": "generic-http",
+        "values": {"url": "${NOTIFY_SANDBOX_HTTP}/sms"},
+    },
+    "email": {
+        "name": "sandbox-mail",
+        "type": "smtp",
+        "host": "127.0.0.1",
+        "port": "${NOTIFY_SANDBOX_SMTP_PORT}",
+        "security": "none",
+        "sender": "drill@example.com",
+    },
+    # With a breaker, other than as shipped: in a drill every webhook goes to the same server.
+    "webhook": {
+        "name": "sandbox-hook",
+        "type": "profile",
+        "profile": "plain",
+        "allow": "${NOTIFY_WEBHOOK_ALLOW:-}",
+    },
+}
+# How each spare provider differs from the first of its channel.
+_SPARES: Final[Mapping[str, Mapping[str, Any]]] = {
+    "sms": {"name": "spare-sms", "values": {"url": "${NOTIFY_SPARE_HTTP}/sms"}},
+    "email": {"name": "spare-mail", "port": "${NOTIFY_SPARE_SMTP_PORT}"},
+}
+
+
+# One failure is enough, as after an outage that was longer than all retries.
+_NO_RETRY: Final[Mapping[str, Any]] = {**_RETRY, "first": "15s", "max_retries": 0}
+
+
+@dataclass(frozen=True, kw_only=True)
+class DrillSite:
+    """A running installation, with its data below ``directory``."""
+
+    settings: Settings
+    environ: Mapping[str, str]
+    directory: Path
+    gateways: DrillGateways
+    processes: Supervisor
+    injector: FaultInjector
+    broker_version: str
+
+
+@contextmanager
+def start_site(
+    plan: DrillPlan,
+    items: tuple[TrafficItem, ...],
+    directory: Path,
+    announce: Callable[[str], None],
+) -> Iterator[DrillSite]:
+    """Starts everything, and stops it at the end however that comes.
+
+    Raises ``UsageError`` where the servers are not ours to restart or the archive is in use, and
+    ``Unavailable`` with one line that says what does not start.
+    """
+    if plan.archive:
+        # A drill must not replay dead letters that are not its own.
+        with closing(Store(plan.archive)) as store:
+            store.create()
+            if store.count(Filter(), 1):
+                raise UsageError(
+                    "the drill's archive must be empty: give the URL of a new database"
+                )
+    servers = servers_from_environment()
+    if servers is not None and plan.restarts_servers:
+        raise UsageError(
+            f"drill {plan.name} restarts RabbitMQ or Redis: unset NOTIFY_BROKER_URLS and "
+            "NOTIFY_REDIS_URL, so that it runs on private ones"
+        )
+
+    with ExitStack() as stack:
+        private = None
+        if servers is None:
+            private = PrivateServers(directory / "servers", progress=announce, fresh=True)
+            servers = stack.enter_context(private)
+        _clear_directory(directory)
+        spare = directory / SPARE_RECORD if plan.drill.spare else None
+        gateways = stack.enter_context(
+            DrillGateways(directory / RECORD, items, plan.seed, spare=spare)
+        )
+
+        write_config(directory / "config", plan.drill)
+        environ = environment(servers, gateways.sandbox, directory, _NAME)
+        if gateways.spare is not None:
+            environ["NOTIFY_SPARE_HTTP"] = gateways.spare.http_url
+            environ["NOTIFY_SPARE_SMTP_PORT"] = str(gateways.spare.smtp_port)
+        environ["NOTIFY_CONFIG"] = str((directory / "config").absolute())
+        if plan.archive:
+            environ["NOTIFY_ARCHIVE_URL"] = plan.archive
+        settings = load_settings(environ=environ)
+        stack.enter_context(own_virtual_host(settings))
+        version = ".".join(map(str, management(settings).version()))
+        announce(f"RabbitMQ {version}: {len(provision.wanted(settings).queues)} queues declared")
+
+        disk = None
+        if FaultKind.DISK_FULL in plan.drill.kinds:
+            with closing(Store(settings.archive.url)) as store:
+                store.create()
+            disk = SmallDisk(directory / "archive.sqlite3", round(plan.count * plan.drill.refused))
+        logs, commands = directory / "log", _commands(plan, settings, disk)
+        processes = stack.enter_context(
+            Supervisor(commands, logs=logs, environ=environ, announce=announce)
+        )
+        wait_until_consumed(settings)
+        announce("processes: all queues have their consumer")
+        injector = FaultInjector(
+            processes=processes,
+            gateways=gateways,
+            workers=_workers(settings),
+            servers=private,
+            disk=disk,
+        )
+        yield DrillSite(
+            settings=settings,
+            environ=environ,
+            directory=directory,
+            gateways=gateways,
+            processes=processes,
+            injector=injector,
+            broker_version=version,
+        )
+
+
+def _clear_directory(directory: Path) -> None:
+    """Delete what the last drill left, except for accounts and servers."""
+    for part in ("log", "config"):
+        shutil.rmtree(directory / part, ignore_errors=True)
+    for path in [*directory.glob("archive.sqlite3*"), *directory.glob("received*.jsonl")]:
+        path.unlink()
+    directory.mkdir(parents=True, exist_ok=True)
+
+
+def _workers(settings: Settings) -> list[str]:
+    """Name separate workers for each channel, so that a kill strikes one of many."""
+    return [f"{channel}-{worker}" for channel in settings.channels for worker in WORKERS]
+
+
+def _commands(
+    plan: DrillPlan, settings: Settings, disk: SmallDisk | None
+) -> Mapping[str, list[str]]:
+    """The workers and the archiver; two beats where there is something to fire."""
+    wanted = {name: notify("worker", name) for name in _workers(settings)}
+    wanted[ARCHIVER] = notify(ARCHIVER)
+    if plan.drill.scheduled:
+        wanted |= dict.fromkeys(BEATS, notify("beat"))
+    if disk is not None:
+        limited = ["-m", "notify.testing.drill.disk", str(disk.pages), ARCHIVER]
+        wanted[ARCHIVER] = [sys.executable, *limited]
+    return wanted
+
+
+def write_config(directory: Path, drill: Drill) -> None:
+    """Writes ``notify.toml`` and one file for each channel that the drill uses."""
+    channels = directory / "channels"
+    channels.mkdir(parents=True, exist_ok=True)
+    (directory / "notify.toml").write_text(to_toml(_MAIN), encoding="utf-8")
+    for name in drill.channels:
+        provider = {**_PROVIDERS[name], "breaker": _BREAKER}
+        values = {
+            "queues": _QUEUES,
+            "retry": _RETRY,
+            "send": {**_SEND, "unknown": UNKNOWN[name]},
+            "providers": [provider],
+        }
+        if drill.spare and name in _SPARES:
+            values["providers"] = [provider, {**provider, **_SPARES[name]}]
+        if drill.noisy:
+            # These webhooks go to many servers: the queues and the breaker are shipped for that.
+            values |= {"queues": {}, "providers": [_PROVIDERS[name]]}
+        if drill.replayed:
+            # An open breaker would keep the texts in their queue, and they are meant to die.
+            provider["breaker"] = {"enabled": False}
+            values["retry"] = _NO_RETRY
+        (channels / f"{name}.toml").write_text(to_toml(values), encoding="utf-8")
+
+
+def to_toml(values: Mapping[str, Any]) -> str:
+    """One line for each key; whatever is below it is written inline."""
+    return "".join(f"{_inline(key)} = {_inline(value)}\n" for key, value in values.items())
+
+
+def _inline(value: Any) -> str:
+    if isinstance(value, Mapping):
+        inside = ", ".join(f"{_inline(key)} = {_inline(item)}" for key, item in value.items())
+        return f"{{ {inside} }}" if inside else "{}"
+    if isinstance(value, list | tuple):
+        return f"[{', '.join(map(_inline, value))}]"
+    # JSON's texts, numbers and booleans are TOML's, but for one character.
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -13,7 +13,7 @@ import pytest
 
 from notify.testing.local.process import GuardedProcess
 
-from .watching import runs, wait_for
+from .processes import runs, wait_for
 
 OPS = Path(__file__).parents[2] / "ops"
 BUILDING = """
@@ -72,8 +72,8 @@ def test_one_that_is_not_there_is_said_to_be_missing(tmp_path: Path) -> None:
 
 @AS_ROOT
 def test_who_is_not_root_is_told_so_in_one_line(tmp_path: Path) -> None:
-    told = run("check_root 4.3", tmp_path, user=65534)
-    assert told == [
+    lines = run("check_root 4.3", tmp_path, user=65534)
+    assert lines == [
         "ops/brokers: RabbitMQ 4.3 is not this system's own and gets a root directory of its own: "
         "run this as root",
         "1",
@@ -113,14 +113,14 @@ def test_no_mirror_is_one_line(tmp_path: Path) -> None:
 
 @AS_ROOT
 def test_an_interrupted_build_is_done_again_and_a_complete_one_kept(tmp_path: Path) -> None:
-    place = tmp_path / "notify/brokers/4.3"
+    directory = tmp_path / "notify/brokers/4.3"
     half = "install_broker() { touch $1/root/half; kill -KILL $BASHPID; }\n"
     run(f"{BUILDING}{half}provide 4.3", tmp_path)
-    assert (place / "root/half").exists()
-    assert not (place / "stamp").exists()
+    assert (directory / "root/half").exists()
+    assert not (directory / "stamp").exists()
     whole = "install_broker() { ls -A $1/root; }\n"
     again = run(f"{BUILDING}{whole}provide 4.3", tmp_path)
-    server = f"RabbitMQ 4.3: 4.3.9 ({place}/bin/rabbitmq-server)"
+    server = f"RabbitMQ 4.3: 4.3.9 ({directory}/bin/rabbitmq-server)"
     assert [line[:10] for line in again[:2]] == ["step: [1/2", "step: [2/2"]
     assert again[2:] == [server, "0"]
     assert run(f"{BUILDING}provide 4.3", tmp_path) == [server, "0"]

@@ -13,7 +13,7 @@ import pytest
 
 from notify.testing.local import ports
 
-from .watching import family, read_line, survivors, wait_for
+from .processes import family, read_line, survivors, wait_for
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 

@@ -12,7 +12,7 @@ import pytest
 
 from notify.testing.local import guard
 
-from .watching import family, read_line, runs, survivors, wait_for
+from .processes import family, read_line, runs, survivors, wait_for
 
 STUBBORN = """\
 trap '' TERM

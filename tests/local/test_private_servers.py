@@ -16,7 +16,7 @@ import redis
 from notify.errors import Unavailable
 from notify.testing.local import PrivateServers, Servers, ports
 
-from .watching import family, listening_addresses, runs, survivors, wait_for
+from .processes import family, listening_addresses, runs, survivors, wait_for
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 

@@ -8,7 +8,7 @@ import pytest
 
 from notify.testing.sandbox import HTTP_CONNECTION, Answer, Sandbox
 
-from .talking import Line, ask, connect, request, send_sms, sms_body
+from .clients import RawConnection, ask, connect, request, send_sms, sms_body
 
 UNICODE = "Größe 你好世界 👩‍👩‍👧 é ​ ends"
 
@@ -89,7 +89,7 @@ def test_a_status_that_has_no_body_gets_none(sandbox: Sandbox) -> None:
 
 def test_an_answer_can_lie_about_its_length(sandbox: Sandbox) -> None:
     sandbox.script("/hook/a", Answer(body="short", headers={"content-length": "9"}))
-    with Line.to(sandbox.http_url) as line:
+    with RawConnection.to(sandbox.http_url) as line:
         line.post("/hook/a", b"")
         assert b"Content-Length: 9\r\n" in line.until(b"short")
 
@@ -110,7 +110,7 @@ def test_attempts_are_counted_per_recipient_and_id(sandbox: Sandbox) -> None:
 
 def test_a_delayed_answer_comes_late_but_is_recorded_at_once(sandbox: Sandbox) -> None:
     sandbox.script("+1", Answer(delay=0.3))
-    with Line.to(sandbox.http_url) as line:
+    with RawConnection.to(sandbox.http_url) as line:
         started = time.monotonic()
         line.post("/sms", sms_body("+1"))
         sandbox.wait_for(1, timeout=5)
@@ -126,7 +126,10 @@ def test_leaving_the_sandbox_does_not_wait_for_a_delay() -> None:
     with Sandbox() as sandbox:
         sandbox.script("+1", Answer(delay=300))
         sandbox.script("+2", Answer(drip=300))
-        with Line.to(sandbox.http_url) as slow, Line.to(sandbox.http_url) as dripping:
+        with (
+            RawConnection.to(sandbox.http_url) as slow,
+            RawConnection.to(sandbox.http_url) as dripping,
+        ):
             slow.post("/sms", sms_body("+1"))
             dripping.post("/sms", sms_body("+2"))
             sandbox.wait_for(2, timeout=5)
@@ -138,7 +141,10 @@ def test_leaving_the_sandbox_does_not_wait_for_a_delay() -> None:
 def test_draining_answers_what_was_asked_and_takes_nothing_more() -> None:
     with Sandbox() as sandbox:
         sandbox.script("+1", Answer(delay=0.3))
-        with Line.to(sandbox.http_url) as asking, Line.to(sandbox.http_url) as idle:
+        with (
+            RawConnection.to(sandbox.http_url) as asking,
+            RawConnection.to(sandbox.http_url) as idle,
+        ):
             idle.post("/sms", sms_body("+2"))
             assert idle.until(b"\r\n") == b"HTTP/1.1 200 OK\r\n"
             asking.post("/sms", sms_body("+1"))
@@ -147,7 +153,7 @@ def test_draining_answers_what_was_asked_and_takes_nothing_more() -> None:
             assert asking.until(b"\r\n") == b"HTTP/1.1 200 OK\r\n"
             assert (asking.ending(), idle.ending()) == ("closed", "closed")
         with pytest.raises(ConnectionRefusedError):
-            Line.to(sandbox.http_url)
+            RawConnection.to(sandbox.http_url)
         assert len(sandbox.received()) == 2
 
 
@@ -166,7 +172,7 @@ def test_a_dripping_answer_comes_byte_by_byte(sandbox: Sandbox) -> None:
 
 def test_a_reset_after_reading_is_recorded_as_such(sandbox: Sandbox) -> None:
     sandbox.script("+1", Answer(reset="after"))
-    with Line.to(sandbox.http_url) as line:
+    with RawConnection.to(sandbox.http_url) as line:
         line.post("/sms", sms_body("+1", "got it"))
         assert line.ending() == "reset"
     [item] = sandbox.received()
@@ -178,7 +184,7 @@ def test_a_reset_after_reading_is_recorded_as_such(sandbox: Sandbox) -> None:
 def test_a_reset_before_leaves_no_record(sandbox: Sandbox, recipient: str) -> None:
     sandbox.script(recipient, Answer(reset="before"))
     path = "/hook/a" if recipient == "/hook/a" else "/sms"
-    with pytest.raises(ConnectionError), Line.to(sandbox.http_url) as line:
+    with pytest.raises(ConnectionError), RawConnection.to(sandbox.http_url) as line:
         line.post(path, sms_body("+1"))
         line.until(b"\r\n")
     assert sandbox.received() == []
@@ -187,7 +193,7 @@ def test_a_reset_before_leaves_no_record(sandbox: Sandbox, recipient: str) -> No
 
 def test_a_webhook_is_reset_before_its_body_is_read(sandbox: Sandbox) -> None:
     sandbox.script("/hook/a", Answer(reset="before"))
-    with Line.to(sandbox.http_url) as line:
+    with RawConnection.to(sandbox.http_url) as line:
         line.send(b"POST /hook/a HTTP/1.1\r\nContent-Length: 1000\r\n\r\n")
         assert line.ending() == "reset"
 

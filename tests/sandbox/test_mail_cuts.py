@@ -7,7 +7,7 @@ import pytest
 
 from notify.testing.sandbox import SMTP_CONNECTION, Answer, Sandbox
 
-from .talking import Line, begin, give, mail, send_mail
+from .clients import RawConnection, begin, give, mail, send_mail
 
 A = "a@example.org"
 LATER = "451 4.7.1 Try again later"
@@ -20,7 +20,7 @@ def test_a_connection_can_be_cut_before_the_recipient(
 ) -> None:
     cut = {"smtp_drop": True} if how == "smtp_drop" else {"reset": "after"}
     sandbox.script(SMTP_CONNECTION, Answer.from_json({"smtp_stage": stage, **cut}))
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         line.reply()
         if stage == "mail":
             line.say("EHLO test")
@@ -31,7 +31,7 @@ def test_a_connection_can_be_cut_before_the_recipient(
 
 def test_a_connection_can_be_dropped_without_a_greeting(sandbox: Sandbox) -> None:
     sandbox.script(SMTP_CONNECTION, Answer(smtp_stage="connect", smtp_drop=True))
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         assert line.ending() == "closed"
     assert sandbox.received()[0].answered == "drop"
 
@@ -40,7 +40,7 @@ def test_a_connection_can_be_dropped_without_a_greeting(sandbox: Sandbox) -> Non
 def test_a_connection_can_be_reset_without_a_greeting(sandbox: Sandbox, when: str) -> None:
     answer = Answer.from_json({"smtp_stage": "connect", "reset": when})
     sandbox.script(SMTP_CONNECTION, answer)
-    with pytest.raises(ConnectionResetError), Line(sandbox.smtp_port) as line:
+    with pytest.raises(ConnectionResetError), RawConnection(sandbox.smtp_port) as line:
         line.reply()
     assert len(sandbox.received()) == (1 if when == "after" else 0)
 
@@ -57,7 +57,7 @@ def test_a_connection_cut_after_the_dot_has_its_mail_recorded(
     sandbox: Sandbox, answer: Answer, ending: str, answered: str
 ) -> None:
     sandbox.script(A, answer)
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         begin(line)
         give(line, A)
         line.send(b".\r\n")
@@ -79,7 +79,7 @@ def test_a_connection_cut_at_the_recipient(
     sandbox: Sandbox, answer: Answer, ending: str, recorded: list[str]
 ) -> None:
     sandbox.script(A, answer)
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         begin(line)
         line.say("MAIL FROM:<s@example.org>")
         line.send(f"RCPT TO:<{A}>\r\n".encode())
@@ -96,7 +96,7 @@ def test_a_connection_cut_at_data(sandbox: Sandbox) -> None:
 
 def test_a_late_answer_to_a_mail_is_recorded_at_once(sandbox: Sandbox) -> None:
     sandbox.script(A, Answer(delay=0.3))
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         begin(line)
         give(line, A)
         started = time.monotonic()
@@ -113,7 +113,7 @@ def test_a_late_answer_to_a_mail_is_recorded_at_once(sandbox: Sandbox) -> None:
 def test_a_late_greeting(sandbox: Sandbox) -> None:
     sandbox.script(SMTP_CONNECTION, Answer(delay=0.3))
     started = time.monotonic()
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         assert line.reply().startswith("220 ")
     assert time.monotonic() - started >= 0.3
     assert sandbox.received() == []
@@ -121,7 +121,7 @@ def test_a_late_greeting(sandbox: Sandbox) -> None:
 
 def test_a_reply_can_come_byte_by_byte(sandbox: Sandbox) -> None:
     sandbox.script(A, Answer(smtp_stage="dot", smtp_reply=LATER, drip=0.005))
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         begin(line)
         give(line, A)
         started = time.monotonic()
@@ -132,7 +132,7 @@ def test_a_reply_can_come_byte_by_byte(sandbox: Sandbox) -> None:
 def test_leaving_the_sandbox_hangs_up_on_waiting_clients() -> None:
     with Sandbox() as sandbox:
         sandbox.script(A, Answer(delay=300))
-        with Line(sandbox.smtp_port) as busy, Line(sandbox.smtp_port) as idle:
+        with RawConnection(sandbox.smtp_port) as busy, RawConnection(sandbox.smtp_port) as idle:
             begin(busy)
             begin(idle)
             give(busy, A)

@@ -8,7 +8,7 @@ import pytest
 
 from notify.testing.sandbox import SMTP_CONNECTION, Answer, Sandbox
 
-from .talking import TIMEOUT, Line, begin, give, mail, send_mail
+from .clients import TIMEOUT, RawConnection, begin, give, mail, send_mail
 
 UNICODE = "Größe 你好世界 👩‍👩‍👧 end\nsecond line\n.dot\n"
 SUBJECT = " ".join(["Größe 你好 👋"] * 8)
@@ -118,7 +118,7 @@ def test_a_refusal_at_a_recipients_stage(sandbox: Sandbox, stage: str) -> None:
 def test_the_stage_decides_which_command_is_refused(sandbox: Sandbox) -> None:
     sandbox.script(A, Answer(smtp_stage="data", smtp_reply=LATER))
     sandbox.script(B, Answer(smtp_stage="dot", smtp_reply="554 5.7.1 Spam"))
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         begin(line)
         line.say("MAIL FROM:<s@example.org>")
         line.say(f"RCPT TO:<{A}>")
@@ -140,7 +140,7 @@ def test_one_refusal_of_the_mail_is_a_refusal_for_everyone(sandbox: Sandbox) -> 
 
 def test_the_words_of_an_acceptance_can_be_scripted(sandbox: Sandbox) -> None:
     sandbox.script(A, Answer(smtp_stage="dot", smtp_reply="250 2.6.0 queued as 4711"))
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         begin(line)
         give(line, A)
         assert line.say(".") == "250 2.6.0 queued as 4711"
@@ -151,7 +151,7 @@ def test_the_words_of_an_acceptance_can_be_scripted(sandbox: Sandbox) -> None:
 def test_a_refusal_before_the_recipient(sandbox: Sandbox, stage: str) -> None:
     answer = Answer.from_json({"smtp_stage": stage, "smtp_reply": LATER})
     sandbox.script(SMTP_CONNECTION, answer)
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         replies = [line.reply()]
         if stage != "connect":
             replies += [line.say("EHLO test"), line.say("MAIL FROM:<s@example.org>")]
@@ -171,6 +171,6 @@ def test_helo_is_the_ehlo_stage_too(sandbox: Sandbox) -> None:
 
 def test_a_connection_refused_at_the_greeting_is_closed(sandbox: Sandbox) -> None:
     sandbox.script(SMTP_CONNECTION, Answer(smtp_stage="connect", smtp_reply="421 4.3.2 Busy"))
-    with Line(sandbox.smtp_port) as line:
+    with RawConnection(sandbox.smtp_port) as line:
         assert line.reply() == "421 4.3.2 Busy"
         assert line.ending() == "closed"

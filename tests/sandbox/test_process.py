@@ -15,7 +15,7 @@ from notify.errors import InvalidInput, Unavailable
 from notify.testing import sandbox as package
 from notify.testing.sandbox import Answer, Sandbox, SandboxClient, read_record
 
-from .talking import Line, mail, request, send_mail, send_sms
+from .clients import RawConnection, mail, request, send_mail, send_sms
 
 COMMAND = [sys.executable, "-W", "error", "-m", "notify.testing.sandbox"]
 
@@ -142,7 +142,7 @@ def test_the_plain_control_api(sandbox: Sandbox) -> None:
 
 
 def test_leaving_the_sandbox_does_not_wait_for_a_long_poll() -> None:
-    with Sandbox() as sandbox, Line.to(sandbox.http_url) as line:
+    with Sandbox() as sandbox, RawConnection.to(sandbox.http_url) as line:
         ask = b"GET /_sandbox/received?since=%d&wait=20 HTTP/1.1\r\n\r\n"
         line.send(ask % 0)
         send_sms(sandbox.http_url, "+1")

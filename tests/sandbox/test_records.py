@@ -9,7 +9,7 @@ import pytest
 from notify.errors import InvalidInput, Unavailable
 from notify.testing.sandbox import Answer, Received, Sandbox, SandboxClient, read_record, records
 
-from .talking import mail, request, send_mail, send_sms
+from .clients import mail, request, send_mail, send_sms
 
 
 def test_the_record_is_what_was_received(sandbox: Sandbox, record: Path) -> None:

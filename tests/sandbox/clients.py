@@ -82,7 +82,7 @@ def send_mail(port: int, message: EmailMessage) -> dict[str, tuple[int, bytes]]:
         return smtp.send_message(message)
 
 
-class Line:
+class RawConnection:
     """A raw connection, to see exactly how it is answered and how it ends."""
 
     def __init__(self, port: int) -> None:
@@ -137,12 +137,12 @@ class Line:
         return "closed"
 
 
-def begin(line: Line) -> None:
+def begin(line: RawConnection) -> None:
     assert line.reply().startswith("220 ")
     assert line.say("EHLO test").startswith("250 ")
 
 
-def give(line: Line, *recipients: str) -> None:
+def give(line: RawConnection, *recipients: str) -> None:
     """Send a mail up to the moment before its final dot."""
     assert line.say("MAIL FROM:<s@example.org>").startswith("250 ")
     for recipient in recipients:

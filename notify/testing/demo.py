@@ -50,7 +50,8 @@ BUSY = "+491709999503"
 BOUNCING = "nobody@bounce.example.com"
 CLOSED = "/hook/closed"
 
-_NAME = "notify-demo"
+# The virtual host in RabbitMQ, and the prefix of the keys in Redis.
+NAMESPACE = "notify-demo"
 _SCHEDULE = "demo-reminder"
 _SETTLE_SECONDS = 45.0
 _NEWEST = 6
@@ -71,7 +72,7 @@ def run_demo(directory: Path, *, as_json: bool = False) -> bool:
             path.unlink()
         sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))
 
-        environ = environment(servers, sandbox, directory, _NAME) | {
+        environ = environment(servers, sandbox, directory, NAMESPACE) | {
             "NOTIFY_RETRY_PRESET": "quick",
             "NOTIFY_LOG_FORMAT": "json",
             "NOTIFY_CONFIG": str(find_config({}).absolute()),

@@ -29,6 +29,7 @@ def run(name: str, directory: Path, *options: str) -> dict[str, Any]:
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
+@pytest.mark.usefixtures("given_servers")
 def test_nothing_is_lost_when_workers_are_killed(tmp_path: Path) -> None:
     facts = run("worker-kill", tmp_path, "--count", str(COUNT), "--rate", "40", "--every", "1.5")
     account = facts["account"]
@@ -44,6 +45,7 @@ def test_nothing_is_lost_when_workers_are_killed(tmp_path: Path) -> None:
 @pytest.mark.broker
 @pytest.mark.redis
 @pytest.mark.skipif(servers_from_environment() is not None, reason="the servers are given")
+@pytest.mark.promise
 def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None:
     facts = run("mixed", tmp_path, "--count", str(COUNT), "--rate", "30")
     assert (facts["account"]["published"], facts["account"]["lost"]) == (COUNT, 0)
@@ -61,6 +63,7 @@ def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
+@pytest.mark.usefixtures("given_servers")
 def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> None:
     facts = run("provider-outage", tmp_path, "--count", str(COUNT), "--outage", "8")
     account, archived = facts["account"], facts["account"]["archived"]
@@ -77,6 +80,7 @@ def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> N
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
+@pytest.mark.usefixtures("given_servers")
 def test_nothing_is_lost_when_gateways_fail_in_every_way(tmp_path: Path) -> None:
     options = ("--count", str(COUNT), "--rate", "30", "--every", "5")
     facts = run("gateway-outage", tmp_path, *options)

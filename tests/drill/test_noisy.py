@@ -51,6 +51,8 @@ def test_only_those_for_others_are_timed_from_the_first_publish_to_the_first_arr
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
+@pytest.mark.usefixtures("given_servers")
+@pytest.mark.promise
 def test_receivers_in_trouble_hold_up_no_other(tmp_path: Path) -> None:
     account = run("noisy-receiver", tmp_path, "--count", "800")["account"]
     assert (account["delivered once"], account["lost"]) == (800, 0)

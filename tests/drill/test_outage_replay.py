@@ -82,6 +82,7 @@ def test_urgent_ones_are_not_held_up() -> None:
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
+@pytest.mark.usefixtures("given_servers")
 def test_exactly_the_right_ones_are_sent_again(tmp_path: Path, archive_url: str) -> None:
     options = ["--count", str(COUNT), "--rate", "50", "--archive", archive_url]
     arguments = ["outage-replay", "--data", str(tmp_path), "--json", *options]

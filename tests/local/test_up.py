@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+import requests
 
 from notify.testing.local import Servers
 from notify.testing.local.process import GuardedProcess
@@ -36,4 +37,6 @@ def test_all_run_and_one_that_ends_is_started_again(servers: Servers, tmp_path: 
         pids = [int(pid) for worker in ("urgent", "normal") for pid in ready(worker)]
     finally:
         running.stop(60)
+        # `notify up` keeps its queues for its next run; here they would only slow the broker.
+        requests.delete(f"{servers.management_url}/api/vhosts/notify-up", timeout=30)
     assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []

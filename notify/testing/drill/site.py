@@ -33,7 +33,8 @@ from notify.testing.processes import (
 
 RECORD: Final = "received.jsonl"
 SPARE_RECORD: Final = "received-spare.jsonl"
-_NAME: Final = "notify-drill"
+# The virtual host in RabbitMQ, and the prefix of the keys in Redis.
+NAMESPACE: Final = "notify-drill"
 
 _CONCURRENCY: Final = 8
 # Longer than any outage of a drill.
@@ -150,7 +151,7 @@ def start_site(
         )
 
         write_config(directory / "config", plan.drill)
-        environ = environment(servers, gateways.sandbox, directory, _NAME)
+        environ = environment(servers, gateways.sandbox, directory, NAMESPACE)
         if gateways.spare is not None:
             environ["NOTIFY_SPARE_HTTP"] = gateways.spare.http_url
             environ["NOTIFY_SPARE_SMTP_PORT"] = str(gateways.spare.smtp_port)

@@ -142,7 +142,7 @@ def _look_up(
 ) -> Iterator[tuple[str, str]]:
     """Yields the outcome of each id since the given generation, and the reason if it died."""
     ids = [*ids]
-    records, _ = ledger.known([id for id, _ in ids])
+    records, _ = ledger.summaries([id for id, _ in ids])
     undelivered = {id for id, _ in ids if id not in records or records[id].state != SENT}
     deaths = batches.last_deaths(undelivered)
     for id, since in ids:

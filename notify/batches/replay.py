@@ -45,8 +45,8 @@ from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.delivery import provision
 from notify.errors import NotifyError, UsageError
-from notify.ledger import REPLAY, Ledger, Replaying
-from notify.ledger.suppression_list import SuppressionList
+from notify.ledger import REPLAY, Ledger, NewGeneration
+from notify.ledger.suppressions import SuppressionList
 from notify.limits import Limits
 
 _PAGE: Final = 500
@@ -133,7 +133,7 @@ def open_replays(settings: Settings) -> Iterator["Replays"]:
             ledger=stack.enter_context(closing(provision.ledger(settings))),
             limits=stack.enter_context(closing(provision.limits(settings))),
             publisher=stack.enter_context(closing(open_publisher(settings))),
-            suppression_list=stack.enter_context(closing(provision.suppression_list(settings))),
+            suppression_list=stack.enter_context(closing(provision.suppressions(settings))),
         )
 
 
@@ -283,11 +283,12 @@ class Replays:
         """
         now, settings = datetime.now(UTC), self.settings
         ids = sorted({row.letter.id for row in rows if row.letter.id is not None})
-        records, now_ms = self.ledger.known(ids)
+        records, now_ms = self.ledger.summaries(ids)
         latest, generations = self.batches.last_deaths(ids), self.batches.generations(ids)
         facts = [read_letter(row, request, settings, now) for row in rows]
         readable = [each.notification for each in facts if each.notification is not None]
-        blocks = iter(self.suppression_list.blocked_of(readable))
+        recipients = [(each.channel, each.recipient) for each in readable]
+        suppressions = iter(self.suppression_list.get_many(recipients))
         down = self._providers_down(readable) if request.breaker_closed else {}
         intact_since = self.ledger.health().intact_since if taken else None
         verdicts = []
@@ -304,7 +305,7 @@ class Replays:
                 now_ms=now_ms,
                 latest=latest.get(id, (0, ""))[0],
                 generations=generations.get(id, ()),
-                block=None if notification is None else next(blocks),
+                suppression=None if notification is None else next(suppressions),
                 provider_down=provider_down,
             )
             stored = taken[number] if taken else None
@@ -379,11 +380,11 @@ class Replays:
         ]
         again = [number for number, verdict in ready.items() if verdict.facts.forgotten]
         taken = self.batches.take_letters(wanted, again) if wanted else {}
-        opening: dict[int, Replaying] = {}
+        opening: dict[int, NewGeneration] = {}
         for number, answer in taken.items():
             if not answer.other:
                 verdict = ready[number]
-                opening[number] = Replaying(
+                opening[number] = NewGeneration(
                     envelope=Envelope(
                         notification=labelled(verdict.notification, REPLAY, name),
                         generation=answer.generation,

@@ -19,8 +19,8 @@ from notify.core.message import check_id, read_json
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, UsageError
-from notify.ledger import Known
-from notify.ledger.suppression_list import Block
+from notify.ledger import RecordSummary
+from notify.ledger.suppressions import Suppression
 from notify.telemetry.logs import mask
 
 OWN: Final = "own"
@@ -264,14 +264,14 @@ class LetterFacts:
     digest: str = ""
     """The digest of the archived notification, before any edits."""
     problem: str = ""
-    known: Known | None = None
+    known: RecordSummary | None = None
     """The ledger's record, at the ledger's time ``now_ms``."""
     now_ms: int = 0
     latest: int = 0
     """The highest generation of the id in the archive."""
     generations: Sequence[ReplayLetter] = ()
     """The generations of the id that replays have taken."""
-    block: Block | None = None
+    suppression: Suppression | None = None
     configured: bool = True
     provider_accepts: bool = True
     provider_down: bool = False
@@ -381,8 +381,9 @@ def decide_replay(
         return LetterVerdict(
             facts=facts, left_out=LeftOutReason.SAME_ID, note=LeftOutReason.SAME_ID.explanation
         )
-    if left_out is LeftOutReason.SUPPRESSED and facts.block is not None:
-        note = f"it would be archived again as {facts.block.reason} ({facts.block.detail})"
+    if left_out is LeftOutReason.SUPPRESSED and facts.suppression is not None:
+        failure = facts.suppression.failure
+        note = f"it would be archived again as {failure.reason} ({failure.detail})"
     elif left_out is LeftOutReason.INVALID:
         note = f"{note}: {facts.problem}"
     elif other:
@@ -425,7 +426,7 @@ def _reason_to_leave_out(
         return LeftOutReason.UNKNOWN
     if facts.notification.expired(now):
         return LeftOutReason.EXPIRED
-    if facts.block is not None:
+    if facts.suppression is not None:
         return LeftOutReason.SUPPRESSED
     if not facts.provider_accepts:
         return LeftOutReason.NO_PROVIDER

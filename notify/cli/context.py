@@ -29,7 +29,7 @@ from notify.telemetry.logs import legible
 if TYPE_CHECKING:
     from notify.archive import Store
     from notify.ledger import Ledger
-    from notify.ledger.suppressions import Suppressions
+    from notify.ledger.suppressions import SuppressionList
     from notify.limits import Limits
     from notify.templates import Templates
 
@@ -82,7 +82,7 @@ class Context:
 
         return closing(provision.ledger(self.settings))
 
-    def suppressions(self) -> "closing[Suppressions]":
+    def suppressions(self) -> "closing[SuppressionList]":
         from notify.delivery import provision
 
         return closing(provision.suppressions(self.settings))

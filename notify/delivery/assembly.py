@@ -9,7 +9,7 @@ from notify.config import AnyProvider, Settings
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.provider_health import ProviderHealth
 from notify.delivery.providers import Providers
-from notify.delivery.provision import ledger, limits, shared_redis, suppression_list
+from notify.delivery.provision import ledger, limits, shared_redis, suppressions
 from notify.providers import Provider, build_provider
 from notify.telemetry.metrics import WorkerMetrics
 
@@ -28,7 +28,7 @@ class Assembly:
         self.ledger = ledger(settings, redis)
         self.publisher = open_publisher(settings, self.metrics)
         self._limits = limits(settings, redis)
-        self._suppression_list = suppression_list(settings, redis)
+        self._suppression_list = suppressions(settings, redis)
         self._pipelines: list[Pipeline] = []
         self._providers: dict[
             str, tuple[ProviderHealth, dict[str, tuple[Provider, AnyProvider]]]

@@ -1,5 +1,8 @@
 """What a worker does with a heartbeat: all but the call to a provider."""
 
+import secrets
+from dataclasses import replace
+
 from notify.core.message import HEARTBEAT_RETENTION, Envelope
 from notify.core.outcomes import Receipt
 from notify.delivery.outbox import PauseQueue
@@ -55,11 +58,12 @@ class Heartbeats:
         providers = self._pipeline.providers
         reserved = providers.reserve_another(envelope.notification, ())
         try:
-            return self._pipeline.claims.claim(
+            return self._pipeline.ledger.claim(
                 envelope,
+                secrets.token_hex(8),
+                replace(self._pipeline.terms, retention=self._kept),
                 redelivered=redelivered,
                 provider=reserved.name if reserved else "",
-                retention=self._kept,
             )
         finally:
             if reserved is not None:

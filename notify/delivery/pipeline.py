@@ -7,6 +7,7 @@ the message be acknowledged; ``Requeue`` says that it must go back to its queue 
 
 import logging
 import random
+import secrets
 import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -34,7 +35,6 @@ from notify.core.outcomes import (
     delay_for,
 )
 from notify.delivery.attempt_log import AttemptLog
-from notify.delivery.claims import Claims
 from notify.delivery.outbox import Outbox, PauseQueue, Requeue
 from notify.delivery.providers import NoProvider, Providers, Reservation
 from notify.delivery.receivers import ReceiverBusy, Suppressed
@@ -45,13 +45,14 @@ from notify.ledger import (
     Busy,
     Claim,
     Claimed,
+    ClaimTerms,
     Command,
     Conflict,
     Ledger,
     NextStep,
     Unpublished,
 )
-from notify.ledger.suppression_list import Block, SuppressionList
+from notify.ledger.suppressions import Suppression, SuppressionList
 from notify.telemetry.logs import event
 from notify.telemetry.metrics import WorkerMetrics
 
@@ -107,7 +108,13 @@ class Pipeline:
         self.metrics = WorkerMetrics() if metrics is None else metrics
         self.pause = pause
         self.now = now
-        self.claims = Claims(ledger, settings, retry_delays[0])
+        send = settings.send
+        self.terms = ClaimTerms(
+            lease=send.lease,
+            retention=send.retention,
+            resend_unknown=send.unknown == "resend",
+            first_delay=retry_delays[0],
+        )
         self.handling = 0
         self.taken = 0
         """Messages being handled now, and taken since the start: a watcher compares them."""
@@ -217,9 +224,9 @@ class Pipeline:
                         return PermanentFailure(Reason.RETRIES_EXHAUSTED, f"last: {busy}")
                     return Postponed(seconds=busy.seconds, reason=str(busy))
                 except Suppressed:
-                    block = self._suppressions.blocked(notification)
+                    block = self._suppressions.get(notification.channel, notification.recipient)
                 except NoProvider as error:
-                    block = self._suppressions.blocked(notification)
+                    block = self._suppressions.get(notification.channel, notification.recipient)
                     if block is None:
                         if self.pause(0):
                             raise Requeue(str(error)) from error
@@ -232,17 +239,26 @@ class Pipeline:
 
     def _claim(
         self, envelope: Envelope, redelivered: bool, reserved: Reservation | PermanentFailure
-    ) -> tuple[Claim, Block | None]:
+    ) -> tuple[Claim, Suppression | None]:
         """The right to send, and why its recipient gets nothing all the same, if so.
 
         Only what is asked together with the claim is recent enough.
         """
         if not isinstance(reserved, Reservation):
-            return self.claims.claim(envelope, redelivered=redelivered, provider=""), None
-        blocked = self._suppressions.blocked_command(envelope.notification)
+            return self.ledger.claim(
+                envelope, secrets.token_hex(8), self.terms, redelivered=redelivered, provider=""
+            ), None
+        blocked = self._suppressions.get_command(
+            envelope.notification.channel, envelope.notification.recipient
+        )
         try:
-            claim = self.claims.claim(
-                envelope, redelivered=redelivered, provider=reserved.name, commands=[blocked]
+            claim = self.ledger.claim(
+                envelope,
+                secrets.token_hex(8),
+                self.terms,
+                redelivered=redelivered,
+                provider=reserved.name,
+                commands=[blocked],
             )
         except LedgerUnavailable:
             self.providers.release(reserved)
@@ -321,16 +337,15 @@ class Pipeline:
     ) -> None:
         """Records that one provider failed, and that another has it now; renews the lease."""
         self._log.attempt(envelope, failed.record, None)
-        notification, send, asked = envelope.notification, self.settings.send, time.monotonic()
+        notification, asked = envelope.notification, time.monotonic()
         try:
             still_ours = self._outbox.until_done(
-                lambda: self.ledger.offer(
+                lambda: self.ledger.fail_over(
                     notification.id,
                     claim,
                     failed=failed.record,
                     provider=another.name,
-                    lease=send.lease,
-                    retention=send.retention,
+                    terms=self.terms,
                     commands=failed.commands,
                 )
             )
@@ -389,12 +404,10 @@ class Pipeline:
                 commands=attempt.commands,
             )
             return () if ours else None
-        state = "waiting" if step.do == "delay" else "dead"
         attempts = self.ledger.attempts_command(id) if step.do == "dead" else None
         ours = self.ledger.record_next_step(
             id,
             claim,
-            state="unknown" if step.reason == Reason.UNKNOWN_OUTCOME else state,
             attempt=attempt.record,
             step=step,
             retention=retention,
@@ -417,9 +430,9 @@ class Pipeline:
 
     # Recipients that get nothing more, and who has to know of it.
 
-    def _suppressed(self, notification: Notification, block: Block) -> PermanentFailure:
-        self._publish_report(notification, block.report)
-        return PermanentFailure(block.reason, block.detail)
+    def _suppressed(self, notification: Notification, block: Suppression) -> PermanentFailure:
+        self._publish_report(notification, self._suppressions.report(block))
+        return block.failure
 
     def _learn(
         self, notification: Notification, outcome: Outcome, provider: str
@@ -429,10 +442,9 @@ class Pipeline:
         What there is to say of a success is returned, for the pipeline of the next step.
         """
         if isinstance(outcome, Receipt):
-            success = self._suppressions.success_command(notification)
-            return () if success is None else (success,)
-        report = self._suppressions.learn(notification, outcome, provider)
-        self._publish_report(notification, report)
+            return self._suppressions.success_commands(notification)
+        if new := self._suppressions.record_failure(notification, outcome, provider):
+            self._suppressed(notification, new)
         return ()
 
     def _publish_report(self, about: Notification, report: Notification | None) -> None:
@@ -446,7 +458,7 @@ class Pipeline:
         except (Unavailable, PublishError) as error:
             log.warning("report not published", extra=event(id=report.id, error=str(error)))
         else:
-            self._suppressions.reported(about)
+            self._suppressions.mark_reported(about.channel, about.recipient)
 
     # What the worker asks.
 

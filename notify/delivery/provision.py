@@ -10,8 +10,7 @@ from notify.config import Settings
 from notify.delivery.sending import GRACE
 from notify.errors import ConfigError, LedgerUnavailable
 from notify.ledger import Ledger, SharedRedis
-from notify.ledger.suppression_list import SuppressionList
-from notify.ledger.suppressions import Suppressions
+from notify.ledger.suppressions import SuppressionList
 from notify.limits import Limits
 from notify.telemetry.systemd import stop_timeout
 
@@ -41,12 +40,10 @@ def limits(settings: Settings, redis: SharedRedis | None = None) -> Limits:
     return Limits(redis or shared_redis(settings), prefix=settings.redis.prefix)
 
 
-def suppressions(settings: Settings, redis: SharedRedis | None = None) -> Suppressions:
-    return Suppressions(redis or shared_redis(settings), prefix=settings.redis.prefix)
-
-
-def suppression_list(settings: Settings, redis: SharedRedis | None = None) -> SuppressionList:
-    return SuppressionList(suppressions(settings, redis), settings.endpoints)
+def suppressions(settings: Settings, redis: SharedRedis | None = None) -> SuppressionList:
+    return SuppressionList(
+        redis or shared_redis(settings), settings.endpoints, prefix=settings.redis.prefix
+    )
 
 
 def declare_all(settings: Settings) -> None:

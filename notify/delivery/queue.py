@@ -62,7 +62,7 @@ class WorkQueue:
     def _consuming(self) -> tuple[Consuming, str]:
         """What may be taken from a paused queue again. Raises ``LedgerUnavailable``."""
         self.pipeline.ledger.probe()
-        self.pipeline.claims.release_unanswered()
+        self.pipeline.ledger.release_unanswered()
         return self.pipeline.providers.health.consuming(urgent=self.priority == "urgent")
 
     def handle(self, message: Any, on_trial: bool) -> Settlement:

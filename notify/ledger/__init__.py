@@ -1,22 +1,30 @@
-"""The ledger: what happened to each notification, in Redis, one atomic script a step."""
+"""What Redis knows of notifications: claims, outcomes, next steps, and the suppression list.
+
+``ledger`` has the steps of a delivery, and ``scripts`` the Lua that makes each of them atomic.
+
+Called by ``delivery`` for every notification, and by ``batches``, ``schedules``, ``operations``,
+``testing`` and ``cli`` to read, replay, cancel and erase. ``limits`` and ``schedules`` use
+``connection`` for keys of their own.
+
+Touches Redis and its sentinels, through redis-py.
+"""
 
 from notify.ledger.cancellations import BATCH, REPLAY, Cancellation
-from notify.ledger.commands import Command, SharedRedis
-from notify.ledger.ledger import Ledger
-from notify.ledger.many import Known, Replayed, Replaying
-from notify.ledger.values import (
-    AttemptRecord,
+from notify.ledger.connection import Command, SharedRedis
+from notify.ledger.ledger import (
     Busy,
     Claim,
     Claimed,
+    ClaimTerms,
     Conflict,
     Duplicate,
-    Health,
-    NextStep,
-    Record,
+    Ledger,
+    NewGeneration,
+    ReplayResult,
     Stale,
     Unpublished,
 )
+from notify.ledger.records import AttemptRecord, LedgerHealth, NextStep, Record, RecordSummary
 
 __all__ = [
     "BATCH",
@@ -25,17 +33,18 @@ __all__ = [
     "Busy",
     "Cancellation",
     "Claim",
+    "ClaimTerms",
     "Claimed",
     "Command",
     "Conflict",
     "Duplicate",
-    "Health",
-    "Known",
     "Ledger",
+    "LedgerHealth",
+    "NewGeneration",
     "NextStep",
     "Record",
-    "Replayed",
-    "Replaying",
+    "RecordSummary",
+    "ReplayResult",
     "SharedRedis",
     "Stale",
     "Unpublished",

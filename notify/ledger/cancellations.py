@@ -1,8 +1,8 @@
-"""What must not be sent any more, although it waits in a queue: a short list in Redis.
+"""Cancellations: a short list in Redis of what must not be sent, although it waits in a queue.
 
-Each worker reads it with every claim, in the same round trip. An entry says what it means by kind
-and value, and before which instant that was published: what comes later under the same name is
-sent. It is forgotten when the ledger forgets notifications of that time: none waits for longer.
+A worker reads the list with every claim, in the same round trip. An entry covers only what was
+published before it, so a later batch of the same name is sent. It expires with the ledger's records
+of that time, because no notification waits longer than that.
 """
 
 import json
@@ -19,14 +19,14 @@ REPLAY: Final = "replay"
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Cancellation:
-    """All of a ``kind`` with that ``value`` that was published before an instant."""
+    """Cancels what the batch or replay (``kind``) named ``value`` published ``before`` then."""
 
     kind: str
     value: str
     before: datetime
 
-    def means(self, envelope: Envelope) -> bool:
-        """Whether a message is one of those."""
+    def matches(self, envelope: Envelope) -> bool:
+        """Returns whether this cancellation covers the message."""
         if envelope.first_queued >= self.before:
             return False
         id, labels = envelope.notification.id, envelope.notification.labels
@@ -48,7 +48,7 @@ class Cancellation:
         return cls(kind=values["kind"], value=values["value"], before=before)
 
 
-def cancelled(entries: Sequence[str], envelope: Envelope) -> str:
-    """Why a message is not to be sent; empty where nobody has cancelled it."""
-    found = (each for each in map(Cancellation.from_json, entries) if each.means(envelope))
+def cancellation_reason(entries: Sequence[str], envelope: Envelope) -> str:
+    """Returns the reason of the first stored entry that covers the message, or an empty string."""
+    found = (each for each in map(Cancellation.from_json, entries) if each.matches(envelope))
     return next(map(str, found), "")

@@ -1,13 +1,24 @@
-"""Clients of Redis for all that is kept there: one way to open them, and its errors as ours."""
+"""The connection to Redis, for everything that Notify keeps there.
+
+``SharedRedis`` lets the threads of a process share their round trips, and ``Replication`` waits
+until replicas have a write. Both build on ``open_redis``, the one place where a client is made.
+Errors of redis-py leave this module as ``LedgerUnavailable``.
+"""
 
 import copy
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
-from typing import Any, Final
+import hashlib
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any, Final, Generic, TypeVar
 
 import redis
 from redis.backoff import NoBackoff
 from redis.connection import PythonRespSerializer, SSLConnection, parse_url
+from redis.exceptions import NoScriptError
 from redis.retry import Retry
 from redis.sentinel import Sentinel, SentinelManagedConnection
 
@@ -15,63 +26,302 @@ from notify.config.certificates import SINCE_PYTHON_313
 from notify.config.types import read_sentinel_url
 from notify.errors import LedgerUnavailable
 
-# Any number of threads may want one at once.
-_CONNECTIONS: Final = 2**31
-# Longer values are not copied together, as in redis-py.
-_CUTOFF: Final = 6000
+_T = TypeVar("_T")
+_Args = Sequence[Any]
+
+# No limit in effect: any number of threads may need a connection at once.
+_MAX_CONNECTIONS: Final = 2**31
+# Longer values are written without being copied into one buffer, as in redis-py.
+_BUFFER_CUTOFF: Final = 6000
+_COUNT_REPLICAS_EVERY: Final = 5.0
+
+
+def _unparsed(reply: Any) -> Any:
+    return reply
+
+
+class Command(Generic[_T]):
+    """A Redis command. After it was executed, ``reply`` holds what ``parse`` made of the reply.
+
+    Redis may refuse an ``optional`` command without failing the others; it then has no ``reply``. A
+    ``read_only`` command is safe to execute twice.
+    """
+
+    __slots__ = ("args", "optional", "parse", "read_only", "reply", "script")
+
+    reply: _T
+
+    def __init__(
+        self,
+        *args: Any,
+        parse: Callable[[Any], _T] = _unparsed,
+        optional: bool = False,
+        read_only: bool = False,
+        script: str = "",
+    ) -> None:
+        self.args = args
+        self.parse = parse
+        self.optional = optional
+        self.read_only = read_only
+        self.script = script
+
+
+class Script:
+    """A Lua script, called by its digest.
+
+    redis-py's own class asks in every pipeline whether the server knows the script, which costs a
+    round trip. ``SharedRedis`` sends the text only after the server has answered NOSCRIPT.
+    """
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._sha = hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
+
+    def command(
+        self,
+        keys: Sequence[str],
+        args: Sequence[Any] = (),
+        parse: Callable[[Any], _T] = _unparsed,
+        *,
+        optional: bool = False,
+        read_only: bool = False,
+    ) -> Command[_T]:
+        """Returns the command that calls this script."""
+        args = ("EVALSHA", self._sha, len(keys), *keys, *args)
+        return Command(
+            *args, parse=parse, optional=optional, read_only=read_only, script=self._text
+        )
+
+
+class SharedRedis:
+    """A connection to Redis whose round trips are shared by many threads.
+
+    Commands that arrive while a round trip is under way are sent together in the next one
+    (auto-pipelining). With sixteen threads a delivery takes a third less processor time.
+
+    It is safe after a fork. A call ends within twice ``timeout`` seconds: once for the round trip
+    that is under way, and once for its own.
+    """
+
+    def __init__(self, url: str, timeout: float = 2.0, *, errors: str = "replace") -> None:
+        self.client = open_redis(url, timeout, errors=errors)
+        """The client of redis-py, for calls that share no round trip."""
+        self.timeout = timeout
+        # A forked process must neither wait for its parent's threads nor do their work.
+        self._queues: dict[int, _CallQueue] = {}
+
+    def execute(self, *commands: Command[Any]) -> None:
+        """Executes the commands in order, in one round trip, and sets their replies.
+
+        Raises ``LedgerUnavailable`` if Redis refuses a command that is not optional, or does not
+        answer in time. After a timeout Redis may have executed the commands, or may do so later.
+        """
+        self._execute(commands, self._shared_round_trip)
+
+    def execute_alone(self, *commands: Command[Any]) -> None:
+        """Like ``execute``, for commands that block: no other thread waits for this connection."""
+        self._execute(commands, self._round_trip)
+
+    def run(self, script: Script, keys: Sequence[str], args: Sequence[Any] = ()) -> Any:
+        """Calls a script and returns its result. Raises what ``execute`` raises."""
+        command: Command[Any] = script.command(keys, args)
+        self.execute(command)
+        return command.reply
+
+    def close(self) -> None:
+        self.client.close()
+
+    def _execute(
+        self, commands: Sequence[Command[Any]], round_trip: Callable[[Sequence[_Args]], list[Any]]
+    ) -> None:
+        try:
+            replies = round_trip([command.args for command in commands])
+            forgotten = {n for n, reply in enumerate(replies) if isinstance(reply, NoScriptError)}
+            if forgotten:
+                # These scripts did not run. Reads that follow them must see what they write,
+                # so those are repeated too.
+                later = range(min(forgotten), len(commands))
+                again = [n for n in later if n in forgotten or commands[n].read_only]
+                repeated, known = [], {""}
+                for command in (commands[n] for n in again):
+                    if command.script in known:
+                        repeated.append(command.args)
+                    else:
+                        # EVAL also puts the script back into the server's cache.
+                        repeated.append(("EVAL", command.script, *command.args[2:]))
+                        known.add(command.script)
+                for n, reply in zip(again, round_trip(repeated), strict=True):
+                    replies[n] = reply
+        except redis.RedisError as error:
+            raise _unavailable(self.client, error) from error
+        for command, reply in zip(commands, replies, strict=True):
+            if not isinstance(reply, redis.RedisError):
+                command.reply = command.parse(reply)
+            elif not command.optional:
+                raise _unavailable(self.client, reply) from reply
+
+    def _round_trip(self, commands: Sequence[_Args]) -> list[Any]:
+        """Returns a reply for each command; for a refused one, that is the error."""
+        pipeline = self.client.pipeline(transaction=False)
+        for args in commands:
+            pipeline.execute_command(*args)
+        return pipeline.execute(raise_on_error=False)
+
+    def _shared_round_trip(self, commands: Sequence[_Args]) -> list[Any]:
+        process = os.getpid()
+        queue = self._queues.get(process) or self._queues.setdefault(process, _CallQueue())
+        call = _PendingCall(commands)
+        queue.calls.append(call)
+        with queue.lock:
+            # The thread that held the lock before may have sent this call with its own.
+            if call.result is None:
+                self._send_calls([queue.calls.popleft() for _ in range(len(queue.calls))])
+        if isinstance(call.result, BaseException):
+            raise call.result
+        assert call.result is not None
+        return call.result
+
+    def _send_calls(self, calls: "Sequence[_PendingCall]") -> None:
+        """Sends the calls in one round trip. Each gets a result, whatever happens."""
+        try:
+            replies = iter(self._round_trip([args for each in calls for args in each.commands]))
+            for each in calls:
+                each.result = [next(replies) for _ in each.commands]
+        except (UnicodeEncodeError, redis.DataError) as error:
+            # One call cannot be encoded, so nothing was sent. The others must not fail with it.
+            if len(calls) == 1:
+                calls[0].result = error
+            else:
+                for each in calls:
+                    self._send_calls([each])
+        except redis.RedisError as error:
+            for each in calls:
+                each.result = error
+        except BaseException:
+            for each in calls:
+                each.result = redis.ConnectionError("interrupted")
+            raise
+
+
+class _PendingCall:
+    """The commands of one thread, and their replies or the error."""
+
+    __slots__ = ("commands", "result")
+
+    def __init__(self, commands: Sequence[_Args]) -> None:
+        self.commands = commands
+        self.result: list[Any] | BaseException | None = None
+
+
+class _CallQueue:
+    """The calls for the next round trip, which the thread that holds ``lock`` makes."""
+
+    def __init__(self) -> None:
+        self.calls: deque[_PendingCall] = deque()
+        self.lock = threading.Lock()
+
+
+class Replication:
+    """Executes writes that count only when replicas have them.
+
+    Redis replicates asynchronously: a claim that only the primary has is lost with the primary, and
+    the notification would be sent a second time. ``WAIT`` makes that unlikely, not impossible
+    (https://redis.io/docs/latest/commands/wait/); the ledger's marker shows when it happened.
+
+    ``wanted`` is a number of replicas. None means one, as long as the server has any.
+    """
+
+    def __init__(
+        self, redis: SharedRedis, wanted: int | None, *, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._redis = redis
+        self._wanted = wanted
+        self._clock = clock
+        self._found = 0
+        self._next_count = clock()
+
+    def execute(self, *commands: Command[Any]) -> int:
+        """Executes the commands, and returns how many awaited replicas lack what they wrote."""
+        awaited = self.awaited()
+        if not awaited:
+            self._redis.execute(*commands)
+            return 0
+        # WAIT counts the writes of its own connection. It gets half of the timeout, so that its
+        # reply arrives before the socket times out.
+        timeout_ms = int(self._redis.timeout * 500)
+        wait = Command("WAIT", awaited, timeout_ms, parse=int, read_only=True)
+        self._redis.execute_alone(*commands, wait)
+        return max(0, awaited - wait.reply)
+
+    def awaited(self) -> int:
+        """How many replicas a write waits for now."""
+        if self._wanted is not None:
+            return self._wanted
+        if self._clock() >= self._next_count:
+            self._next_count = self._clock() + _COUNT_REPLICAS_EVERY
+            self._found = min(1, self.connected())
+        return self._found
+
+    def connected(self) -> int:
+        with translated(self._redis.client):
+            return int(self._redis.client.info("replication")["connected_slaves"])
 
 
 def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Redis:
-    """A client for any number of threads, safe after a fork. It connects when it is used.
+    """Returns a client that is thread-safe, safe after a fork, and connects on first use.
 
-    Every wait for a server ends after ``timeout`` seconds. Nothing is repeated: a claim that was
-    repeated unseen would meet itself as another's, and what is counted would be counted twice.
-    With the URL of sentinels each new connection goes to whom they call the master then.
+    Every wait for a server ends after ``timeout`` seconds. The client never retries: a claim that
+    was repeated unseen would find itself as another's, and counters would count twice. With a
+    sentinel URL, each new connection goes to the server that is the master at that time.
 
-    ``errors`` is what happens to bytes that are not UTF-8, as in ``bytes.decode``.
+    ``errors`` says what happens to bytes that are not UTF-8, as in ``bytes.decode``.
     """
     found = read_sentinel_url(url)
-    options = parse_url(found.server_url if found else url) | _bounds(timeout)
+    options = parse_url(found.server_url if found else url) | _socket_options(timeout)
     sentinel_login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
     encrypted = options.pop("connection_class", None) is SSLConnection
     tls = _tls_options(options) if encrypted else {}
     options |= tls | {
         "decode_responses": True,
         "encoding_errors": errors,
-        "max_connections": _CONNECTIONS,
+        "max_connections": _MAX_CONNECTIONS,
     }
     if found is None:
         kind = SSLConnection if encrypted else redis.Connection
         client = redis.Redis.from_pool(redis.ConnectionPool(connection_class=kind, **options))
     else:
         # All sentinels are asked within the time for one answer.
-        asking = _bounds(timeout / len(found.sentinels)) | sentinel_login | tls
-        sentinels = _Sentinels(found.sentinels, sentinel_kwargs=asking | {"ssl": encrypted})
+        sentinel_options = _socket_options(timeout / len(found.sentinels)) | sentinel_login | tls
+        sentinels = _Sentinels(
+            found.sentinels, sentinel_kwargs=sentinel_options | {"ssl": encrypted}
+        )
         for key in ("host", "port"):  # of a sentinel
             options.pop(key, None)
         managed = _EncryptedMasterConnection if encrypted else _MasterConnection
         client = sentinels.master_for(found.master, connection_class=managed, **options)
     if errors == "surrogateescape":
-        # hiredis could read that, and not write it back.
-        packer = PythonRespSerializer(_CUTOFF, client.get_encoder().encode)
+        # hiredis can read such bytes, but cannot write them back.
+        packer = PythonRespSerializer(_BUFFER_CUTOFF, client.get_encoder().encode)
         client.get_connection_kwargs()["command_packer"] = packer
     return client
 
 
-def _bounds(timeout: float) -> dict[str, Any]:
+def _socket_options(timeout: float) -> dict[str, Any]:
     return {
         "socket_timeout": timeout,
         "socket_connect_timeout": timeout,
         "retry": Retry(NoBackoff(), 0),
-        # With the third version redis-py no longer looks, before it uses a connection again,
+        # With protocol 3 redis-py no longer checks, before it uses a connection again,
         # whether an answer is left on it (``ConnectionPool.get_connection``).
         "protocol": 2,
     }
 
 
 def _tls_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Those of the URL; the same certificates are trusted on every Python, unless it asks for
-    more."""
+    """Returns the URL's TLS options, completed so that every Python trusts the same certificates.
+
+    A URL may still ask for stricter checks.
+    """
     wanted = options.get("ssl_include_verify_flags") or []
     unwanted = [flag for flag in SINCE_PYTHON_313 if flag not in wanted]
     unwanted += options.get("ssl_exclude_verify_flags") or []
@@ -80,9 +330,12 @@ def _tls_options(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 class _Sentinels(Sentinel):
-    """Asked by many threads at once, which redis-py's are not made for: who answered is moved to
-    the front of the list, where another thread may be doing the same, and one sentinel is there
-    twice and another no more (see https://github.com/redis/redis-py/pull/4331)."""
+    """redis-py's ``Sentinel``, made safe for threads.
+
+    The original moves the sentinel that answered to the front of its list. When two threads do that
+    at once, one sentinel is listed twice and another is lost
+    (https://github.com/redis/redis-py/pull/4331).
+    """
 
     def discover_master(self, service_name: str) -> tuple[str, int]:
         search = copy.copy(self)
@@ -93,8 +346,11 @@ class _Sentinels(Sentinel):
 
 
 class _MasterConnection(SentinelManagedConnection):
-    """Ends where an answer was not waited for, as redis-py's others do: the next command would get
-    it (https://github.com/redis/redis-py/pull/4292)."""
+    """Disconnects when a read fails, as redis-py's other connections do.
+
+    Otherwise the next command would get the late reply
+    (https://github.com/redis/redis-py/pull/4292).
+    """
 
     def read_response(
         self,
@@ -114,21 +370,21 @@ class _EncryptedMasterConnection(_MasterConnection, SSLConnection):
 
 @contextmanager
 def translated(client: redis.Redis) -> Iterator[None]:
-    """Raises ``LedgerUnavailable`` for whatever Redis raises, without what it quotes."""
+    """Turns the errors of redis-py into ``LedgerUnavailable``."""
     try:
         yield
     except redis.RedisError as error:
-        raise refused(client, error) from error
+        raise _unavailable(client, error) from error
 
 
-def refused(client: redis.Redis, error: redis.RedisError) -> LedgerUnavailable:
-    """The error as ours, which says of what kind it was.
+def _unavailable(client: redis.Redis, error: redis.RedisError) -> LedgerUnavailable:
+    """Returns our error for one of redis-py. It names the kind of error and quotes no values.
 
-    A server that takes no writes any more is left: where its name leads to another by now, or the
-    sentinels know another, the next command finds that one.
+    If the server no longer takes writes, idle connections to it are closed, so that the next
+    command finds the new primary through DNS or the sentinels.
     """
     text = str(error)
-    # Redis 6 quotes what a script was refused.
+    # When a script is refused a write, Redis 6 names the reason only in the text.
     if isinstance(error, redis.ReadOnlyError) or "READONLY" in text or "NOREPLICAS" in text:
         client.connection_pool.disconnect(inuse_connections=False)
     # A server's refusal starts with its kind (OOM, NOAUTH); the rest may quote a command with its
@@ -136,3 +392,27 @@ def refused(client: redis.Redis, error: redis.RedisError) -> LedgerUnavailable:
     word = text.partition(" ")[0]
     is_kind = isinstance(error, redis.ResponseError) and word.isupper()
     return LedgerUnavailable(f"Redis: {word if is_kind else type(error).__name__}")
+
+
+def eviction_policy(client: redis.Redis) -> str | None:
+    """Returns the server's maxmemory-policy, or None if the server does not reveal it."""
+    return _server_setting(client, "memory", "maxmemory_policy", "maxmemory-policy")
+
+
+def appends(client: redis.Redis) -> bool | None:
+    """Returns whether the server has an append-only file, or None if it does not reveal that."""
+    found = _server_setting(client, "persistence", "aof_enabled", "appendonly")
+    return None if found is None else found in ("1", "yes")
+
+
+def _server_setting(client: redis.Redis, section: str, field: str, name: str) -> str | None:
+    """Reads a setting from INFO, which hosted servers allow too, or else from CONFIG."""
+    for read in (
+        lambda: client.info(section).get(field),
+        lambda: client.config_get(name).get(name),
+    ):
+        with suppress(redis.ResponseError):  # not allowed, renamed, or not known
+            found = read()
+            if found is not None:
+                return str(found)
+    return None

@@ -1,121 +1,349 @@
-"""The ledger over a Redis connection."""
+"""The ledger: who may send a notification now, and what became of it.
+
+A worker calls ``claim`` just before it sends, and ``record_sent`` or ``record_next_step`` with the
+outcome. A next step counts as unpublished until ``mark_published``: if the worker dies before that,
+the next claim returns the step instead of the right to send. ``scripts`` has the transitions.
+"""
 
 import math
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from typing import Any, cast
+from typing import Any, Final, cast
 
 from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
-from notify.ledger.cancellations import Cancellation, cancelled
-from notify.ledger.commands import Command, Script, SharedRedis
-from notify.ledger.connection import translated
-from notify.ledger.erasing import ERASE
-from notify.ledger.many import (
-    AT_ONCE,
-    Known,
-    Replayed,
-    Replaying,
-    read_known,
-    read_replayed,
-    replay_arguments,
+from notify.ledger.cancellations import Cancellation, cancellation_reason
+from notify.ledger.connection import (
+    Command,
+    Replication,
+    Script,
+    SharedRedis,
+    appends,
+    eviction_policy,
+    translated,
 )
-from notify.ledger.persistence import appends, eviction_policy
-from notify.ledger.replication import Replication
-from notify.ledger.values import (
+from notify.ledger.records import (
     AttemptRecord,
-    Claim,
-    Claimed,
-    Health,
+    LedgerHealth,
     NextStep,
     Record,
-    read_claim,
+    RecordSummary,
     read_health,
-    read_stored,
-    sent_text,
+    read_record,
+    read_summary,
 )
 
-_PROGRESS_KEPT = 7 * 86400
+_PROGRESS_KEPT: Final = 7 * 86400
+# A script blocks the server while it runs: about a millisecond for so many records.
+_RECORDS_PER_SCRIPT: Final = 200
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClaimTerms:
+    """The terms on which a channel claims its notifications. Times are seconds."""
+
+    lease: float
+    retention: float
+    """How long the record is kept."""
+    resend_unknown: bool = False
+    """Whether an attempt whose worker died is repeated, rather than archived."""
+    first_delay: int = 5
+    """How long to wait before that repeat."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Claimed:
+    """The caller may send, as this attempt of this generation, until the lease ends.
+
+    If the notification was cancelled, ``cancelled`` says why, and the caller archives it instead.
+    """
+
+    owner: str
+    generation: int
+    attempt: int
+    cancelled: str = ""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Duplicate:
+    """The notification has been sent before."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Stale:
+    """The message is an old copy: a later message has taken over the notification."""
+
+    state: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Conflict:
+    """The id is known with other content."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Busy:
+    """Another owner is sending the notification; its lease ends in ``seconds``."""
+
+    seconds: float
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Unpublished:
+    """The outcome is known, but its next step may not have reached the broker."""
+
+    generation: int
+    attempt: int
+    step: NextStep
+
+
+Claim = Claimed | Duplicate | Stale | Conflict | Busy | Unpublished
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NewGeneration:
+    """Asks to open the generation of ``envelope``.
+
+    ``archived`` and ``digest`` are the attempt and the content's digest of the dead letter.
+    """
+
+    envelope: Envelope
+    retention: float
+    archived: int
+    digest: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplayResult:
+    """The ledger's ``answer`` to a replay: "ok", "sent", "in flight" or "conflict".
+
+    If it is not "ok", ``generation`` and ``state`` say what the ledger found.
+    """
+
+    answer: str
+    generation: int
+    state: str = ""
+
+    @property
+    def ok(self) -> bool:
+        return self.answer == "ok"
 
 
 class Ledger:
-    """What happened to each notification. Thread-safe. Methods raise ``LedgerUnavailable``.
+    """The records of all notifications. Thread-safe. Every method raises ``LedgerUnavailable``.
 
-    ``commands`` are executed after what a method does itself, in the same round trip.
+    A method that takes ``commands`` executes them after its own step, in the same round trip.
+    ``replicas`` must have a claim before it counts; None means one, if the server has any.
     """
 
     def __init__(
-        self,
-        redis: SharedRedis,
-        *,
-        prefix: str = "notify",
-        replicas: int | None = None,
+        self, redis: SharedRedis, *, prefix: str = "notify", replicas: int | None = None
     ) -> None:
-        """``replicas`` must have a claim before it counts; None: one, where there are any."""
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
         self._prefix = prefix
         self._marker = f"{prefix}:marker"
         self._cancelled = f"{prefix}:cancelled"
-        self._seen = 0
-        self._redis = redis
-        self._replication = Replication(redis.client, replicas)
-        # In milliseconds: half of the time, so that the answer still comes in time.
-        self._replicated_within = int(redis.timeout * 500)
+        self._steps_seen = 0
+        self._unanswered: dict[tuple[str, str], Claimed] = {}
+
+    # The steps of a delivery.
 
     def claim(
         self,
         envelope: Envelope,
         owner: str,
+        terms: ClaimTerms,
         *,
-        lease: float,
-        resend_unknown: bool,
-        retention: float,
         redelivered: bool = False,
         provider: str = "",
-        first_delay: int = 5,
         commands: Sequence[Command[Any]] = (),
     ) -> Claim:
-        """Takes the right to send, for ``lease`` seconds, or says why not.
+        """Takes the right to send through ``provider``, or returns why the caller must not send.
 
-        Repeating a claim with the same ``owner`` after a lost answer is safe.
-        ``redelivered`` is the broker's word that the message was handed out before;
-        ``provider`` is who shall get it, and ``first_delay`` how many seconds to wait before an
-        attempt is repeated whose worker died. What was cancelled is claimed too, and says so.
+        ``owner`` is a token for this one claim; repeating the claim with it after a lost reply is
+        safe. ``redelivered`` says that the broker has handed the message out before.
         """
-        notification = envelope.notification
+        id = envelope.notification.id
         arguments = (
             owner,
             envelope.generation,
             envelope.attempt,
-            notification.digest,
-            _ms(lease),
-            "resend" if resend_unknown else "archive",
-            _ms(retention),
+            envelope.notification.digest,
+            _ms(terms.lease),
+            "resend" if terms.resend_unknown else "archive",
+            _ms(terms.retention),
             envelope.routing_key,
             envelope.first_queued.isoformat(),
-            self._seen,
+            self._steps_seen,
             int(redelivered),
             _ms(envelope.first_queued.timestamp()),
             provider,
-            first_delay,
+            terms.first_delay,
         )
-        keys = self._key(notification.id), self._marker
-        claiming: Command[list[Any]] = scripts.CLAIM.command(keys, arguments)
+        script: Command[list[Any]] = scripts.CLAIM.command((self._key(id), self._marker), arguments)
         cancellations: Command[list[str]] = Command("HVALS", self._cancelled, read_only=True)
-        lacking = self._execute_replicated(claiming, cancellations, *commands)
-        claim = read_claim(owner, self._counted(claiming.reply))
-        if lacking and isinstance(claim, Claimed):
-            self.release(notification.id, claim)
-            raise _too_few(lacking)
+        self._unanswered.pop((id, owner), None)
+        try:
+            lacking = self._replication.execute(script, cancellations, *commands)
+            claim = _read_claim(owner, self._note_steps(script.reply))
+            if lacking and isinstance(claim, Claimed):
+                self.release(id, claim)
+                raise _not_replicated(lacking)
+        except LedgerUnavailable:
+            self._unanswered[id, owner] = Claimed(
+                owner=owner, generation=envelope.generation, attempt=envelope.attempt
+            )
+            raise
         if isinstance(claim, Claimed) and cancellations.reply:
-            return replace(claim, cancelled=cancelled(cancellations.reply, envelope))
+            return replace(claim, cancelled=cancellation_reason(cancellations.reply, envelope))
         return claim
 
+    def fail_over(
+        self,
+        id: str,
+        claim: Claimed,
+        terms: ClaimTerms,
+        *,
+        failed: AttemptRecord,
+        provider: str,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a failed attempt and the provider that is next, and renews the lease.
+
+        Returns False if the claim is no longer the caller's.
+        """
+        arguments = failed.to_json(), provider, _ms(terms.lease), _ms(terms.retention)
+        return self._run_under_claim(scripts.FAIL_OVER, id, claim, *arguments, commands=commands)
+
+    def record_sent(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        digest: str,
+        receipt: Receipt,
+        retention: float,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a delivery. Returns False if the claim is no longer the caller's."""
+        # A provider's id is free text: what would break the format, or bloat it, is left out.
+        provider_id = "".join(
+            c for c in receipt.provider_id if c.isascii() and c.isprintable() and c not in "|%"
+        )
+        # The script puts the time in place of %.0f.
+        text = (
+            f"v1|{claim.generation}|{claim.attempt}|{digest}|%.0f"
+            f"|{receipt.provider[:32]}|{provider_id[:45]}"
+        )
+        outcome = ("sent", "", "", _ms(retention), text)
+        return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
+
+    def record_next_step(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        attempt: AttemptRecord,
+        step: NextStep,
+        retention: float,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Records a failure together with its next step, which counts as unpublished.
+
+        Returns False if the claim is no longer the caller's.
+        """
+        outcome = (step.state, attempt.to_json(), step.to_json(), _ms(retention), "")
+        return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
+
+    def mark_published(self, id: str, generation: int, attempt: int) -> None:
+        """Records that the broker has confirmed the next step of this attempt."""
+        self._run(scripts.MARK_PUBLISHED, id, generation, attempt)
+
+    def release(self, id: str, claim: Claimed) -> None:
+        """Gives back a claim under which nothing was sent, so that the next claim is granted."""
+        arguments = claim.owner, claim.generation, claim.attempt
+        self._run(scripts.RELEASE, id, *arguments)
+
+    def release_unanswered(self) -> None:
+        """Gives back the claims that Redis may have executed after their callers gave up waiting.
+
+        A frozen server executes what it was sent when it thaws. Nothing was sent under such a
+        claim; left alone, it would end as an unknown outcome.
+        """
+        for (id, owner), claim in self._unanswered.copy().items():
+            self.release(id, claim)
+            self._unanswered.pop((id, owner), None)
+
+    # Reading records.
+
+    def record(self, id: str) -> Record | None:
+        """Returns the record of a notification, or None if there is none."""
+        return read_record(id, self._run(scripts.READ, id))
+
+    def attempts(self, id: str) -> tuple[dict[str, Any], ...]:
+        """Returns the failed attempts of a notification, oldest first."""
+        record = self.record(id)
+        return record.attempts if record else ()
+
+    def attempts_command(self, id: str) -> Command[tuple[dict[str, Any], ...]]:
+        """Like ``attempts``, as a command that shares the round trip of another step."""
+
+        def parse(answer: Sequence[Any]) -> tuple[dict[str, Any], ...]:
+            record = read_record(id, answer)
+            return record.attempts if record else ()
+
+        return scripts.READ.command([self._key(id)], (), parse, read_only=True)
+
+    def summaries(self, ids: Sequence[str]) -> tuple[dict[str, RecordSummary], int]:
+        """Returns summaries of the records that exist, by id, and the server's time in ms."""
+        keys = [self._key(id) for id in ids]
+        time: Command[tuple[int, int]] = Command("TIME")
+        chunks: list[Command[list[Any]]] = [
+            scripts.SUMMARIES.command(keys[start : start + _RECORDS_PER_SCRIPT])
+            for start in range(0, len(keys), _RECORDS_PER_SCRIPT)
+        ]
+        self._redis.execute(time, *chunks)
+        replies = zip(ids, (reply for chunk in chunks for reply in chunk.reply), strict=True)
+        summaries = {id: read_summary(reply) for id, reply in replies if reply[0] != "none"}
+        seconds, micros = time.reply
+        return summaries, seconds * 1000 + micros // 1000
+
+    # What operators do to records.
+
+    def replay(self, replays: Sequence[NewGeneration]) -> list[ReplayResult]:
+        """Opens a new generation for each notification, each in one atomic step."""
+
+        def parse(reply: Sequence[Any]) -> ReplayResult:
+            state = reply[2] if len(reply) > 2 else reply[0]
+            return ReplayResult(answer=reply[0], generation=int(reply[1]), state=state)
+
+        commands = []
+        for replay in replays:
+            envelope = replay.envelope
+            arguments = (
+                envelope.generation,
+                envelope.notification.digest,
+                _ms(replay.retention),
+                envelope.routing_key,
+                envelope.first_queued.isoformat(),
+                replay.archived,
+                replay.digest,
+            )
+            key = self._key(envelope.notification.id)
+            commands.append(scripts.REPLAY.command([key], arguments, parse))
+        self._redis.execute(*commands)
+        return [command.reply for command in commands]
+
     def cancel(self, cancellation: Cancellation, keep: float) -> None:
-        """Lets workers archive what it means instead of sending it. ``keep`` is how many seconds
-        a notification can be in a queue; a later one of the same kind and value replaces it."""
+        """Makes workers archive the notifications that match, instead of sending them.
+
+        ``keep`` is how many seconds a notification can stay in a queue. The cancellation replaces
+        an earlier one of the same kind and value.
+        """
         oldest = datetime.now(UTC) - timedelta(seconds=keep)
         with translated(self._redis.client):
             known = cast("dict[str, str]", self._redis.client.hgetall(self._cancelled))
@@ -128,146 +356,25 @@ class Ledger:
                 pipeline.expire(self._cancelled, math.ceil(keep))
                 pipeline.execute()
 
-    def offer(
-        self,
-        id: str,
-        claim: Claimed,
-        *,
-        failed: AttemptRecord,
-        provider: str,
-        lease: float,
-        retention: float,
-        commands: Sequence[Command[Any]] = (),
-    ) -> bool:
-        """Goes on to another provider within the claim; False when it was no longer ours."""
-        record, times = failed.to_json(), (_ms(lease), _ms(retention))
-        return self._step(scripts.OFFER, id, claim, record, provider, *times, commands=commands)
-
-    def release(self, id: str, claim: Claimed) -> None:
-        """Gives a claim back under which nothing was sent: whoever comes next may send."""
-        arguments = claim.owner, claim.generation, claim.attempt
-        self._run(scripts.RELEASE, id, *arguments)
-
-    def record_sent(
-        self,
-        id: str,
-        claim: Claimed,
-        *,
-        digest: str,
-        receipt: Receipt,
-        retention: float,
-        commands: Sequence[Command[Any]] = (),
-    ) -> bool:
-        """Writes a delivery; False when the claim was no longer ours."""
-        text = sent_text(
-            claim.generation, claim.attempt, digest, receipt.provider, receipt.provider_id
-        )
-        outcome = ("sent", "", "", _ms(retention), text)
-        return self._step(scripts.RECORD, id, claim, *outcome, commands=commands)
-
-    def record_next_step(
-        self,
-        id: str,
-        claim: Claimed,
-        *,
-        state: str,
-        attempt: AttemptRecord,
-        step: NextStep,
-        retention: float,
-        commands: Sequence[Command[Any]] = (),
-    ) -> bool:
-        """Writes an outcome and its next step, which counts as unpublished until ``clear``."""
-        outcome = (state, attempt.to_json(), step.to_json(), _ms(retention), "")
-        return self._step(scripts.RECORD, id, claim, *outcome, commands=commands)
-
-    def mark_published(self, id: str, generation: int, attempt: int) -> None:
-        """The next step of this attempt has been confirmed by the broker."""
-        self._run(scripts.MARK_PUBLISHED, id, generation, attempt)
-
-    def replay(self, replays: Sequence[Replaying]) -> list[Replayed]:
-        """Opens the envelopes' generations, each in one step; one answer for each."""
-        commands = [
-            scripts.REPLAY.command(
-                [self._key(each.envelope.notification.id)], replay_arguments(each), read_replayed
-            )
-            for each in replays
-        ]
-        self._redis.execute(*commands)
-        return [command.reply for command in commands]
-
-    def known(self, ids: Sequence[str]) -> tuple[dict[str, Known], int]:
-        """What decides whether these may be sent again, by id where anything is known; and
-        the time of the Redis server in milliseconds."""
-        keys = [self._key(id) for id in ids]
-        time: Command[tuple[int, int]] = Command("TIME")
-        states: list[Command[list[Any]]] = [
-            scripts.STATES.command(keys[start : start + AT_ONCE])
-            for start in range(0, len(keys), AT_ONCE)
-        ]
-        self._redis.execute(time, *states)
-        answers = [answer for command in states for answer in command.reply]
-        seconds, micros = time.reply
-        return read_known(ids, answers), seconds * 1000 + micros // 1000
-
-    def record(self, id: str) -> Record | None:
-        """All that is known of one notification."""
-        return read_stored(id, self._run(scripts.READ, id))
-
-    def attempts(self, id: str) -> tuple[dict[str, Any], ...]:
-        """The attempts that are recorded of one notification."""
-        record = self.record(id)
-        return record.attempts if record else ()
-
-    def attempts_command(self, id: str) -> Command[tuple[dict[str, Any], ...]]:
-        """What ``attempts`` does, for the pipeline of another step."""
-
-        def parse(answer: Sequence[Any]) -> tuple[dict[str, Any], ...]:
-            record = read_stored(id, answer)
-            return record.attempts if record else ()
-
-        return scripts.READ.command([self._key(id)], (), parse, read_only=True)
-
     def erase(self, id: str) -> bool:
-        """Forgets what providers said about it; False where nothing is known of it."""
-        return bool(self._run(ERASE, id))
+        """Removes the providers' answers and ids from a record. Returns False if there is none."""
+        return bool(self._run(scripts.ERASE, id))
+
+    # The condition of the ledger, its server and the queues.
 
     def mark(self) -> None:
-        """Begins to watch for lost keys; a later call changes nothing.
+        """Creates the marker that reveals lost keys; a later call changes nothing.
 
-        Done when the topology is declared: no notification can be older than that.
+        It is called when the topology is declared, because no notification can be older than that.
         """
-        self._counted(self._run(scripts.MARK, "", self._seen))
+        self._note_steps(self._run(scripts.MARK, "", self._steps_seen))
 
-    def health(self) -> Health:
+    def health(self) -> LedgerHealth:
         """Whether keys were lost, and how full the server is."""
         with translated(self._redis.client):
             marker = cast("dict[str, str]", self._redis.client.hgetall(self._marker))
             info, keys = self._redis.client.info(), self._redis.client.dbsize()
         return read_health(marker, info, int(keys))
-
-    def note_progress(self, queue: str, published: int) -> None:
-        """A message published at ``published`` (epoch seconds) has just left ``queue``."""
-        with translated(self._redis.client):
-            self._redis.client.set(f"{self._prefix}:q:{queue}", published, ex=_PROGRESS_KEPT)
-
-    def progress(self, queues: Sequence[str]) -> dict[str, int]:
-        """When the message was published that left each queue last, in epoch seconds."""
-        with translated(self._redis.client):
-            values = self._redis.client.mget([f"{self._prefix}:q:{queue}" for queue in queues])
-        return {q: int(v) for q, v in zip(queues, values, strict=True) if v is not None}
-
-    def probe(self) -> None:
-        """Writes something as a claim: a server that is full or read-only still answers
-        reads, and one whose replicas lag still takes writes."""
-        lacking = self._execute_replicated(scripts.PROBE.command([f"{self._prefix}:probe"]))
-        if lacking:
-            raise _too_few(lacking)
-
-    def now(self) -> datetime:
-        """The Redis server's clock."""
-        with translated(self._redis.client):
-            seconds, micros = self._redis.client.time()
-        return datetime.fromtimestamp(seconds + micros / 1e6).astimezone()
 
     def check(self) -> list[str]:
         """What is wrong with the server's settings: it must not evict and must persist."""
@@ -291,6 +398,33 @@ class Ledger:
             problems.append("Redis: appendonly must be yes, or a restart forgets the ledger")
         return problems
 
+    def probe(self) -> None:
+        """Raises unless a claim could be written now.
+
+        It writes and waits for replicas as a claim does: a server that is full or read-only still
+        answers reads, and one whose replicas lag still takes writes.
+        """
+        lacking = self._replication.execute(scripts.PROBE.command([f"{self._prefix}:probe"]))
+        if lacking:
+            raise _not_replicated(lacking)
+
+    def note_progress(self, queue: str, published: int) -> None:
+        """A message published at ``published`` (epoch seconds) has just left ``queue``."""
+        with translated(self._redis.client):
+            self._redis.client.set(f"{self._prefix}:q:{queue}", published, ex=_PROGRESS_KEPT)
+
+    def progress(self, queues: Sequence[str]) -> dict[str, int]:
+        """Returns what ``note_progress`` noted last, for each queue that has a note."""
+        with translated(self._redis.client):
+            values = self._redis.client.mget([f"{self._prefix}:q:{queue}" for queue in queues])
+        return {q: int(v) for q, v in zip(queues, values, strict=True) if v is not None}
+
+    def now(self) -> datetime:
+        """The Redis server's clock."""
+        with translated(self._redis.client):
+            seconds, micros = self._redis.client.time()
+        return datetime.fromtimestamp(seconds + micros / 1e6).astimezone()
+
     def close(self) -> None:
         self._redis.close()
 
@@ -298,10 +432,10 @@ class Ledger:
         return f"{self._prefix}:n:{id}"
 
     def _run(self, script: Script, id: str, *arguments: Any) -> Any:
-        """What a script about one notification answers."""
+        """Runs a script on one record and returns its reply."""
         return self._redis.run(script, (self._key(id), self._marker), arguments)
 
-    def _step(
+    def _run_under_claim(
         self,
         script: Script,
         id: str,
@@ -309,34 +443,40 @@ class Ledger:
         *arguments: Any,
         commands: Sequence[Command[Any]],
     ) -> bool:
-        """Writes what came of a claim; False where it was no longer ours."""
+        """Runs a script that needs the claim. Returns False if that is no longer the caller's."""
         keys = self._key(id), self._marker
-        whole = (claim.owner, claim.generation, claim.attempt, *arguments, self._seen)
-        step: Command[list[Any]] = script.command(keys, whole)
+        arguments = (claim.owner, claim.generation, claim.attempt, *arguments, self._steps_seen)
+        step: Command[list[Any]] = script.command(keys, arguments)
         self._redis.execute(step, *commands)
-        return bool(self._counted(step.reply)[0] == "ok")
+        return bool(self._note_steps(step.reply)[0] == "ok")
 
-    def _execute_replicated(self, *commands: Command[Any]) -> int:
-        """Executes them, and returns how many replicas lack what that wrote."""
-        with translated(self._redis.client):
-            wanted = self._replication.awaited()
-        if not wanted:
-            self._redis.execute(*commands)
-            return 0
-        # It counts what its own connection has written.
-        wait = Command("WAIT", wanted, self._replicated_within, parse=int, read_only=True)
-        self._redis.execute_alone(*commands, wait)
-        return max(0, wanted - wait.reply)
-
-    def _counted(self, reply: list[Any]) -> list[Any]:
-        """The answer of a script that counts the ledger's steps, without the count."""
+    def _note_steps(self, reply: list[Any]) -> list[Any]:
+        """Remembers the count of steps with which a reply begins, and returns the rest."""
         steps, *answer = reply
-        # Threads may pass each other here: a lower value is only remembered a moment longer.
-        self._seen = max(self._seen, steps)
+        # Threads may race here. At worst a lower count is remembered until the next step.
+        self._steps_seen = max(self._steps_seen, steps)
         return answer
 
 
-def _too_few(lacking: int) -> LedgerUnavailable:
+def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:
+    """Reads the reply of the script ``CLAIM``."""
+    match reply:
+        case ["claimed", generation, attempt]:
+            return Claimed(owner=owner, generation=int(generation), attempt=int(attempt))
+        case ["unpublished", generation, attempt, step]:
+            return Unpublished(
+                generation=int(generation), attempt=int(attempt), step=NextStep.from_json(step)
+            )
+        case ["busy", ms]:
+            return Busy(seconds=int(ms) / 1000)
+        case ["stale", state]:
+            return Stale(state=state)
+        case ["conflict"]:
+            return Conflict()
+    return Duplicate()
+
+
+def _not_replicated(lacking: int) -> LedgerUnavailable:
     return LedgerUnavailable(f"Redis: a claim did not reach {lacking} more replicas in time")
 
 

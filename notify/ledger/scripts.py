@@ -1,302 +1,361 @@
-"""The ledger's transitions as Lua scripts, each one atomic step and one round trip.
+"""The ledger's transitions as Lua scripts. Each is one atomic step and one round trip.
 
-A record is a hash while anything may still happen to it:
+    (no record) ─CLAIM─► sending ─RECORD─► sent
+                          ▲   └───RECORD─► waiting, dead or unknown, with an unpublished next step
+                          └─CLAIM─ waiting ◄─REPLAY─ dead or unknown
 
-    s  state: sending, waiting, dead or unknown     g  generation     a  attempt last begun
-    d  digest      o  owner of the latest claim     l  end of its lease (ms)
-    p  provider it was given to last  x  "1" when a claim was given back before anything was sent
-    u  "1" while the next step is not known to be published           n  the next step (JSON)
-    k  channel.priority      q  first queued (ISO)  c  created (ms)   t  last change (ms)
-    h1, h2, …  the attempts (JSON), hn how many     wd  attempts with which the worker died
-    e  digests of what it was before a replay changed its content, each with a comma
+A record is a hash with the fields of ``RecordField`` as long as anything may happen to it. When the
+notification is sent, the record shrinks to one string (the last part only after an edited replay):
 
-A delivered notification shrinks to one short text: ``v1|g|a|digest|ms|provider|provider id``,
-and ``|e`` where its content was changed.
-All times are the Redis server's.
+    v1|generation|attempt|digest|time|provider|provider's id|earlier digests
 
-The marker tells whether keys were lost (flushed, or not replicated before a failover):
+The marker is a hash that shows whether keys were lost (flushed, or not replicated before a
+failover). Every step increments its counter, and every process remembers the highest count it has
+seen and passes it in: a lower count in Redis means that steps were lost.
 
-    born  since when (ms) nothing was lost      n  how many steps were written
-    risk  how many claims since then may repeat a delivery whose record was lost
-
-Every step counts ``n`` up, and every process remembers the highest it has seen: a lower one
-means that steps were lost.
+Unless a script says otherwise, its keys are the record and the marker. Times are milliseconds of
+the Redis server's clock.
 """
 
+from enum import StrEnum
+from string import Template
 from typing import Final
 
-from notify.ledger.commands import Script
+from notify.ledger.connection import Script
+
+
+class RecordField(StrEnum):
+    """The names of the fields. A script writes ``$state`` for ``STATE``.
+
+    The letters must not change: old and new workers share the records during an upgrade.
+    """
+
+    STATE = "s"  # sending, waiting, dead or unknown
+    GENERATION = "g"
+    ATTEMPT = "a"  # the number of the attempt that began last
+    DIGEST = "d"
+    EARLIER_DIGESTS = "e"  # of content that replays have edited since, each followed by a comma
+    OWNER = "o"  # of the latest claim
+    LEASE_UNTIL = "l"
+    RELEASED = "x"  # "1" if the claim was given back before anything was sent
+    PROVIDER = "p"  # the one that got the notification last
+    NEXT_STEP = "n"  # JSON
+    UNPUBLISHED = "u"  # "1" until the next step is known to be published
+    QUEUE = "k"  # channel.priority
+    FIRST_QUEUED = "q"  # ISO 8601
+    CREATED_AT = "c"
+    CHANGED_AT = "t"
+    HISTORY = "h"  # h1, h2, … hold the attempts as JSON
+    HISTORY_LENGTH = "hn"
+    WORKER_DEATHS = "wd"  # how many attempts ended with the death of the worker
+
+
+class MarkerField(StrEnum):
+    """The same for the marker."""
+
+    STEPS = "n"  # how many steps were written
+    INTACT_SINCE = "born"  # no key was lost since then
+    AT_RISK = "risk"  # how many claims may have repeated a delivery whose record was lost
+
 
 _PRELUDE: Final = """
+local key, marker = KEYS[1], KEYS[2]
 local function now_ms()
-  local t = redis.call('TIME')
-  return t[1] * 1000 + math.floor(t[2] / 1000)
+  local time = redis.call('TIME')
+  return time[1] * 1000 + math.floor(time[2] / 1000)
 end
-local function kind(key) return redis.call('TYPE', key)['ok'] end
-local function split(text)
+local function type_of(name) return redis.call('TYPE', name)['ok'] end
+-- Returns the values of these fields of the record; false for a field that is not set.
+local function get(...) return unpack(redis.call('HMGET', key, ...)) end
+-- Returns the parts of a sent record, which these constants index.
+local GENERATION, ATTEMPT, DIGEST, PROVIDER_ID, EARLIER_DIGESTS = 2, 3, 4, 7, 8
+local function get_sent()
   local parts = {}
-  for part in string.gmatch(text .. '|', '([^|]*)|') do parts[#parts + 1] = part end
+  for part in string.gmatch(redis.call('GET', key) .. '|', '([^|]*)|') do
+    parts[#parts + 1] = part
+  end
   return parts
 end
--- A copy of what a replay has changed since: old, but no other content under the same id.
-local function outdated(olds, digest)
-  return olds and string.find(olds, digest .. ',', 1, true) ~= nil
+local function contains(digests, digest)
+  return digests and string.find(digests, digest .. ',', 1, true) ~= nil
 end
-local function add_attempt(key, json)
-  local n = redis.call('HINCRBY', key, 'hn', 1)
-  redis.call('HSET', key, 'h' .. n, json)
+-- Returns the state of a hash if its latest claim is this one, and false if not.
+local function state_under_claim(owner, generation, attempt)
+  local state, its_owner, its_generation, its_attempt = get($state, $owner, $generation, $attempt)
+  return its_owner == owner and its_generation == generation and its_attempt == attempt and state
 end
-local function count_step(seen)
-  local n = redis.call('HINCRBY', KEYS[2], 'n', 1)
-  if n == 1 or n <= seen then
-    n = math.max(n, seen + 1)
-    redis.call('HSET', KEYS[2], 'n', n, 'born', now_ms())
+local function add_to_history(json)
+  local length = redis.call('HINCRBY', key, $history_length, 1)
+  redis.call('HSET', key, $history .. length, json)
+end
+local function count_step(steps_seen)
+  local steps, seen = redis.call('HINCRBY', marker, $steps, 1), tonumber(steps_seen)
+  if steps == 1 or steps <= seen then
+    steps = math.max(steps, seen + 1)
+    redis.call('HSET', marker, $steps, steps, $intact_since, now_ms())
   end
-  return n
+  return steps
 end
 """
 
-# ARGV: owner, generation, attempt, digest, lease ms, policy for unknown, retention ms,
-#       channel.priority, first queued, steps seen, redelivered (1 or 0), first queued (ms),
-#       provider, seconds to wait after an unknown outcome
-CLAIM: Final = Script(
-    _PRELUDE
-    + """
-local key, owner, g, a, digest = KEYS[1], ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3]), ARGV[4]
-local lease, policy, retention = tonumber(ARGV[5]), ARGV[6], ARGV[7]
+
+def _script(body: str) -> Script:
+    letters = {field.name.lower(): f"'{field}'" for field in (*RecordField, *MarkerField)}
+    return Script(Template(_PRELUDE + body).substitute(letters))
+
+
+CLAIM: Final = _script("""
+local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
+  steps_seen, redelivered, first_queued_ms, provider, first_delay = unpack(ARGV)
+generation, attempt, lease = tonumber(generation), tonumber(attempt), tonumber(lease)
 local now = now_ms()
-local steps = count_step(tonumber(ARGV[10]))
-local function begin(generation, attempt, fresh)
-  redis.call('HSET', key, 's', 'sending', 'g', generation, 'a', attempt, 'd', digest,
-    'o', owner, 'l', now + lease, 'k', ARGV[8], 'q', ARGV[9], 'p', ARGV[13], 't', now,
-    fresh and 'c' or 't', now)
-  if not fresh then
-    redis.call('HSETNX', key, 'c', now)
-    redis.call('HDEL', key, 'u', 'n', 'x')
+local steps = count_step(steps_seen)
+
+local function grant(its_generation, its_attempt, is_new)
+  redis.call('HSET', key, $state, 'sending', $generation, its_generation, $attempt, its_attempt,
+    $digest, digest, $owner, owner, $lease_until, now + lease, $queue, queue,
+    $first_queued, first_queued, $provider, provider, $changed_at, now,
+    is_new and $created_at or $changed_at, now)
+  if not is_new then
+    redis.call('HSETNX', key, $created_at, now)
+    redis.call('HDEL', key, $unpublished, $next_step, $released)
   end
   redis.call('PEXPIRE', key, retention)
-  return {'claimed', generation, attempt}
+  return {'claimed', its_generation, its_attempt}
 end
--- The outcome of attempt ra is not known: try again later, with the provider that may have had
--- it and can tell, or leave it to a person.
-local function unknown(rg, ra, provider, reason, detail, at)
-  add_attempt(key, string.format(
+
+-- Nobody knows the outcome of that attempt. The next step is a retry with the same provider, which
+-- can recognise the repeat, or the archive, where a person decides.
+local function record_unknown(its_generation, its_attempt, its_provider, reason, detail, at)
+  add_to_history(string.format(
     '{"generation":%d,"attempt":%d,"at":"","provider":"%s","outcome":"unknown",' ..
     '"reason":"%s","detail":"%s","code":"","ms":0,"at_ms":%.0f}',
-    rg, ra, provider, reason, detail, at))
-  local deaths = redis.call('HINCRBY', key, 'wd', 1)
-  local poison = policy == 'resend' and deaths >= 3
-  local again = policy == 'resend' and not poison
+    its_generation, its_attempt, its_provider, reason, detail, at))
+  local deaths = redis.call('HINCRBY', key, $worker_deaths, 1)
+  local poison = on_unknown == 'resend' and deaths >= 3
+  local retry = on_unknown == 'resend' and not poison
   local step = string.format('{"do":"dead","reason":"%s","detail":"last: %s"}',
     poison and 'poison' or 'unknown_outcome', reason)
-  if again then
-    ra = math.max(ra, a - 1)
-    step = string.format('{"do":"delay","seconds":%d,"provider":"%s"}', ARGV[14], provider)
+  if retry then
+    its_attempt = math.max(its_attempt, attempt - 1)
+    step = string.format('{"do":"delay","seconds":%d,"provider":"%s"}', first_delay, its_provider)
   end
-  redis.call('HSET', key, 's', again and 'waiting' or 'unknown', 'g', rg, 'a', ra, 'd', digest,
-    'k', ARGV[8], 'q', ARGV[9], 'u', '1', 'n', step, 't', now)
-  redis.call('HSETNX', key, 'c', now)
-  redis.call('HDEL', key, 'o', 'l')
+  redis.call('HSET', key, $state, retry and 'waiting' or 'unknown', $generation, its_generation,
+    $attempt, its_attempt, $digest, digest, $queue, queue, $first_queued, first_queued,
+    $unpublished, '1', $next_step, step, $changed_at, now)
+  redis.call('HSETNX', key, $created_at, now)
+  redis.call('HDEL', key, $owner, $lease_until)
   redis.call('PEXPIRE', key, retention)
-  return {'unpublished', rg, ra, step}
+  return {'unpublished', its_generation, its_attempt, step}
 end
-local function answer()
-local what = kind(key)
-if what == 'none' then
-  if tonumber(ARGV[12]) >= tonumber(redis.call('HGET', KEYS[2], 'born')) then
-    return begin(g, a, true)
+
+local function claim()
+  local form = type_of(key)
+  if form == 'none' then
+    if tonumber(first_queued_ms) < tonumber(redis.call('HGET', marker, $intact_since)) then
+      -- The message is older than the last loss of keys: its record may have been among them.
+      if redelivered == '1' then
+        return record_unknown(generation, attempt, '', 'ledger_lost',
+          'the ledger lost its record; it was delivered before', now)
+      end
+      redis.call('HINCRBY', marker, $at_risk, 1)
+    end
+    return grant(generation, attempt, true)
   end
-  -- Older than the last loss of keys: its record may have been among them.
-  if ARGV[11] == '1' then
-    return unknown(g, a, '', 'ledger_lost',
-      'the ledger lost its record; it was delivered before', now)
+  if form == 'string' then
+    local sent = get_sent()
+    local same = sent[DIGEST] == digest or contains(sent[EARLIER_DIGESTS], digest)
+    return {same and 'duplicate' or 'conflict'}
   end
-  redis.call('HINCRBY', KEYS[2], 'risk', 1)
-  return begin(g, a, true)
-end
-if what == 'string' then
-  local sent = split(redis.call('GET', key))
-  if sent[4] ~= digest and not outdated(sent[8], digest) then return {'conflict'} end
-  return {'duplicate'}
-end
-local r = redis.call('HMGET', key, 's', 'g', 'a', 'd', 'o', 'l', 'u', 'n', 'p', 'x', 'e')
-local state, rg, ra = r[1], tonumber(r[2]), tonumber(r[3])
-if g < rg and not r[7] and state ~= 'sending' then return {'stale', state} end
-if r[4] ~= digest and outdated(r[11], digest) then return {'stale', state} end
-if r[4] ~= digest then return {'conflict'} end
-if state == 'sending' and r[5] == owner then
-  -- Our own claim whose answer was lost.
-  redis.call('HSET', key, 'l', now + lease)
-  return {'claimed', rg, ra}
-end
-if state == 'sending' and r[10] then return begin(rg, ra) end
-if state == 'sending' then
-  local left = tonumber(r[6]) - now
-  if left > 0 then return {'busy', left} end
-  return unknown(rg, ra, r[9] or '', 'worker_died',
-    'no outcome was written before the lease ended', tonumber(r[6]))
-end
--- The message that a step published is here, so the step is published, flag or not.
-local ahead = g > rg or (state == 'waiting' and g == rg and a > ra)
-if ahead then return begin(g, a) end
-if r[7] then return {'unpublished', rg, ra, r[8]} end
-return {'stale', state}
-end
-return {steps, unpack(answer())}
-"""
-)
 
-# ARGV: owner, generation, attempt, state, attempt record, next step, retention ms, sent text,
-#       steps seen
-RECORD: Final = Script(
-    _PRELUDE
-    + """
-local key, owner, g, a, state = KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+  -- "its_" marks what the record has, as opposed to the message.
+  local state, its_generation, its_attempt, its_digest, earlier_digests, its_owner, lease_until,
+    released, its_provider, unpublished, next_step = get(
+    $state, $generation, $attempt, $digest, $earlier_digests, $owner, $lease_until,
+    $released, $provider, $unpublished, $next_step)
+  its_generation, its_attempt = tonumber(its_generation), tonumber(its_attempt)
+  if generation < its_generation and not unpublished and state ~= 'sending' then
+    return {'stale', state}
+  end
+  if its_digest ~= digest then
+    -- A copy from before a replay edited the content is old, but no conflict.
+    return contains(earlier_digests, digest) and {'stale', state} or {'conflict'}
+  end
+  if state == 'sending' then
+    if its_owner == owner then
+      -- The caller repeats its claim, because the reply was lost.
+      redis.call('HSET', key, $lease_until, now + lease)
+      return {'claimed', its_generation, its_attempt}
+    end
+    if released then return grant(its_generation, its_attempt) end
+    lease_until = tonumber(lease_until)
+    if lease_until > now then return {'busy', lease_until - now} end
+    return record_unknown(its_generation, its_attempt, its_provider or '', 'worker_died',
+      'no outcome was written before the lease ended', lease_until)
+  end
+  -- If this is the message of the next step, that step was published, whatever the flag says.
+  local is_next = generation > its_generation
+    or (state == 'waiting' and generation == its_generation and attempt > its_attempt)
+  if is_next then return grant(generation, attempt) end
+  if unpublished then return {'unpublished', its_generation, its_attempt, next_step} end
+  return {'stale', state}
+end
+return {steps, unpack(claim())}
+""")
+
+# Writes the outcome together with its next step. Repeating it after a lost reply is safe.
+RECORD: Final = _script("""
+local owner, generation, attempt, new_state, attempt_json, next_step, retention, sent_format,
+  steps_seen = unpack(ARGV)
 local now = now_ms()
-local steps = count_step(tonumber(ARGV[9]))
-local function answer()
-local what = kind(key)
-if what == 'string' then
-  -- Our own settle whose answer was lost: no later attempt could have been sent.
-  local sent = split(redis.call('GET', key))
-  if state == 'sent' and sent[2] == g and sent[3] == a then return 'ok' end
+local steps = count_step(steps_seen)
+
+local form = type_of(key)
+if form == 'string' then
+  -- Only the caller can have recorded this very attempt as sent.
+  local sent = get_sent()
+  local repeated = new_state == 'sent' and sent[GENERATION] == generation
+    and sent[ATTEMPT] == attempt
+  return {steps, repeated and 'ok' or 'lost'}
+end
+local state = form == 'hash' and state_under_claim(owner, generation, attempt)
+if state ~= 'sending' then return {steps, state == new_state and 'ok' or 'lost'} end
+
+if new_state == 'sent' then
+  local earlier_digests = get($earlier_digests)
+  local suffix = earlier_digests and '|' .. earlier_digests or ''
+  redis.call('SET', key, string.format(sent_format, now) .. suffix, 'PX', retention)
+else
+  add_to_history(attempt_json)
+  redis.call('HSET', key, $state, new_state, $unpublished, '1', $next_step, next_step,
+    $changed_at, now)
+  redis.call('HDEL', key, $lease_until)
+  redis.call('PEXPIRE', key, retention)
+end
+return {steps, 'ok'}
+""")
+
+MARK_PUBLISHED: Final = _script("""
+local generation, attempt = unpack(ARGV)
+-- The message of the next attempt may have overtaken this call, and even be sent already.
+if type_of(key) ~= 'hash' then return 'ok' end
+local state, its_generation, its_attempt = get($state, $generation, $attempt)
+if its_generation == generation and its_attempt == attempt and state ~= 'sending' then
+  redis.call('HDEL', key, $unpublished)
+end
+return 'ok'
+""")
+
+FAIL_OVER: Final = _script("""
+local owner, generation, attempt, failed_json, provider, lease, retention, steps_seen = unpack(ARGV)
+local now = now_ms()
+local steps = count_step(steps_seen)
+if type_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
+  return {steps, 'lost'}
+end
+-- With the same provider, this is a repeat after a lost reply, and the history has the failure.
+if get($provider) ~= provider then add_to_history(failed_json) end
+redis.call('HSET', key, $provider, provider, $lease_until, now + tonumber(lease), $changed_at, now)
+redis.call('PEXPIRE', key, retention)
+return {steps, 'ok'}
+""")
+
+RELEASE: Final = _script("""
+local owner, generation, attempt = unpack(ARGV)
+if type_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
   return 'lost'
 end
-if what ~= 'hash' then return 'lost' end
-local r = redis.call('HMGET', key, 's', 'g', 'a', 'o', 'e')
-if r[2] ~= g or r[3] ~= a or r[4] ~= owner then return 'lost' end
-if r[1] ~= 'sending' then return r[1] == state and 'ok' or 'lost' end
-if state == 'sent' then
-  local olds = r[5] and '|' .. r[5] or ''
-  redis.call('SET', key, string.format(ARGV[8], now) .. olds, 'PX', ARGV[7])
-  return 'ok'
-end
-add_attempt(key, ARGV[5])
-redis.call('HSET', key, 's', state, 'u', '1', 'n', ARGV[6], 't', now)
-redis.call('HDEL', key, 'l')
-redis.call('PEXPIRE', key, ARGV[7])
+redis.call('HSET', key, $released, '1', $lease_until, '0')
 return 'ok'
-end
-return {steps, answer()}
-"""
-)
+""")
 
-# ARGV: owner, generation, attempt, record of the offer that failed, next provider, lease ms,
-#       retention ms, steps seen
-OFFER: Final = Script(
-    _PRELUDE
-    + """
-local key, owner, provider = KEYS[1], ARGV[1], ARGV[5]
+# Opens a new generation for a dead letter. KEYS: the record
+REPLAY: Final = _script("""
+local generation, digest, retention, queue, first_queued, archived_attempt,
+  archived_digest = unpack(ARGV)
+generation = tonumber(generation)
 local now = now_ms()
-local steps = count_step(tonumber(ARGV[8]))
-local function answer()
-if kind(key) ~= 'hash' then return 'lost' end
-local r = redis.call('HMGET', key, 's', 'g', 'a', 'o', 'p')
-if r[1] ~= 'sending' or r[2] ~= ARGV[2] or r[3] ~= ARGV[3] or r[4] ~= owner then
-  return 'lost'
+local form = type_of(key)
+if form == 'string' then return {'sent', get_sent()[GENERATION]} end
+
+local earlier = ''
+if form == 'hash' then
+  local state, its_generation, its_attempt, lease_until, its_digest, earlier_digests = get(
+    $state, $generation, $attempt, $lease_until, $digest, $earlier_digests)
+  its_generation, its_attempt = tonumber(its_generation), tonumber(its_attempt)
+  local repeated = state == 'waiting' and its_generation == generation and its_attempt == 0
+  local abandoned = state == 'sending' and tonumber(lease_until) < now
+  -- The message of the next attempt went to the archive instead of a worker.
+  local stranded = state == 'waiting' and its_generation == generation - 1
+    and its_attempt < tonumber(archived_attempt)
+  local ended = (state == 'dead' or state == 'unknown' or abandoned or stranded)
+    and its_generation < generation
+  if not repeated and not ended then return {'in flight', its_generation, state} end
+  earlier = earlier_digests or ''
+  local same = its_digest == archived_digest or (repeated and its_digest == digest)
+    or contains(earlier, archived_digest)
+  if not same then return {'conflict', its_generation} end
+  -- Another replay may have published this generation with other edits.
+  if repeated and not contains(earlier, its_digest) then earlier = earlier .. its_digest .. ',' end
 end
--- Otherwise this is a repeat after a lost answer: the record is there.
-if r[5] ~= provider then add_attempt(key, ARGV[4]) end
-redis.call('HSET', key, 'p', provider, 'l', now + tonumber(ARGV[6]), 't', now)
-redis.call('PEXPIRE', key, ARGV[7])
-return 'ok'
+if archived_digest ~= digest and not contains(earlier, archived_digest) then
+  earlier = earlier .. archived_digest .. ','
 end
-return {steps, answer()}
-"""
-)
+if contains(earlier, digest) then earlier = string.gsub(earlier, digest .. ',', '') end
 
-# ARGV: owner, generation, attempt
-RELEASE: Final = Script(
-    """
-if redis.call('TYPE', KEYS[1])['ok'] ~= 'hash' then return 'lost' end
-local r = redis.call('HMGET', KEYS[1], 's', 'g', 'a', 'o')
-if r[1] ~= 'sending' or r[2] ~= ARGV[2] or r[3] ~= ARGV[3] or r[4] ~= ARGV[1] then
-  return 'lost'
+redis.call('HSET', key, $state, 'waiting', $generation, generation, $attempt, 0, $digest, digest,
+  $queue, queue, $first_queued, first_queued, $changed_at, now)
+redis.call('HSETNX', key, $created_at, now)
+redis.call('HDEL', key, $unpublished, $next_step, $owner, $lease_until, $worker_deaths, $released,
+  $earlier_digests)
+if earlier ~= '' then redis.call('HSET', key, $earlier_digests, earlier) end
+redis.call('PEXPIRE', key, retention)
+return {'ok', generation}
+""")
+
+# Removes what could identify the recipient: the providers' answers and ids. State, generation and
+# digest stay until the record expires, because they keep a stray copy from being sent.
+ERASE: Final = _script("""
+local form = type_of(key)
+if form == 'none' then return 0 end
+if form == 'string' then
+  local sent = get_sent()
+  sent[PROVIDER_ID] = ''
+  redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
+  return 1
 end
-redis.call('HSET', KEYS[1], 'x', '1', 'l', '0')
-return 'ok'
-"""
-)
+for n = 1, tonumber(get($history_length) or 0) do redis.call('HDEL', key, $history .. n) end
+redis.call('HDEL', key, $history_length)
+return 1
+""")
 
-PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")
-
-# ARGV: steps seen
-MARK: Final = Script(_PRELUDE + "return {count_step(tonumber(ARGV[1]))}")
-
-# ARGV: generation, attempt
-MARK_PUBLISHED: Final = Script(
-    """
--- The next attempt's message may have overtaken this, and be delivered already.
-if redis.call('TYPE', KEYS[1])['ok'] ~= 'hash' then return 'ok' end
-local r = redis.call('HMGET', KEYS[1], 'g', 'a', 's')
-if r[1] == ARGV[1] and r[2] == ARGV[2] and r[3] ~= 'sending' then
-  redis.call('HDEL', KEYS[1], 'u')
-end
-return 'ok'
-"""
-)
-
-# A record changes its type when it is delivered: both forms are read in one step.
-READ: Final = Script(
-    """
-local what = redis.call('TYPE', KEYS[1])['ok']
-if what == 'string' then return {what, redis.call('GET', KEYS[1])} end
-if what == 'hash' then return {what, unpack(redis.call('HGETALL', KEYS[1]))} end
-return {what}
-"""
-)
-
-# ARGV: new generation, digest, retention ms, channel.priority, first queued, attempt archived,
-#       digest archived
-REPLAY: Final = Script(
-    _PRELUDE
-    + """
-local key, g, digest, archived = KEYS[1], tonumber(ARGV[1]), ARGV[2], ARGV[7]
-local now = now_ms()
-local what = kind(key)
-if what == 'string' then return {'sent', split(redis.call('GET', key))[2]} end
-local olds = ''
-if what == 'hash' then
-  local r = redis.call('HMGET', key, 's', 'g', 'a', 'l', 'd', 'e')
-  local rg = tonumber(r[2])
-  local repeated = r[1] == 'waiting' and rg == g and r[3] == '0'
-  local left_behind = r[1] == 'sending' and tonumber(r[4]) < now
-  -- The message that should have carried it on is in the archive.
-  local stranded = r[1] == 'waiting' and rg == g - 1 and tonumber(r[3]) < tonumber(ARGV[6])
-  local over = (r[1] == 'dead' or r[1] == 'unknown' or left_behind or stranded) and rg < g
-  if not repeated and not over then return {'in flight', rg, r[1]} end
-  olds = r[6] or ''
-  local same = r[5] == archived or (repeated and r[5] == digest) or outdated(olds, archived)
-  if not same then return {'conflict', rg} end
-  -- Another replay may have published this generation with other changes.
-  if repeated and not outdated(olds, r[5]) then olds = olds .. r[5] .. ',' end
-end
-if archived ~= digest and not outdated(olds, archived) then olds = olds .. archived .. ',' end
-if outdated(olds, digest) then olds = string.gsub(olds, digest .. ',', '') end
-redis.call('HSET', key, 's', 'waiting', 'g', g, 'a', 0, 'd', digest, 'k', ARGV[4],
-  'q', ARGV[5], 't', now)
-redis.call('HSETNX', key, 'c', now)
-redis.call('HDEL', key, 'u', 'n', 'o', 'l', 'wd', 'x', 'e')
-if olds ~= '' then redis.call('HSET', key, 'e', olds) end
-redis.call('PEXPIRE', key, ARGV[3])
-return {'ok', g}
-"""
-)
+# A record changes its type when the notification is sent, so type and value are read in one step.
+READ: Final = _script("""
+local form = type_of(key)
+if form == 'string' then return {form, redis.call('GET', key)} end
+if form == 'hash' then return {form, unpack(redis.call('HGETALL', key))} end
+return {form}
+""")
 
 # KEYS: any number of records
-STATES: Final = Script(
-    """
-local found = {}
-for i, key in ipairs(KEYS) do
-  local what = redis.call('TYPE', key)['ok']
-  if what == 'string' then
-    found[i] = {'sent', redis.call('GET', key)}
-  elseif what == 'hash' then
-    found[i] = redis.call('HMGET', key, 's', 'g', 'a', 'd', 'l', 'e')
+SUMMARIES: Final = _script("""
+local summaries = {}
+for i, record in ipairs(KEYS) do
+  local form = type_of(record)
+  if form == 'string' then
+    summaries[i] = {'sent', redis.call('GET', record)}
+  elseif form == 'hash' then
+    summaries[i] = redis.call('HMGET', record,
+      $state, $generation, $attempt, $digest, $lease_until, $earlier_digests)
   else
-    found[i] = {'none'}
+    summaries[i] = {'none'}
   end
 end
-return found
-"""
-)
+return summaries
+""")
+
+# ARGV: steps seen
+MARK: Final = _script("return {count_step(ARGV[1])}")
+
+# KEYS: a key that serves nothing else
+PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")

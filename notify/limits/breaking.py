@@ -16,7 +16,7 @@ is the operator's: mode, by, until.
 
 from typing import Final
 
-from notify.ledger.commands import Script
+from notify.ledger.connection import Script
 from notify.limits.pacing import CLOCK, RINGS, SLOWNESS
 
 _REOPENING: Final = """

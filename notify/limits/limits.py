@@ -8,7 +8,7 @@ from typing import Any, Literal, get_args
 
 from notify.config.limits import BreakerSettings, LimitSettings, ThrottleSettings
 from notify.errors import InvalidInput
-from notify.ledger.commands import Command, Script, SharedRedis
+from notify.ledger.connection import Command, Script, SharedRedis
 from notify.limits import breaking, pacing, receivers, throttling
 from notify.limits.days import day_starts
 from notify.limits.values import (

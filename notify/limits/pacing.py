@@ -19,7 +19,7 @@ What is bulk counts as normal.
 
 from typing import Final
 
-from notify.ledger.commands import Script
+from notify.ledger.connection import Script
 
 CLOCK: Final = """
 local function clock()

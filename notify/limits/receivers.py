@@ -15,7 +15,7 @@ server's.
 
 from typing import Final
 
-from notify.ledger.commands import Script
+from notify.ledger.connection import Script
 from notify.limits.pacing import CLOCK
 
 # KEYS: server, URL, and perhaps one which, while it is there, forbids it

@@ -6,7 +6,7 @@ notifications' ids by the time (microseconds) they were counted.
 
 from typing import Final
 
-from notify.ledger.commands import Script
+from notify.ledger.connection import Script
 from notify.limits.pacing import CLOCK
 
 # KEYS: one or two sets, and perhaps one key more which, while it is there, forbids it

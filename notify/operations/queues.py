@@ -9,7 +9,7 @@ from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
 from notify.delivery import provision
-from notify.ledger import Health, Ledger
+from notify.ledger import Ledger, LedgerHealth
 
 # Above this share of Redis's memory limit somebody should look.
 _MEMORY_ALARM: Final = 0.7
@@ -69,7 +69,7 @@ def queue_reports(settings: Settings, api: Management, ledger: Ledger | None) ->
     return reports
 
 
-def ledger_alarms(health: Health) -> list[str]:
+def ledger_alarms(health: LedgerHealth) -> list[str]:
     """What is wrong with the ledger, one line each."""
     alarms = []
     if health.fill > _MEMORY_ALARM:

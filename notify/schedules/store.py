@@ -35,9 +35,7 @@ from notify.errors import (
     NotFound,
     UsageError,
 )
-from notify.ledger.commands import Script, SharedRedis
-from notify.ledger.connection import translated
-from notify.ledger.persistence import appends
+from notify.ledger.connection import Script, SharedRedis, appends, translated
 from notify.schedules.schedule import (
     AUDIENCE,
     CONTENT,

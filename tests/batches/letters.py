@@ -7,7 +7,7 @@ from notify.core.deadletter import DeadLetter, from_envelope
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Receipt
-from notify.ledger import AttemptRecord, Claimed, NextStep
+from notify.ledger import AttemptRecord, Claimed, ClaimTerms, NextStep
 from tests.deployment import Deployment, sms
 
 RETENTION = 3600.0
@@ -19,9 +19,7 @@ def text(number: int, **values: Any) -> Notification:
 
 
 def claimed(deployment: Deployment, envelope: Envelope) -> Claimed:
-    claim = deployment.ledger.claim(
-        envelope, "worker", lease=30.0, resend_unknown=False, retention=RETENTION
-    )
+    claim = deployment.ledger.claim(envelope, "worker", ClaimTerms(lease=30.0, retention=RETENTION))
     assert isinstance(claim, Claimed)
     return claim
 
@@ -54,7 +52,6 @@ def die(
     deployment.ledger.record_next_step(
         notification.id,
         claim,
-        state="unknown" if unknown else "dead",
         attempt=record,
         step=NextStep(do="dead", reason=reason),
         retention=RETENTION,

@@ -71,4 +71,4 @@ def test_what_a_cancellation_means(id: str, labels: dict[str, str], meant: tuple
         for before in (NOW, NOW + timedelta(microseconds=1)):
             cancellation = Cancellation(kind=kind, value="spring", before=before)
             assert Cancellation.from_json(cancellation.to_json()) == cancellation
-            assert cancellation.means(envelope) == (kind in meant and before > NOW)
+            assert cancellation.matches(envelope) == (kind in meant and before > NOW)

@@ -7,9 +7,10 @@ from uuid import uuid4
 import pytest
 
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import Suppressions
+from notify.ledger.suppressions import SuppressionList
 from notify.testing.local import Servers
 from tests.cli.conftest import Ran
+from tests.suppressions.values import DOWN, hook
 
 pytestmark = pytest.mark.redis
 
@@ -20,18 +21,18 @@ HOOK = "https://example.com/hook/token-271828"
 @pytest.fixture
 def stored(
     servers: Servers, offline: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Suppressions]:
+) -> Iterator[SuppressionList]:
     """What the commands see; with ``offline``, which has no other server."""
     prefix = f"t{uuid4().hex[:8]}"
     monkeypatch.setenv("NOTIFY_REDIS_URL", servers.redis_url)
     monkeypatch.setenv("NOTIFY_REDIS_PREFIX", prefix)
-    suppressions = Suppressions(SharedRedis(servers.redis_url), prefix=prefix)
+    suppressions = SuppressionList(SharedRedis(servers.redis_url), prefix=prefix)
     yield suppressions
     suppressions.close()
 
 
 def test_an_opt_out_is_shown_masked_and_removed_by_hand(
-    offline: Callable[..., Ran], stored: Suppressions
+    offline: Callable[..., Ran], stored: SuppressionList
 ) -> None:
     stored.add("sms", PHONE, reason="recipient_refused", source="texts", by="HTTP 400, rule 3")
     listed = offline("suppression", "list")
@@ -50,7 +51,7 @@ def test_an_opt_out_is_shown_masked_and_removed_by_hand(
     assert (again.code, again.err) == (1, "notify: sms +49***67 is not suppressed\n")
 
 
-def test_adding_by_hand(offline: Callable[..., Ran], stored: Suppressions) -> None:
+def test_adding_by_hand(offline: Callable[..., Ran], stored: SuppressionList) -> None:
     added = offline("suppression", "add", "email", "Ada@Example.com", "--by", "Bob: by phone")
     assert (added.code, added.out) == (0, "email A***@Example.com: suppressed\n")
     found = stored.get("email", "ada@example.com")
@@ -62,7 +63,7 @@ def test_adding_by_hand(offline: Callable[..., Ran], stored: Suppressions) -> No
 
 
 def test_a_number_is_read_as_a_notification_s_is(
-    offline: Callable[..., Ran], stored: Suppressions
+    offline: Callable[..., Ran], stored: SuppressionList
 ) -> None:
     # With the zero of calls within the country it would stand for nobody that is sent to.
     for written in ("+4901701234567", "+49 170 123 45 67"):
@@ -76,18 +77,18 @@ def test_a_number_is_read_as_a_notification_s_is(
 
 
 def test_what_is_listed_is_text_and_no_markup(
-    offline: Callable[..., Ran], stored: Suppressions
+    offline: Callable[..., Ran], stored: SuppressionList
 ) -> None:
-    hook = "https://[2001:db8::1]/hook"
-    stored.add("webhook", hook, reason="x", source="operator", by="[/b] [ops] :smile:")
-    stored.note("webhook", "https://[fd00::1]/a", ok=False, give_up_after=86400)
+    url = "https://[2001:db8::1]/hook"
+    stored.add("webhook", url, reason="x", source="operator", by="[/b] [ops] :smile:")
+    stored.record_failure(hook("https://[fd00::1]/a"), DOWN, "hooks")
     listed = offline("suppression", "list")
     assert "https://[2001:db8::1]/***" in listed.out
     assert "[/b] [ops] :smile:" in listed.out
     assert "https://[fd00::1]/***" in offline("suppression", "failing").out
 
 
-def test_lists_have_an_end(offline: Callable[..., Ran], stored: Suppressions) -> None:
+def test_lists_have_an_end(offline: Callable[..., Ran], stored: SuppressionList) -> None:
     for n in range(4):
         stored.add("sms", f"{PHONE[:-1]}{n}", reason="requested", source="operator")
     stored.add("email", "ada@example.com", reason="requested", source="operator")
@@ -98,9 +99,9 @@ def test_lists_have_an_end(offline: Callable[..., Ran], stored: Suppressions) ->
 
 
 def test_urls_that_only_fail_are_shown_before_they_are_given_up(
-    offline: Callable[..., Ran], stored: Suppressions
+    offline: Callable[..., Ran], stored: SuppressionList
 ) -> None:
-    stored.note("webhook", HOOK, ok=False, give_up_after=86400)
+    stored.record_failure(hook(HOOK), DOWN, "hooks")
     table = offline("suppression", "failing")
     assert table.code == 0
     assert "token-271828" not in table.out
@@ -125,7 +126,7 @@ def test_urls_that_only_fail_are_shown_before_they_are_given_up(
     ],
 )
 def test_wrong_input(
-    offline: Callable[..., Ran], stored: Suppressions, arguments: tuple[str, ...], named: str
+    offline: Callable[..., Ran], stored: SuppressionList, arguments: tuple[str, ...], named: str
 ) -> None:
     ran = offline(*arguments)
     assert ran.code == 2

@@ -24,12 +24,15 @@ from notify.delivery.pipeline import EXPIRED, Pipeline
 from notify.delivery.providers import Reservation
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claim, Claimed, Command, Duplicate, NextStep, Unpublished
-from notify.ledger.suppression_list import Block
+from notify.ledger.suppressions import Suppression
 from tests.deployment import sms
 
 NOW = datetime(2026, 12, 1, tzinfo=UTC)
 BUSY = TemporaryFailure(Reason.PROVIDER_BUSY)
 TOO_MUCH = TemporaryFailure(Reason.PROVIDER_BUSY, code="429", slow_down=True)
+OPTED_OUT = Suppression(
+    channel="sms", recipient="", digest="", reason="requested", source="operator", by="", since=NOW
+)
 
 
 class Fake:
@@ -57,7 +60,7 @@ class Around:
     claiming: Callable[[], None] = lambda: None
     stopping: bool = False
     now: datetime = NOW
-    block: Block | None = None
+    block: Suppression | None = None
     claimed: Claim | None = None
 
     def reserve(self, *_: Any, **__: Any) -> Reservation:
@@ -68,7 +71,13 @@ class Around:
         return Reservation(provider=left[0]) if left else None
 
     def claim(
-        self, envelope: Envelope, owner: str, *, commands: Sequence[Command[Any]], **_: Any
+        self,
+        envelope: Envelope,
+        owner: str,
+        terms: Any,
+        *,
+        commands: Sequence[Command[Any]],
+        **_: Any,
     ) -> Claim:
         self.claiming()
         for command in commands:
@@ -85,9 +94,9 @@ class Around:
         return True
 
     def record_next_step(
-        self, *_: Any, state: str, step: Any, commands: Sequence[Command[Any]], **__: Any
+        self, *_: Any, step: Any, commands: Sequence[Command[Any]], **__: Any
     ) -> bool:
-        self.said.append((state, step.reason))
+        self.said.append((step.state, step.reason))
         for command in commands:
             command.reply = command.parse(None)
         return True
@@ -112,7 +121,7 @@ class Around:
         )
         ledger = SimpleNamespace(
             claim=self.claim,
-            offer=self.offer,
+            fail_over=self.offer,
             release=lambda id, claim: self.said.append("released"),
             record_sent=self.record_sent,
             record_next_step=self.record_next_step,
@@ -121,9 +130,10 @@ class Around:
         )
         publisher = SimpleNamespace(publish=lambda *message: self.published.append(message))
         suppressions = SimpleNamespace(
-            blocked_command=lambda notification: Command(parse=lambda answer: self.block),
-            success_command=lambda notification: None,
-            learn=lambda notification, outcome, name: self.said.append(("learnt", name)),
+            report=lambda suppression: None,
+            get_command=lambda *recipient: Command(parse=lambda answer: self.block),
+            success_commands=lambda notification: (),
+            record_failure=lambda notification, outcome, name: self.said.append(("learnt", name)),
         )
         untyped: Any = SimpleNamespace(
             ledger=ledger, publisher=publisher, providers=providers, suppressions=suppressions
@@ -266,14 +276,14 @@ def test_a_turn_with_the_next_provider_that_is_not_used_is_given_back(
 
 
 def test_who_is_found_blocked_with_the_claim_is_not_written_to_and_costs_no_turn() -> None:
-    around = Around([Fake("a")], block=Block(reason=Reason.SUPPRESSED, detail="since then"))
+    around = Around([Fake("a")], block=OPTED_OUT)
     assert around.pipeline().deliver(envelope()) == "permanent"
     assert around.said == [("given back", "a"), ("dead", Reason.SUPPRESSED)]
 
 
 def test_what_is_a_duplicate_is_not_archived_for_its_recipient() -> None:
     """The block is newer than what was delivered."""
-    around = Around([Fake("a")], block=Block(reason=Reason.SUPPRESSED, detail="since then"))
+    around = Around([Fake("a")], block=OPTED_OUT)
     around.claimed = Duplicate()
     assert around.pipeline().deliver(envelope()) == "skipped"
     assert around.published == []

@@ -8,7 +8,7 @@ import redis
 
 from notify.ledger import Ledger, SharedRedis
 from notify.testing.local import Servers
-from tests.ledger.books import Books
+from tests.ledger.driver import LedgerDriver
 
 
 @pytest.fixture
@@ -19,9 +19,9 @@ def raw(servers: Servers) -> Iterator[redis.Redis]:
 
 
 @pytest.fixture
-def books(servers: Servers, raw: redis.Redis) -> Iterator[Books]:
+def driver(servers: Servers, raw: redis.Redis) -> Iterator[LedgerDriver]:
     prefix = f"t{uuid4().hex[:8]}"
     ledger = Ledger(SharedRedis(servers.redis_url, 1.0), prefix=prefix)
     ledger.mark()
-    yield Books(ledger=ledger, raw=raw, prefix=prefix)
+    yield LedgerDriver(ledger=ledger, raw=raw, prefix=prefix)
     ledger.close()

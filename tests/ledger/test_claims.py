@@ -12,6 +12,7 @@ from notify.ledger import (
     Busy,
     Claim,
     Claimed,
+    ClaimTerms,
     Conflict,
     Duplicate,
     NextStep,
@@ -20,7 +21,7 @@ from notify.ledger import (
 )
 from notify.testing.local import Servers
 from tests.deployment import ROOT
-from tests.ledger.books import DEAD, DELAY, FIRST_DELAY, ID, RETENTION, Books
+from tests.ledger.driver import DEAD, DELAY, FIRST_DELAY, ID, RETENTION, UNKNOWN, LedgerDriver
 
 pytestmark = pytest.mark.redis
 
@@ -37,7 +38,7 @@ def again(generation: int, attempt: int, provider: str = "") -> Unpublished:
 
 DIED = NextStep(do="dead", reason="unknown_outcome", detail="last: worker_died")
 WAIT = Unpublished(generation=2, attempt=3, step=DELAY)
-BURY = Unpublished(generation=2, attempt=3, step=DEAD)
+DEAD_LETTER = Unpublished(generation=2, attempt=3, step=DEAD)
 
 # The record is at generation 2, attempt 3; each row: state, generation and attempt of the
 # message, answer. Busy is compared by type.
@@ -62,15 +63,15 @@ TABLE: list[tuple[str, int, int, Claim]] = [
     ("waiting", 2, 4, ours(2, 4)),
     ("waiting", 2, 7, ours(2, 7)),
     ("waiting", 3, 1, ours(3, 1)),
-    ("dead!", 2, 3, BURY),
-    ("dead!", 2, 4, BURY),
-    ("dead!", 1, 1, BURY),
+    ("dead!", 2, 3, DEAD_LETTER),
+    ("dead!", 2, 4, DEAD_LETTER),
+    ("dead!", 1, 1, DEAD_LETTER),
     ("dead!", 3, 1, ours(3, 1)),
     ("dead", 2, 3, Stale(state="dead")),
     ("dead", 2, 4, Stale(state="dead")),
     ("dead", 1, 9, Stale(state="dead")),
     ("dead", 3, 1, ours(3, 1)),
-    ("unknown!", 2, 3, BURY),
+    ("unknown!", 2, 3, Unpublished(generation=2, attempt=3, step=UNKNOWN)),
     ("unknown", 2, 3, Stale(state="unknown")),
     ("unknown", 1, 1, Stale(state="unknown")),
     ("unknown", 3, 1, ours(3, 1)),
@@ -81,130 +82,136 @@ TABLE: list[tuple[str, int, int, Claim]] = [
 
 
 @pytest.mark.parametrize(("state", "generation", "attempt", "answer"), TABLE)
-def test_a_claim(state: str, generation: int, attempt: int, answer: Any, books: Books) -> None:
-    books.arrange(state, 2, 3)
-    claim = books.claim(generation, attempt)
+def test_a_claim(
+    state: str, generation: int, attempt: int, answer: Any, driver: LedgerDriver
+) -> None:
+    driver.arrange(state, 2, 3)
+    claim = driver.claim(generation, attempt)
     if isinstance(answer, Busy):
         assert isinstance(claim, Busy)
         assert 29 < claim.seconds <= 30
     else:
         assert claim == answer
-    assert 0 < books.raw.pttl(books.key) <= RETENTION * 1000
-    record = books.ledger.record(ID)
+    assert 0 < driver.raw.pttl(driver.key) <= RETENTION * 1000
+    record = driver.ledger.record(ID)
     assert record is not None
     assert record.generation >= 2 or state == "absent"
 
 
 @pytest.mark.parametrize("state", sorted({row[0] for row in TABLE} - {"absent"}))
-def test_other_content_under_the_same_id_is_a_conflict(state: str, books: Books) -> None:
-    books.arrange(state, 1, 1)
-    before = books.dump()
-    assert books.claim(body="Something else") == Conflict()
-    assert books.claim(recipient="+491709999999") == Conflict()
-    assert books.dump() == before
+def test_other_content_under_the_same_id_is_a_conflict(state: str, driver: LedgerDriver) -> None:
+    driver.arrange(state, 1, 1)
+    before = driver.dump()
+    assert driver.claim(body="Something else") == Conflict()
+    assert driver.claim(recipient="+491709999999") == Conflict()
+    assert driver.dump() == before
 
 
-def test_labels_and_priority_are_no_content(books: Books) -> None:
-    books.arrange("sent", 1, 1)
-    assert books.claim(labels={"a": "b"}, priority="urgent") == Duplicate()
+def test_labels_and_priority_are_no_content(driver: LedgerDriver) -> None:
+    driver.arrange("sent", 1, 1)
+    assert driver.claim(labels={"a": "b"}, priority="urgent") == Duplicate()
 
 
 @pytest.mark.parametrize(("attempt", "recorded"), [(1, 3), (3, 3), (6, 5)])
 def test_after_a_dead_worker_the_send_is_repeated_later_where_that_is_wanted(
-    attempt: int, recorded: int, books: Books
+    attempt: int, recorded: int, driver: LedgerDriver
 ) -> None:
     """With the provider that may have had it."""
-    books.arrange("expired", 2, 3)
-    assert books.claim(2, attempt, resend=True) == again(2, recorded, "first")
-    assert books.claim(2, 3, resend=True) == again(2, recorded, "first")
-    record = books.ledger.record(ID)
+    driver.arrange("expired", 2, 3)
+    assert driver.claim(2, attempt, resend=True) == again(2, recorded, "first")
+    assert driver.claim(2, 3, resend=True) == again(2, recorded, "first")
+    record = driver.ledger.record(ID)
     assert record is not None
     assert (record.state, record.attempt, record.lease_until) == ("waiting", recorded, None)
     (died,) = record.attempts
     assert (died["attempt"], died["outcome"], died["reason"]) == (3, "unknown", "worker_died")
     assert (died["provider"], died["at"]) == ("first", "1970-01-01T00:00:01+00:00")
-    assert books.claim(2, recorded + 1, resend=True) == ours(2, recorded + 1)
+    assert driver.claim(2, recorded + 1, resend=True) == ours(2, recorded + 1)
 
 
-def test_what_three_workers_died_of_is_poison(books: Books) -> None:
+def test_what_three_workers_died_of_is_poison(driver: LedgerDriver) -> None:
     for attempt in (1, 2, 3):
-        books.claimed(1, attempt, f"worker {attempt}")
-        books.expire()
+        driver.claimed(1, attempt, f"worker {attempt}")
+        driver.expire()
         if attempt < 3:
-            assert books.claim(1, attempt, resend=True) == again(1, attempt, "first")
+            assert driver.claim(1, attempt, resend=True) == again(1, attempt, "first")
     poison = NextStep(do="dead", reason="poison", detail="last: worker_died")
     for _ in range(2):
-        claim = books.claim(1, 1, "other", resend=True)
+        claim = driver.claim(1, 1, "other", resend=True)
         assert claim == Unpublished(generation=1, attempt=3, step=poison)
-    assert [a["reason"] for a in books.ledger.attempts(ID)] == ["worker_died"] * 3
+    assert [a["reason"] for a in driver.ledger.attempts(ID)] == ["worker_died"] * 3
     # A replay begins the count anew.
-    books.ledger.mark_published(ID, 1, 3)
-    assert books.replay(2) == "ok"
-    books.claimed(2, 1, "other")
-    books.expire()
-    assert books.claim(2, 1, resend=True) == again(2, 1, "first")
+    driver.ledger.mark_published(ID, 1, 3)
+    assert driver.replay(2) == "ok"
+    driver.claimed(2, 1, "other")
+    driver.expire()
+    assert driver.claim(2, 1, resend=True) == again(2, 1, "first")
 
 
-def test_a_claim_that_was_given_back_is_anyones_and_no_attempt(books: Books) -> None:
-    claim = books.claimed(1, 2)
-    books.ledger.release(ID, claim)
-    assert books.ledger.record(ID)
-    assert books.claim(1, 2, "other") == Claimed(owner="other", generation=1, attempt=2)
-    assert books.ledger.attempts(ID) == ()
+def test_a_claim_that_was_given_back_is_anyones_and_no_attempt(driver: LedgerDriver) -> None:
+    claim = driver.claimed(1, 2)
+    driver.ledger.release(ID, claim)
+    assert driver.ledger.record(ID)
+    assert driver.claim(1, 2, "other") == Claimed(owner="other", generation=1, attempt=2)
+    assert driver.ledger.attempts(ID) == ()
     # The second owner's claim is not the first one's to give back.
-    books.ledger.release(ID, claim)
-    assert isinstance(books.claim(1, 2, "third"), Busy)
-    assert not books.settle(claim, "sent")
+    driver.ledger.release(ID, claim)
+    assert isinstance(driver.claim(1, 2, "third"), Busy)
+    assert not driver.record(claim, "sent")
 
 
-def test_a_claim_goes_on_to_the_next_provider(books: Books) -> None:
-    claim = books.claimed(1, 1)
+def test_a_claim_goes_on_to_the_next_provider(driver: LedgerDriver) -> None:
+    claim = driver.claimed(1, 1)
     for _ in range(2):
-        assert books.offer(claim, "second")
-    record = books.ledger.record(ID)
+        assert driver.fail_over(claim, "second")
+    record = driver.ledger.record(ID)
     assert record is not None
     assert (record.state, record.provider, len(record.attempts)) == ("sending", "second", 1)
-    books.expire()
-    assert books.claim(1, 1, "other", resend=True) == again(1, 1, "second")
-    assert not books.offer(claim, "third")
+    driver.expire()
+    assert driver.claim(1, 1, "other", resend=True) == again(1, 1, "second")
+    assert not driver.fail_over(claim, "third")
 
 
 @pytest.mark.parametrize("state", ["absent", "waiting", "dead", "unknown", "sent", "sending"])
 def test_only_the_owner_of_a_claim_can_take_it_to_another_provider(
-    state: str, books: Books
+    state: str, driver: LedgerDriver
 ) -> None:
-    books.arrange(state, 1, 1)
-    before = books.dump()
-    assert not books.offer(Claimed(owner="me", generation=1, attempt=1), "second")
-    assert books.dump() == before
+    driver.arrange(state, 1, 1)
+    before = driver.dump()
+    assert not driver.fail_over(Claimed(owner="me", generation=1, attempt=1), "second")
+    assert driver.dump() == before
 
 
-def test_a_dead_worker_is_recorded_once_and_stays_unpublished_until_it_is(books: Books) -> None:
-    books.arrange("expired", 1, 1)
+def test_a_dead_worker_is_recorded_once_and_stays_unpublished_until_it_is(
+    driver: LedgerDriver,
+) -> None:
+    driver.arrange("expired", 1, 1)
     for _ in range(3):
-        assert books.claim() == Unpublished(generation=1, attempt=1, step=DIED)
-    record = books.ledger.record(ID)
+        assert driver.claim() == Unpublished(generation=1, attempt=1, step=DIED)
+    record = driver.ledger.record(ID)
     assert record is not None
     assert (record.state, record.unpublished, len(record.attempts)) == ("unknown", True, 1)
-    books.ledger.mark_published(ID, 1, 1)
-    assert books.claim() == Stale(state="unknown")
+    driver.ledger.mark_published(ID, 1, 1)
+    assert driver.claim() == Stale(state="unknown")
 
 
-def test_a_claim_repeated_by_its_owner_is_granted_again_with_a_new_lease(books: Books) -> None:
-    first = books.claimed()
-    books.expire()
-    assert books.claim() == first
-    assert isinstance(books.claim(owner="other"), Busy)
-    assert books.settle(first, "sent")
+def test_a_claim_repeated_by_its_owner_is_granted_again_with_a_new_lease(
+    driver: LedgerDriver,
+) -> None:
+    first = driver.claimed()
+    driver.expire()
+    assert driver.claim() == first
+    assert isinstance(driver.claim(owner="other"), Busy)
+    assert driver.record(first, "sent")
 
 
-def test_one_of_sixteen_threads_gets_the_claim(books: Books) -> None:
+def test_one_of_sixteen_threads_gets_the_claim(driver: LedgerDriver) -> None:
     barrier = threading.Barrier(16)
     answers: list[Claim] = []
 
     def claim(owner: str) -> None:
         barrier.wait()
-        answers.append(books.claim(owner=owner))
+        answers.append(driver.claim(owner=owner))
 
     threads = [threading.Thread(target=claim, args=(f"owner-{n}",)) for n in range(16)]
     for thread in threads:
@@ -217,7 +224,7 @@ def test_one_of_sixteen_threads_gets_the_claim(books: Books) -> None:
 CLAIMING = """
 import os, sys
 from datetime import UTC, datetime
-from notify.ledger import Ledger, SharedRedis
+from notify.ledger import ClaimTerms, Ledger, SharedRedis
 from notify.core.message import Envelope
 from tests.deployment import sms
 
@@ -229,17 +236,17 @@ print("ready", flush=True)
 sys.stdin.readline()
 for envelope in envelopes:
     claim = ledger.claim(
-        envelope, f"process-{os.getpid()}", lease=30, resend_unknown=True, retention=60
+        envelope, f"process-{os.getpid()}", ClaimTerms(lease=30, retention=60, resend_unknown=True)
     )
     print(type(claim).__name__, flush=True)
 """
 
 
-def test_one_of_four_processes_gets_each_claim(books: Books, servers: Servers) -> None:
-    first = books.envelope().first_queued.isoformat()
+def test_one_of_four_processes_gets_each_claim(driver: LedgerDriver, servers: Servers) -> None:
+    first = driver.envelope().first_queued.isoformat()
     processes = [
         subprocess.Popen(
-            [sys.executable, "-c", CLAIMING, servers.redis_url, books.prefix, first],
+            [sys.executable, "-c", CLAIMING, servers.redis_url, driver.prefix, first],
             cwd=ROOT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -277,17 +284,15 @@ def test_one_of_four_processes_gets_each_claim(books: Books, servers: Servers) -
     ],
 )
 def test_a_message_that_is_older_than_a_loss_of_keys(
-    redelivered: bool, resend: bool, answer: Claim, books: Books
+    redelivered: bool, resend: bool, answer: Claim, driver: LedgerDriver
 ) -> None:
-    old = books.envelope(1, 2)
-    books.raw.hset(f"{books.prefix}:marker", "born", str(2**52))
-    claim = books.ledger.claim(
+    old = driver.envelope(1, 2)
+    driver.raw.hset(f"{driver.prefix}:marker", "born", str(2**52))
+    claim = driver.ledger.claim(
         old,
         "me",
-        lease=30,
-        resend_unknown=resend,
-        retention=RETENTION,
+        ClaimTerms(lease=30, retention=RETENTION, resend_unknown=resend),
         redelivered=redelivered,
     )
     assert claim == answer
-    assert 0 < books.raw.pttl(books.key) <= RETENTION * 1000
+    assert 0 < driver.raw.pttl(driver.key) <= RETENTION * 1000

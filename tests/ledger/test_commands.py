@@ -9,10 +9,10 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Command, Ledger, SharedRedis
-from notify.ledger.commands import Script
+from notify.ledger import Claimed, ClaimTerms, Command, Ledger, SharedRedis
+from notify.ledger.connection import Script
 from notify.testing.local import Servers
-from tests.ledger.books import DEAD, ID, RETENTION, Books, attempt_record
+from tests.ledger.driver import DEAD, ID, RETENTION, LedgerDriver, attempt_record
 from tests.ledger.relay import Relay
 
 pytestmark = pytest.mark.redis
@@ -102,43 +102,45 @@ def relay(servers: Servers) -> Iterator[Relay]:
 
 
 @pytest.fixture
-def relayed(books: Books, relay: Relay) -> Iterator[Books]:
-    """The same books, with a ledger whose round trips are counted, and which has a connection."""
-    ledger = Ledger(SharedRedis(relay.url, 5.0), prefix=books.prefix)
+def relayed(driver: LedgerDriver, relay: Relay) -> Iterator[LedgerDriver]:
+    """The same driver, with a ledger whose round trips are counted, and which has a connection."""
+    ledger = Ledger(SharedRedis(relay.url, 5.0), prefix=driver.prefix)
     ledger.probe()
-    yield Books(ledger=ledger, raw=books.raw, prefix=books.prefix)
+    yield LedgerDriver(ledger=ledger, raw=driver.raw, prefix=driver.prefix)
     ledger.close()
 
 
-def settle_dead(books: Books, claim: Claimed, *commands: Command[Any]) -> bool:
+def settle_dead(driver: LedgerDriver, claim: Claimed, *commands: Command[Any]) -> bool:
     record = attempt_record(claim)
-    return books.ledger.record_next_step(
-        ID, claim, state="dead", attempt=record, step=DEAD, retention=RETENTION, commands=commands
+    return driver.ledger.record_next_step(
+        ID, claim, attempt=record, step=DEAD, retention=RETENTION, commands=commands
     )
 
 
-def claim(books: Books, *commands: Command[int]) -> object:
-    return books.ledger.claim(
-        books.envelope(), "me", lease=30, resend_unknown=False, retention=600, commands=commands
+def claim(driver: LedgerDriver, *commands: Command[int]) -> object:
+    return driver.ledger.claim(
+        driver.envelope(), "me", ClaimTerms(lease=30, retention=600), commands=commands
     )
 
 
-def test_a_claim_and_its_commands_are_one_round_trip(relayed: Books, relay: Relay) -> None:
+def test_a_claim_and_its_commands_are_one_round_trip(relayed: LedgerDriver, relay: Relay) -> None:
     claim(relayed)
     before, command = relay.trips, add_one(f"{relayed.prefix}:count")
     assert isinstance(claim(relayed, command), Claimed)
     assert (command.reply, relay.trips - before) == (1, 1)
 
 
-def test_a_claim_is_none_where_another_command_was_refused(books: Books, raw: redis.Redis) -> None:
+def test_a_claim_is_none_where_another_command_was_refused(
+    driver: LedgerDriver, raw: redis.Redis
+) -> None:
     """Redis has carried it out, as it may have any claim without an answer."""
     with pytest.raises(LedgerUnavailable):
-        claim(books, refused(books.prefix, raw))
-    assert books.raw.hget(books.key, "s") == "sending"
+        claim(driver, refused(driver.prefix, raw))
+    assert driver.raw.hget(driver.key, "s") == "sending"
 
 
 def test_a_result_and_the_attempts_for_the_archive_are_one_round_trip(
-    relayed: Books, relay: Relay
+    relayed: LedgerDriver, relay: Relay
 ) -> None:
     claimed = relayed.claimed()
     assert settle_dead(relayed, claimed)
@@ -150,42 +152,41 @@ def test_a_result_and_the_attempts_for_the_archive_are_one_round_trip(
 
 
 def test_a_result_stands_where_an_optional_command_was_refused(
-    books: Books, raw: redis.Redis
+    driver: LedgerDriver, raw: redis.Redis
 ) -> None:
-    counted = add_one(f"{books.prefix}:count")
-    optional = refused(books.prefix, raw, optional=True)
-    assert settle_dead(books, books.claimed(), optional, counted)
+    counted = add_one(f"{driver.prefix}:count")
+    optional = refused(driver.prefix, raw, optional=True)
+    assert settle_dead(driver, driver.claimed(), optional, counted)
     assert counted.reply == 1
-    record = books.ledger.record(ID)
+    record = driver.ledger.record(ID)
     assert record is not None
     assert record.state == "dead"
 
 
 def test_the_next_provider_has_it_with_what_is_told_of_the_first(
-    relayed: Books, relay: Relay
+    relayed: LedgerDriver, relay: Relay
 ) -> None:
     claimed = relayed.claimed()
-    relayed.offer(claimed, "first")
+    relayed.fail_over(claimed, "first")
     before, command = relay.trips, add_one(f"{relayed.prefix}:count")
-    assert relayed.ledger.offer(
+    assert relayed.ledger.fail_over(
         ID,
         claimed,
         failed=attempt_record(claimed),
         provider="second",
-        lease=30,
-        retention=RETENTION,
+        terms=ClaimTerms(lease=30, retention=RETENTION),
         commands=[command],
     )
     assert (command.reply, relay.trips - before) == (1, 1)
     assert relayed.raw.hget(relayed.key, "p") == "second"
 
 
-def test_many_replays_are_one_round_trip(relayed: Books, relay: Relay) -> None:
+def test_many_replays_are_one_round_trip(relayed: LedgerDriver, relay: Relay) -> None:
     settle_dead(relayed, relayed.claimed())
     relayed.replay(2)
-    relayed.ledger.known([ID])
+    relayed.ledger.summaries([ID])
     before = relay.trips
     assert relayed.replay(2) == "ok"
     # No more than goes in one piece: Redis answers the first one at once.
-    assert relayed.ledger.known([ID] * 50)[0][ID].generation == 2
+    assert relayed.ledger.summaries([ID] * 50)[0][ID].generation == 2
     assert relay.trips - before == 2

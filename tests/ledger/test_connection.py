@@ -20,8 +20,7 @@ import redis
 
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command, SharedRedis
-from notify.ledger.commands import Script
-from notify.ledger.connection import open_redis, translated
+from notify.ledger.connection import Script, open_redis, translated
 from notify.testing.local import PrivateServers, Servers
 from tests.ledger.relay import Relay
 from tests.providers.peers import Peer, make_certificate, reading, server_side

@@ -14,39 +14,41 @@ import redis
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger, SharedRedis
 from notify.testing.local import PrivateServers, Servers
-from tests.ledger.books import ID, Books
+from tests.ledger.driver import ID, LedgerDriver
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.redis
 
 CLAIM = Claimed(owner="me", generation=1, attempt=1)
-WRITES: dict[str, Callable[[Books], object]] = {
-    "claim": lambda books: books.claim(),
-    "settle sent": lambda books: books.settle(CLAIM, "sent"),
-    "settle dead": lambda books: books.settle(CLAIM, "dead"),
-    "replay": lambda books: books.replay(2),
-    "probe": lambda books: books.ledger.probe(),
-    "note_progress": lambda books: books.ledger.note_progress("q", 1),
+WRITES: dict[str, Callable[[LedgerDriver], object]] = {
+    "claim": lambda driver: driver.claim(),
+    "settle sent": lambda driver: driver.record(CLAIM, "sent"),
+    "settle dead": lambda driver: driver.record(CLAIM, "dead"),
+    "replay": lambda driver: driver.replay(2),
+    "probe": lambda driver: driver.ledger.probe(),
+    "note_progress": lambda driver: driver.ledger.note_progress("q", 1),
 }
-READS: dict[str, Callable[[Books], object]] = {
-    "clear": lambda books: books.ledger.mark_published(ID, 1, 1),
-    "record": lambda books: books.ledger.record(ID),
-    "progress": lambda books: books.ledger.progress(["q"]),
-    "now": lambda books: books.ledger.now(),
-    "check": lambda books: books.ledger.check(),
+READS: dict[str, Callable[[LedgerDriver], object]] = {
+    "clear": lambda driver: driver.ledger.mark_published(ID, 1, 1),
+    "record": lambda driver: driver.ledger.record(ID),
+    "progress": lambda driver: driver.ledger.progress(["q"]),
+    "now": lambda driver: driver.ledger.now(),
+    "check": lambda driver: driver.ledger.check(),
 }
 ALL = WRITES | READS
 
 
-def refusal(books: Books, act: Callable[[Books], object], seconds: float = 1.0) -> str:
+def refusal(
+    driver: LedgerDriver, act: Callable[[LedgerDriver], object], seconds: float = 1.0
+) -> str:
     """The error's text, which tells nothing of the notification."""
     started = time.monotonic()
     with pytest.raises(LedgerUnavailable) as raised:
-        act(books)
+        act(driver)
     assert time.monotonic() - started < seconds
     text = str(raised.value)
     assert text.startswith("Redis: ")
-    for value in (ID, books.notification.recipient, books.notification.digest, "me", "wr0ng"):
+    for value in (ID, driver.notification.recipient, driver.notification.digest, "me", "wr0ng"):
         assert value not in text.split()
     return text
 
@@ -62,32 +64,32 @@ def setting(raw: redis.Redis, name: str, value: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("act", ALL.values(), ids=list(ALL))
-def test_a_refused_connection(act: Callable[[Books], object], raw: redis.Redis) -> None:
+def test_a_refused_connection(act: Callable[[LedgerDriver], object], raw: redis.Redis) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
-    books = Books(Ledger(SharedRedis(f"redis://127.0.0.1:{port}", 1)), raw, "notify")
-    refusal(books, act)
-    books.ledger.close()
+    driver = LedgerDriver(Ledger(SharedRedis(f"redis://127.0.0.1:{port}", 1)), raw, "notify")
+    refusal(driver, act)
+    driver.ledger.close()
 
 
 @pytest.mark.parametrize("act", ALL.values(), ids=list(ALL))
 def test_a_frozen_server(
-    act: Callable[[Books], object],
+    act: Callable[[LedgerDriver], object],
     raw: redis.Redis,
     servers: Servers,
     restartable: PrivateServers,
 ) -> None:
     """Over a connection that is open, and over one that is not yet."""
-    books = Books(Ledger(SharedRedis(servers.redis_url, 0.3)), raw, "frozen")
-    books.ledger.now()
+    driver = LedgerDriver(Ledger(SharedRedis(servers.redis_url, 0.3)), raw, "frozen")
+    driver.ledger.now()
     os.kill(restartable.redis_pid, signal.SIGSTOP)
     try:
-        assert "Timeout" in refusal(books, act, 0.7)
-        assert "Timeout" in refusal(books, act, 0.7)
+        assert "Timeout" in refusal(driver, act, 0.7)
+        assert "Timeout" in refusal(driver, act, 0.7)
     finally:
         os.kill(restartable.redis_pid, signal.SIGCONT)
-    books.ledger.now()
-    books.ledger.close()
+    driver.ledger.now()
+    driver.ledger.close()
 
 
 def url_without_password(raw: redis.Redis) -> str:
@@ -97,46 +99,48 @@ def url_without_password(raw: redis.Redis) -> str:
 
 @pytest.mark.parametrize("act", WRITES.values(), ids=list(WRITES))
 def test_a_full_server_takes_no_claims_but_answers(
-    act: Callable[[Books], object],
-    books: Books,
+    act: Callable[[LedgerDriver], object],
+    driver: LedgerDriver,
     raw: redis.Redis,
     restartable: PrivateServers,
 ) -> None:
     with setting(raw, "maxmemory", "1"):
-        assert "OutOfMemory" in refusal(books, act) or "OOM" in refusal(books, act)
-        assert books.ledger.record(ID) is None
-    assert isinstance(books.claim(), Claimed)
+        assert "OutOfMemory" in refusal(driver, act) or "OOM" in refusal(driver, act)
+        assert driver.ledger.record(ID) is None
+    assert isinstance(driver.claim(), Claimed)
 
 
 @pytest.mark.parametrize("act", WRITES.values(), ids=list(WRITES))
 def test_a_replica_takes_no_claims(
-    act: Callable[[Books], object],
-    books: Books,
+    act: Callable[[LedgerDriver], object],
+    driver: LedgerDriver,
     raw: redis.Redis,
     restartable: PrivateServers,
 ) -> None:
     raw.execute_command("REPLICAOF", "127.0.0.1", "1")
     try:
-        assert "ReadOnly" in refusal(books, act) or "READONLY" in refusal(books, act)
+        assert "ReadOnly" in refusal(driver, act) or "READONLY" in refusal(driver, act)
     finally:
         raw.execute_command("REPLICAOF", "NO", "ONE")
-    assert isinstance(books.claim(), Claimed)
+    assert isinstance(driver.claim(), Claimed)
 
 
 def test_a_wrong_password(raw: redis.Redis, servers: Servers) -> None:
     address = urlsplit(servers.redis_url).netloc.rpartition("@")[2]
-    books = Books(Ledger(SharedRedis(f"redis://nobody:wr0ng@{address}/0", 1)), raw, "notify")
+    driver = LedgerDriver(
+        Ledger(SharedRedis(f"redis://nobody:wr0ng@{address}/0", 1)), raw, "notify"
+    )
     for act in ALL.values():
-        refusal(books, act)
-    books.ledger.close()
+        refusal(driver, act)
+    driver.ledger.close()
 
 
 def test_a_missing_password(raw: redis.Redis, restartable: PrivateServers) -> None:
     raw.ping()
     with setting(raw, "requirepass", "s3cret"):
-        books = Books(Ledger(SharedRedis(url_without_password(raw), 1)), raw, "notify")
-        assert refusal(books, WRITES["claim"]) == "Redis: AuthenticationError"
-        books.ledger.close()
+        driver = LedgerDriver(Ledger(SharedRedis(url_without_password(raw), 1)), raw, "notify")
+        assert refusal(driver, WRITES["claim"]) == "Redis: AuthenticationError"
+        driver.ledger.close()
 
 
 @pytest.mark.parametrize(
@@ -151,30 +155,32 @@ def test_settings_that_would_lose_the_ledger(
     name: str,
     value: str,
     problem: str,
-    books: Books,
+    driver: LedgerDriver,
     raw: redis.Redis,
     restartable: PrivateServers,
 ) -> None:
-    assert books.ledger.check() == []
+    assert driver.ledger.check() == []
     with setting(raw, name, value):
-        (found,) = books.ledger.check()
+        (found,) = driver.ledger.check()
     # Redis cannot be stopped while it writes its first file.
     eventually(lambda: not raw.info("persistence")["aof_rewrite_in_progress"], "a whole file")
     assert problem in found
-    assert books.ledger.check() == []
+    assert driver.ledger.check() == []
 
 
 def test_a_server_that_forgot_the_scripts_is_told_them_again(
-    books: Books, raw: redis.Redis, restartable: PrivateServers
+    driver: LedgerDriver, raw: redis.Redis, restartable: PrivateServers
 ) -> None:
-    books.claim()
+    driver.claim()
     raw.script_flush()
-    assert books.settle(CLAIM, "sent")
+    assert driver.record(CLAIM, "sent")
 
 
-def test_a_restart_of_redis_keeps_the_records(books: Books, restartable: PrivateServers) -> None:
-    books.arrange("dead!", 1, 2)
-    before = books.dump()
+def test_a_restart_of_redis_keeps_the_records(
+    driver: LedgerDriver, restartable: PrivateServers
+) -> None:
+    driver.arrange("dead!", 1, 2)
+    before = driver.dump()
     restartable.restart_redis()
-    books.raw.close()
-    assert books.dump() == before
+    driver.raw.close()
+    assert driver.dump() == before

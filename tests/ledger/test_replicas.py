@@ -14,9 +14,9 @@ import redis
 
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger, SharedRedis
-from notify.ledger.replication import Replication
+from notify.ledger.connection import Replication
 from notify.testing.local.ports import choose
-from tests.ledger.books import ID, Books
+from tests.ledger.driver import ID, LedgerDriver
 from tests.ledger.relay import Relay
 from tests.waiting import eventually
 
@@ -98,10 +98,10 @@ def replica_of(primary: Server, start: Start) -> Server:
 
 
 @contextmanager
-def books(primary: Server, replicas: int | None) -> Iterator[Books]:
+def driver(primary: Server, replicas: int | None) -> Iterator[LedgerDriver]:
     ledger = Ledger(SharedRedis(primary.url, 1.0), replicas=replicas)
     ledger.mark()
-    yield Books(ledger=ledger, raw=primary.client, prefix="notify")
+    yield LedgerDriver(ledger=ledger, raw=primary.client, prefix="notify")
     ledger.close()
 
 
@@ -110,7 +110,7 @@ def test_a_claim_is_on_the_replica_when_it_is_granted(
     replicas: int | None, primary: Server, start: Start
 ) -> None:
     replica = replica_of(primary, start)
-    with books(primary, replicas) as ours:
+    with driver(primary, replicas) as ours:
         for number in range(50):
             ours.notification = ours.notification.evolve(id=f"n{number}")
             assert isinstance(ours.claim(), Claimed)
@@ -123,7 +123,7 @@ def test_a_claim_that_no_replica_has_is_given_back(
 ) -> None:
     """Nothing is sent under it, and it is no attempt."""
     replica = replica_of(primary, start)
-    with books(primary, replicas) as ours:
+    with driver(primary, replicas) as ours:
         with replica.frozen(), pytest.raises(LedgerUnavailable, match="1 more replicas"):
             ours.claim()
 
@@ -140,7 +140,7 @@ def test_a_claim_that_no_replica_has_is_given_back(
 
 
 def test_a_number_of_replicas_is_insisted_on(primary: Server) -> None:
-    with books(primary, 2) as ours:
+    with driver(primary, 2) as ours:
         assert "Redis: 0 replicas are connected, redis.replicas asks for 2" in ours.ledger.check()
         with pytest.raises(LedgerUnavailable, match="2 more replicas"):
             ours.claim()
@@ -149,7 +149,7 @@ def test_a_number_of_replicas_is_insisted_on(primary: Server) -> None:
 def test_while_no_claim_would_count_the_ledger_is_not_usable(primary: Server, start: Start) -> None:
     """A worker that began again after each such claim would hand its messages back for ever."""
     replica = replica_of(primary, start)
-    with books(primary, 1) as ours:
+    with driver(primary, 1) as ours:
         ours.ledger.probe()
         with replica.frozen(), pytest.raises(LedgerUnavailable, match="1 more replicas"):
             ours.ledger.probe()
@@ -159,7 +159,8 @@ def test_without_a_number_one_is_waited_for_while_there_is_any(
     primary: Server, start: Start
 ) -> None:
     now = 100.0
-    replication = Replication(primary.client, None, clock=lambda: now)
+    shared = SharedRedis(primary.url)
+    replication = Replication(shared, None, clock=lambda: now)
     assert replication.awaited() == 0
     replica = replica_of(primary, start)
     assert replication.awaited() == 0
@@ -169,18 +170,19 @@ def test_without_a_number_one_is_waited_for_while_there_is_any(
     eventually(lambda: primary.replicas() == 0, "no replica")
     now += 6
     assert replication.awaited() == 0
+    shared.close()
 
 
 def test_a_server_that_forgot_the_script_is_told_it_again(primary: Server, start: Start) -> None:
     replica_of(primary, start)
-    with books(primary, 1) as ours:
+    with driver(primary, 1) as ours:
         primary.client.script_flush()
         assert isinstance(ours.claim(), Claimed)
 
 
 def test_what_redis_refuses_is_an_error(primary: Server, start: Start) -> None:
     replica_of(primary, start)
-    with books(primary, 1) as ours:
+    with driver(primary, 1) as ours:
         primary.client.config_set("maxmemory", "1")
         with pytest.raises(LedgerUnavailable):
             ours.claim()
@@ -192,7 +194,7 @@ def test_claim_and_wait_are_one_round_trip(primary: Server, start: Start) -> Non
         Relay(primary.url) as relay,
         closing(Ledger(SharedRedis(relay.url, 5), replicas=1)) as ledger,
     ):
-        ours = Books(ledger=ledger, raw=primary.client, prefix="notify")
+        ours = LedgerDriver(ledger=ledger, raw=primary.client, prefix="notify")
         ours.claim()
         before = relay.trips
         assert isinstance(ours.claim(), Claimed)

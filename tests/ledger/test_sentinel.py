@@ -10,13 +10,13 @@ import pytest
 from notify.config import RedisSettings, Settings
 from notify.core.message import Envelope
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, Ledger, SharedRedis
-from notify.ledger.suppressions import Suppressions
+from notify.ledger import Claimed, ClaimTerms, Ledger, SharedRedis
+from notify.ledger.suppressions import SuppressionList
 from notify.limits import Limits
 from notify.operations.doctor import redis_server
 from notify.schedules.store import Schedules
 from tests.deployment import sms
-from tests.ledger.books import RETENTION, Books
+from tests.ledger.driver import RETENTION, LedgerDriver
 from tests.ledger.sentinels import Watched
 from tests.ledger.test_connection import check_interrupted, run
 from tests.ledger.test_trusted import by_the_beat
@@ -55,7 +55,7 @@ def test_whatever_opens_redis_asks_the_sentinels(watched: Watched) -> None:
     with Schedules(settings) as schedules:
         assert schedules.counts()["stored"] == 0
     by_the_beat(watched.url)
-    with closing(Suppressions(SharedRedis(watched.url, 5.0))) as suppressions:
+    with closing(SuppressionList(SharedRedis(watched.url, 5.0))) as suppressions:
         assert suppressions.get("sms", "+491701234567") is None
     with closing(Limits(SharedRedis(watched.url, 5.0))) as limits:
         assert limits.held_receivers(["https://hooks.example/a"]) == [0]
@@ -66,21 +66,21 @@ def test_what_a_failover_lost_is_told_as_other_lost_keys_are(watched: Watched) -
     master = watched.master()
     with closing(Ledger(SharedRedis(watched.url, 5.0), replicas=0)) as ledger:
         ledger.mark()
-        books = Books(ledger=ledger, raw=watched.client(master), prefix="notify")
+        driver = LedgerDriver(ledger=ledger, raw=watched.client(master), prefix="notify")
         sent = Envelope(notification=sms(id="sent"), first_queued=datetime.now(UTC))
         with ExitStack() as frozen:
             for port in watched.servers:
                 if port != master:
                     frozen.enter_context(watched.frozen(port))
             # Otherwise they would find it in their sockets.
-            books.raw.execute_command("CLIENT KILL TYPE replica")
+            driver.raw.execute_command("CLIENT KILL TYPE replica")
             claimed(ledger, sent)
             watched.kill(master)
         watched.until_another(master)
 
         def claim_another() -> bool:
             try:
-                return isinstance(books.claim(), Claimed)
+                return isinstance(driver.claim(), Claimed)
             except LedgerUnavailable:
                 return False
 
@@ -91,6 +91,6 @@ def test_what_a_failover_lost_is_told_as_other_lost_keys_are(watched: Watched) -
 
 
 def claimed(ledger: Ledger, envelope: Envelope) -> Claimed:
-    claim = ledger.claim(envelope, "me", lease=30, resend_unknown=False, retention=RETENTION)
+    claim = ledger.claim(envelope, "me", ClaimTerms(lease=30, retention=RETENTION))
     assert isinstance(claim, Claimed)
     return claim

@@ -1,6 +1,7 @@
 """Any sequence of steps on one id: never two senders, and nothing that is decided is undone."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 from uuid import uuid4
 
@@ -12,7 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 
 from notify.ledger import Claimed, Duplicate, Ledger, Record, SharedRedis, Stale, Unpublished
 from notify.testing.local import Servers
-from tests.ledger.books import ID, STEPS, Books
+from tests.ledger.driver import ID, STEPS, LedgerDriver
 
 pytestmark = pytest.mark.redis
 
@@ -21,24 +22,20 @@ attempts = st.integers(1, 4)
 
 
 @pytest.fixture
-def shared(servers: Servers, raw: redis.Redis) -> Iterator[Books]:
-    ledger = Ledger(SharedRedis(servers.redis_url, 5), prefix="none")
-    yield Books(ledger, raw, "none")
-    ledger.close()
+def shared(servers: Servers) -> Iterator[SharedRedis]:
+    with closing(SharedRedis(servers.redis_url, 5)) as opened:
+        yield opened
 
 
 class Steps(RuleBasedStateMachine):
     """Everybody who may touch a record does so in any order, late and more than once."""
 
-    books: Books
-
-    def __init__(self) -> None:
+    def __init__(self, shared: SharedRedis, raw: redis.Redis) -> None:
         super().__init__()
         # A prefix for each run, over one connection.
-        self.books.prefix = self.books.ledger._prefix = f"s{uuid4().hex}"
-        self.books.ledger._marker = f"{self.books.prefix}:marker"
-        self.books.ledger._seen = 0
-        self.books.ledger.mark()
+        prefix = f"s{uuid4().hex}"
+        self.driver = LedgerDriver(Ledger(shared, prefix=prefix), raw, prefix)
+        self.driver.ledger.mark()
         self.claims: list[Claimed] = []
         self.delivered: Claimed | None = None
         self.before: Record | None = None
@@ -47,16 +44,16 @@ class Steps(RuleBasedStateMachine):
     def holder(self) -> str | None:
         """Who may be sending now."""
         record: dict[str, Any] = {}
-        if self.books.raw.type(self.books.key) == "hash":
-            record = self.books.dump()
+        if self.driver.raw.type(self.driver.key) == "hash":
+            record = self.driver.dump()
         live = record.get("s") == "sending" and int(record["l"]) > 1000
         return record["o"] if live else None
 
     @rule(generation=generations, attempt=attempts, resend=st.booleans())
     def claim(self, generation: int, attempt: int, resend: bool) -> None:
-        holder, known = self.holder(), self.books.ledger.record(ID)
+        holder, known = self.holder(), self.driver.ledger.record(ID)
         self.owners += 1
-        answer = self.books.claim(generation, attempt, f"o{self.owners}", resend=resend)
+        answer = self.driver.claim(generation, attempt, f"o{self.owners}", resend=resend)
         if isinstance(answer, Claimed):
             assert holder is None
             assert self.delivered is None
@@ -74,12 +71,12 @@ class Steps(RuleBasedStateMachine):
                 assert answer.step == known.step
 
     @rule(data=st.data(), state=st.sampled_from(["sent", *STEPS]))
-    def settle(self, data: st.DataObject, state: str) -> None:
+    def record(self, data: st.DataObject, state: str) -> None:
         if not self.claims:
             return
         claim = data.draw(st.sampled_from(self.claims))
-        known = self.books.ledger.record(ID)
-        done = self.books.settle(claim, state)
+        known = self.driver.ledger.record(ID)
+        done = self.driver.record(claim, state)
         assert known
         same = (known.generation, known.attempt) == (claim.generation, claim.attempt)
         if done:
@@ -90,12 +87,12 @@ class Steps(RuleBasedStateMachine):
             self.delivered = claim
 
     @rule(data=st.data(), provider=st.sampled_from(["second", "third"]))
-    def offer(self, data: st.DataObject, provider: str) -> None:
+    def fail_over(self, data: st.DataObject, provider: str) -> None:
         if not self.claims:
             return
         claim = data.draw(st.sampled_from(self.claims))
-        known = self.books.ledger.record(ID)
-        done = self.books.offer(claim, provider)
+        known = self.driver.ledger.record(ID)
+        done = self.driver.fail_over(claim, provider)
         if done:
             assert known
             assert known.state == "sending"
@@ -105,20 +102,20 @@ class Steps(RuleBasedStateMachine):
     def release(self, data: st.DataObject) -> None:
         if self.claims:
             # Its owner will not send any more.
-            self.books.ledger.release(ID, self.claims.pop(-1))
+            self.driver.ledger.release(ID, self.claims.pop(-1))
 
     @rule(generation=generations, attempt=attempts)
     def clear(self, generation: int, attempt: int) -> None:
-        known = self.books.ledger.record(ID)
-        self.books.ledger.mark_published(ID, generation, attempt)
-        now = self.books.ledger.record(ID)
+        known = self.driver.ledger.record(ID)
+        self.driver.ledger.mark_published(ID, generation, attempt)
+        now = self.driver.ledger.record(ID)
         if known and now and known.unpublished and not now.unpublished:
             assert (generation, attempt) == (known.generation, known.attempt)
 
     @rule(generation=generations)
     def replay(self, generation: int) -> None:
-        holder, known = self.holder(), self.books.ledger.record(ID)
-        answer = self.books.replay(generation)
+        holder, known = self.holder(), self.driver.ledger.record(ID)
+        answer = self.driver.replay(generation)
         if answer == "ok":
             assert holder is None
             assert self.delivered is None
@@ -128,11 +125,11 @@ class Steps(RuleBasedStateMachine):
     @rule()
     def expire(self) -> None:
         if self.holder():
-            self.books.expire()
+            self.driver.expire()
 
     @invariant()
     def nothing_is_undone(self) -> None:
-        before, now = self.before, self.books.ledger.record(ID)
+        before, now = self.before, self.driver.ledger.record(ID)
         self.before = now
         if before is None:
             return
@@ -143,15 +140,12 @@ class Steps(RuleBasedStateMachine):
         if before.generation == now.generation:
             assert now.attempt >= before.attempt
             assert now.state == "sent" or len(now.attempts) >= len(before.attempts)
-        assert self.books.raw.pttl(self.books.key) > 0
+        assert self.driver.raw.pttl(self.driver.key) > 0
 
 
-def test_any_sequence_of_steps(shared: Books) -> None:
-    class OnTheseBooks(Steps):
-        books = shared
-
+def test_any_sequence_of_steps(shared: SharedRedis, raw: redis.Redis) -> None:
     run_state_machine_as_test(
-        OnTheseBooks,
+        lambda: Steps(shared, raw),  # type: ignore[arg-type]
         settings=settings(
             max_examples=80,
             stateful_step_count=30,

@@ -33,7 +33,7 @@ from notify.errors import (
     Unconfirmed,
     Unroutable,
 )
-from notify.ledger import Health
+from notify.ledger import LedgerHealth
 from notify.operations.exporter import Sampler
 from notify.schedules.beat import CountedClient
 from notify.telemetry.metrics import (
@@ -263,10 +263,10 @@ def test_the_fingerprint_follows_what_must_be_the_same_everywhere() -> None:
 class Redis:
     """A ledger that says what it is told to."""
 
-    def __init__(self, health: Health) -> None:
-        self.health_now: Health | None = health
+    def __init__(self, health: LedgerHealth) -> None:
+        self.health_now: LedgerHealth | None = health
 
-    def health(self) -> Health:
+    def health(self) -> LedgerHealth:
         if self.health_now is None:
             raise LedgerUnavailable("Redis: gone")
         return self.health_now
@@ -278,9 +278,9 @@ class Redis:
         return NOW
 
 
-def health(**values: Any) -> Health:
+def health(**values: Any) -> LedgerHealth:
     usual = {"intact_since": NOW, "at_risk": 0, "used_bytes": 70, "limit_bytes": 100}
-    return Health(**{**usual, **values})
+    return LedgerHealth(**{**usual, **values})
 
 
 class Broker:

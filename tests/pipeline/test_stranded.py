@@ -7,7 +7,7 @@ import pytest
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.ledger import AttemptRecord, Claimed, NextStep
+from notify.ledger import AttemptRecord, Claimed, ClaimTerms, NextStep
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
 
@@ -20,7 +20,7 @@ def envelope() -> Envelope:
 
 def claim(deployment: Deployment, one: Envelope, lease: float) -> Claimed:
     claimed = deployment.ledger.claim(
-        one, "gone", lease=lease, resend_unknown=False, retention=1000, provider="texts"
+        one, "gone", ClaimTerms(lease=lease, retention=1000), provider="texts"
     )
     assert isinstance(claimed, Claimed)
     return claimed
@@ -45,7 +45,6 @@ def test_a_retry_whose_queue_was_gone_is_replayed(deployment: Deployment) -> Non
     deployment.ledger.record_next_step(
         one.notification.id,
         claimed,
-        state="waiting",
         attempt=failed,
         step=NextStep(do="delay", seconds=1),
         retention=1000,

@@ -12,7 +12,7 @@ from notify.archive import Store
 from notify.config import Settings
 from notify.core.message import Envelope
 from notify.delivery import provision
-from notify.ledger import Claimed, Ledger
+from notify.ledger import Claimed, ClaimTerms, Ledger
 from notify.operations.privacy import PersonalData
 from notify.testing.local import Servers
 from tests.archive.letters import sms
@@ -68,6 +68,6 @@ def ledger(settings: Settings) -> Iterator[Ledger]:
 
 def claim(ledger: Ledger, id: str) -> tuple[Envelope, Claimed]:
     envelope = Envelope(notification=sms(id), first_queued=datetime.now(UTC))
-    found = ledger.claim(envelope, "w", lease=30, resend_unknown=False, retention=600)
+    found = ledger.claim(envelope, "w", ClaimTerms(lease=30, retention=600))
     assert isinstance(found, Claimed)
     return envelope, found

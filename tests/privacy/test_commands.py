@@ -9,7 +9,7 @@ import pytest
 from notify.archive import Filter
 from notify.core.outcomes import Reason, Receipt
 from notify.delivery.provision import suppressions
-from notify.ledger import AttemptRecord, NextStep
+from notify.ledger import AttemptRecord, ClaimTerms, NextStep
 from tests.archive.letters import ATTEMPT, dead, raw
 from tests.cli.conftest import Ran, offline, shell
 from tests.deployment import Deployment
@@ -53,7 +53,7 @@ def test_records_of_the_ledger_lose_what_was_said(deployment: Deployment) -> Non
         answer=f"{PHONE} is not allocated",
     )
     step = NextStep(do="dead", reason="refused")
-    ledger.record_next_step("a", dying, state="dead", attempt=record, step=step, retention=600)
+    ledger.record_next_step("a", dying, attempt=record, step=step, retention=600)
     envelope, sent = claim(ledger, "b")
     receipt = Receipt(provider="texts", provider_id="SM1")
     ledger.record_sent(
@@ -67,7 +67,7 @@ def test_records_of_the_ledger_lose_what_was_said(deployment: Deployment) -> Non
     assert (dead_now.state, dead_now.attempts) == ("dead", ())
     assert sent_now is not None
     assert (sent_now.state, sent_now.provider_id) == ("sent", "")
-    again = ledger.claim(envelope, "v", lease=30, resend_unknown=False, retention=600)
+    again = ledger.claim(envelope, "v", ClaimTerms(lease=30, retention=600))
     assert type(again).__name__ == "Duplicate", "it is still known to be delivered"
 
 

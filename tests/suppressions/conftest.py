@@ -1,13 +1,14 @@
 """Suppressions with keys of their own."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from uuid import uuid4
 
 import pytest
 import redis
 
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import Suppressions
+from notify.ledger.suppressions import SuppressionList
 from notify.testing.local import Servers
 from tests.suppressions.values import Clock
 
@@ -30,8 +31,12 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def suppressions(servers: Servers, prefix: str, clock: Clock) -> Iterator[Suppressions]:
+def shared(servers: Servers) -> Iterator[SharedRedis]:
+    with closing(SharedRedis(servers.redis_url)) as opened:
+        yield opened
+
+
+@pytest.fixture
+def suppressions(shared: SharedRedis, prefix: str, clock: Clock) -> SuppressionList:
     """By a clock that stands still."""
-    made = Suppressions(SharedRedis(servers.redis_url), prefix=prefix, clock=clock)
-    yield made
-    made.close()
+    return SuppressionList(shared, prefix=prefix, clock=clock)

@@ -5,7 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from notify.errors import InvalidInput
-from notify.ledger.suppressions.recipients import canonical, check, digest
+from notify.ledger import SharedRedis
+from notify.ledger.suppressions import SuppressionList
+from notify.recipients import canonical, digest
 from tests.suppressions.values import HOOK, MAIL, PHONE
 
 SAME = [
@@ -66,5 +68,6 @@ def test_every_text_has_one_spelling(channel: str, recipient: str) -> None:
     ],
 )
 def test_what_is_no_recipient(channel: str, recipient: str, says: str) -> None:
+    offline = SuppressionList(SharedRedis("redis://127.0.0.1:1/0"))
     with pytest.raises(InvalidInput, match=says):
-        check(channel, recipient)
+        offline.add(channel, recipient, reason="requested", source="operator")

@@ -7,20 +7,20 @@ import redis
 
 from notify.errors import InvalidInput, LedgerUnavailable
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import Suppression, Suppressions
-from notify.ledger.suppressions.recipients import digest
+from notify.ledger.suppressions import Suppression, SuppressionList
+from notify.recipients import digest
 from notify.testing.local import Servers
-from tests.suppressions.values import DAY, HOOK, MAIL, PHONE, Clock
+from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 
 pytestmark = pytest.mark.redis
 
 
-def add(suppressions: Suppressions, recipient: str = PHONE, channel: str = "sms") -> None:
+def add(suppressions: SuppressionList, recipient: str = PHONE, channel: str = "sms") -> None:
     suppressions.add(channel, recipient, reason="recipient_refused", source="texts")
 
 
 def test_a_suppression_lasts_until_it_is_removed(
-    suppressions: Suppressions, clock: Clock, raw: redis.Redis, prefix: str
+    suppressions: SuppressionList, clock: Clock, raw: redis.Redis, prefix: str
 ) -> None:
     assert suppressions.get("sms", PHONE) is None
     added = suppressions.add(
@@ -46,7 +46,7 @@ def test_a_suppression_lasts_until_it_is_removed(
     assert list(raw.scan_iter(f"{prefix}:*")) == []
 
 
-def test_the_first_reason_stays(suppressions: Suppressions, clock: Clock) -> None:
+def test_the_first_reason_stays(suppressions: SuppressionList, clock: Clock) -> None:
     add(suppressions)
     first = suppressions.get("sms", PHONE)
     clock.pass_(DAY)
@@ -54,7 +54,7 @@ def test_the_first_reason_stays(suppressions: Suppressions, clock: Clock) -> Non
     assert suppressions.get("sms", PHONE) == first
 
 
-def test_another_spelling_is_the_same_recipient(suppressions: Suppressions) -> None:
+def test_another_spelling_is_the_same_recipient(suppressions: SuppressionList) -> None:
     add(suppressions, "Ada@EXAMPLE.com", "email")
     found = suppressions.get("email", MAIL)
     assert found is not None
@@ -62,29 +62,26 @@ def test_another_spelling_is_the_same_recipient(suppressions: Suppressions) -> N
     assert suppressions.remove("email", "ADA@example.com")
 
 
-def test_lists_are_newest_first_and_by_channel(suppressions: Suppressions, clock: Clock) -> None:
+def test_lists_are_newest_first_and_by_channel(suppressions: SuppressionList, clock: Clock) -> None:
     for n in range(5):
         add(suppressions, f"+49170000000{n}")
         clock.pass_(1)
     add(suppressions, MAIL, "email")
     assert [each.recipient[-1] for each in suppressions.page("sms")] == list("43210")
-    assert [each.recipient[-1] for each in suppressions.page("sms", limit=2, offset=1)] == [
-        "3",
-        "2",
-    ]
+    assert [each.recipient[-1] for each in suppressions.page("sms", limit=2)] == ["4", "3"]
     assert suppressions.page("webhook") == []
     assert [suppressions.count(name) for name in ("sms", "email", "webhook")] == [5, 1, 0]
 
 
-def test_somebody_has_to_be_told_until_that_is_done(suppressions: Suppressions) -> None:
+def test_somebody_has_to_be_told_until_that_is_done(suppressions: SuppressionList) -> None:
     suppressions.add("webhook", HOOK, reason="endpoint_gone", source="hooks", unreported=True)
     for unreported in (True, False):
         found = suppressions.get("webhook", HOOK)
         assert found is not None
         assert found.unreported is unreported
-        suppressions.reported("webhook", HOOK)
+        suppressions.mark_reported("webhook", HOOK)
     suppressions.remove("webhook", HOOK)
-    suppressions.reported("webhook", HOOK)
+    suppressions.mark_reported("webhook", HOOK)
     assert suppressions.get("webhook", HOOK) is None
 
 
@@ -97,13 +94,13 @@ def test_somebody_has_to_be_told_until_that_is_done(suppressions: Suppressions) 
         {"reason": "a", "source": "operator", "by": "x" * 65},
     ],
 )
-def test_words_that_cannot_be_shown(suppressions: Suppressions, words: dict[str, str]) -> None:
+def test_words_that_cannot_be_shown(suppressions: SuppressionList, words: dict[str, str]) -> None:
     with pytest.raises(InvalidInput, match="must be printable, and at most"):
         suppressions.add("sms", PHONE, **words)  # type: ignore[arg-type]
     assert suppressions.get("sms", PHONE) is None
 
 
-def test_of_twenty_that_add_one_does(suppressions: Suppressions) -> None:
+def test_of_twenty_that_add_one_does(suppressions: SuppressionList) -> None:
     barrier, added = threading.Barrier(20), []
 
     def work() -> None:
@@ -119,7 +116,7 @@ def test_of_twenty_that_add_one_does(suppressions: Suppressions) -> None:
 
 
 def test_redis_tells_the_time(servers: Servers, prefix: str, raw: redis.Redis) -> None:
-    suppressions = Suppressions(SharedRedis(servers.redis_url), prefix=prefix)
+    suppressions = SuppressionList(SharedRedis(servers.redis_url), prefix=prefix)
     add(suppressions)
     found = suppressions.get("sms", PHONE)
     assert found is not None
@@ -129,13 +126,13 @@ def test_redis_tells_the_time(servers: Servers, prefix: str, raw: redis.Redis) -
 
 
 def test_without_redis_it_says_so_and_nothing_else() -> None:
-    nowhere = Suppressions(SharedRedis("redis://:hunter2@127.0.0.1:1/0", 0.5))
+    nowhere = SuppressionList(SharedRedis("redis://:hunter2@127.0.0.1:1/0", 0.5))
     calls = [
         lambda: nowhere.get("sms", PHONE),
         lambda: nowhere.remove("sms", PHONE),
         lambda: nowhere.page("sms"),
         lambda: nowhere.failing("webhook"),
-        lambda: nowhere.note("webhook", HOOK, ok=False, give_up_after=DAY),
+        lambda: nowhere.record_failure(hook(), DOWN, "hooks"),
         lambda: add(nowhere),
     ]
     for call in calls:

@@ -3,10 +3,18 @@
 from datetime import UTC, datetime
 from typing import Final
 
+from notify.core.notification import Notification
+from notify.core.outcomes import Reason, TemporaryFailure
+
 PHONE: Final = "+491701234567"
 MAIL: Final = "ada@example.com"
 HOOK: Final = "https://example.com/hook/token-271828"
 DAY: Final = 86400.0
+DOWN: Final = TemporaryFailure(Reason.CONNECTION_FAILED, "no connection")
+
+
+def hook(url: str = HOOK) -> Notification:
+    return Notification(channel="webhook", recipient=url, data={})
 
 
 class Clock:

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from notify.ledger import Health
+from notify.ledger import LedgerHealth
 from notify.operations.queues import ledger_alarms
 
 SINCE = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
@@ -21,7 +21,7 @@ SINCE = datetime(2026, 11, 30, 12, 0, tzinfo=UTC)
     ],
 )
 def test_ledger_alarms(used: int, limit: int, at_risk: int, words: list[str]) -> None:
-    health = Health(intact_since=SINCE, at_risk=at_risk, used_bytes=used, limit_bytes=limit)
+    health = LedgerHealth(intact_since=SINCE, at_risk=at_risk, used_bytes=used, limit_bytes=limit)
     alarms = ledger_alarms(health)
     assert len(alarms) == len(words)
     for alarm, word in zip(alarms, words, strict=True):

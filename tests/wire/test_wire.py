@@ -19,7 +19,7 @@ from notify.core import deadletter
 from notify.core.message import Envelope, Message, decode, encode
 from notify.core.notification import Notification
 from notify.errors import MessageError
-from notify.ledger.values import NextStep
+from notify.ledger import NextStep
 from tests.unit.values import CREATED
 
 V1 = Path(__file__).parent / "v1"

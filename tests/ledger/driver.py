@@ -9,7 +9,7 @@ import redis
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, Receipt
-from notify.ledger import AttemptRecord, Claim, Claimed, Ledger, NextStep, Replaying
+from notify.ledger import AttemptRecord, Claim, Claimed, ClaimTerms, Ledger, NewGeneration, NextStep
 from tests.deployment import sms
 
 ID = "order-7"
@@ -17,11 +17,12 @@ RETENTION = 1000.0
 FIRST_DELAY = 5
 DELAY = NextStep(do="delay", seconds=5)
 DEAD = NextStep(do="dead", reason=Reason.REFUSED, detail="HTTP 400")
-STEPS = {"waiting": DELAY, "dead": DEAD, "unknown": DEAD}
+UNKNOWN = NextStep(do="dead", reason=Reason.UNKNOWN_OUTCOME, detail="last: connection_lost")
+STEPS = {"waiting": DELAY, "dead": DEAD, "unknown": UNKNOWN}
 
 
 @dataclass
-class Books:
+class LedgerDriver:
     """A ledger of its own, and the same keys seen without it."""
 
     ledger: Ledger
@@ -56,12 +57,11 @@ class Books:
         return self.ledger.claim(
             self.envelope(generation, attempt, **changes),
             owner,
-            lease=lease,
-            resend_unknown=resend,
-            retention=RETENTION,
+            ClaimTerms(
+                lease=lease, retention=RETENTION, resend_unknown=resend, first_delay=FIRST_DELAY
+            ),
             redelivered=redelivered,
             provider="first",
-            first_delay=FIRST_DELAY,
         )
 
     def claimed(self, generation: int = 1, attempt: int = 1, owner: str = "me") -> Claimed:
@@ -69,7 +69,7 @@ class Books:
         assert isinstance(claim, Claimed)
         return claim
 
-    def settle(self, claim: Claimed, state: str) -> bool:
+    def record(self, claim: Claimed, state: str) -> bool:
         if state == "sent":
             receipt = Receipt(provider="texts", provider_id="abc-1")
             return self.ledger.record_sent(
@@ -78,25 +78,23 @@ class Books:
         return self.ledger.record_next_step(
             ID,
             claim,
-            state=state,
             attempt=attempt_record(claim),
             step=STEPS[state],
             retention=RETENTION,
         )
 
-    def offer(self, claim: Claimed, provider: str) -> bool:
-        return self.ledger.offer(
+    def fail_over(self, claim: Claimed, provider: str) -> bool:
+        return self.ledger.fail_over(
             ID,
             claim,
             failed=attempt_record(claim),
             provider=provider,
-            lease=30.0,
-            retention=RETENTION,
+            terms=ClaimTerms(lease=30.0, retention=RETENTION),
         )
 
     def replay(self, generation: int, *, archived: int = 0, **changes: Any) -> str:
         """``changes`` are to the content of what is archived."""
-        replaying = Replaying(
+        replaying = NewGeneration(
             envelope=self.envelope(generation, **changes),
             retention=RETENTION,
             archived=archived,
@@ -112,7 +110,7 @@ class Books:
         if state == "expired":
             self.expire()
         elif state != "sending":
-            self.settle(claim, state.rstrip("!"))
+            self.record(claim, state.rstrip("!"))
             if not state.endswith("!"):
                 self.ledger.mark_published(ID, generation, attempt)
 

@@ -1,0 +1,199 @@
+"""What the ledger stores, as values, and how they are read from the replies of its scripts."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, fields
+from datetime import UTC, datetime
+from typing import Any, Literal, Self
+
+from notify.core.outcomes import Reason
+from notify.ledger.scripts import MarkerField, RecordField
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NextStep:
+    """What follows an attempt: a wait in a delay queue, or the archive."""
+
+    do: Literal["delay", "dead"]
+    seconds: int = 0
+    reason: str = ""
+    detail: str = ""
+    provider: str = ""
+    """After an unknown outcome, the provider that had it: no other could recognise the repeat."""
+    rate_limited: int = 0
+    refusals: int = 0
+    """The next message's counts of rate limits, see ``Envelope``."""
+
+    @property
+    def state(self) -> str:
+        """The state of a record that has this next step."""
+        if self.reason == Reason.UNKNOWN_OUTCOME:
+            return "unknown"
+        return "waiting" if self.do == "delay" else "dead"
+
+    def to_json(self) -> str:
+        return json.dumps({k: v for k, v in asdict(self).items() if v}, ensure_ascii=False)
+
+    @classmethod
+    def from_json(cls, text: str) -> Self:
+        """Ignores fields that only another version of Notify knows."""
+        known = {item.name for item in fields(cls)}
+        return cls(**{k: v for k, v in json.loads(text).items() if k in known})
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AttemptRecord:
+    """A failed attempt in the history of a notification; ``ms`` is how long it took."""
+
+    generation: int
+    attempt: int
+    at: str
+    provider: str
+    outcome: str
+    reason: str = ""
+    detail: str = ""
+    code: str = ""
+    ms: int = 0
+    answer: str = ""
+    """The start of what the provider said, escaped and redacted."""
+
+    def to_json(self) -> str:
+        values = {k: v for k, v in asdict(self).items() if k != "answer" or v}
+        return json.dumps(values, ensure_ascii=False)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Record:
+    """Everything the ledger knows of one notification."""
+
+    id: str
+    state: str
+    generation: int
+    attempt: int
+    digest: str
+    changed_at: datetime
+    created_at: datetime | None = None
+    first_queued: str = ""
+    queue: str = ""
+    unpublished: bool = False
+    lease_until: datetime | None = None
+    step: NextStep | None = None
+    provider: str = ""
+    provider_id: str = ""
+    attempts: tuple[dict[str, Any], ...] = ()
+
+
+def read_record(id: str, reply: Sequence[str]) -> Record | None:
+    """Reads the reply of the script ``READ``."""
+    form, *values = reply
+    if form == "none":
+        return None
+    if form == "string":
+        _, generation, attempt, digest, ms, provider, provider_id = values[0].split("|")[:7]
+        return Record(
+            id=id,
+            state="sent",
+            generation=int(generation),
+            attempt=int(attempt),
+            digest=digest,
+            changed_at=_instant(ms),
+            provider=provider,
+            provider_id=provider_id,
+        )
+
+    stored = dict(zip(values[::2], values[1::2], strict=True))
+    length = int(stored.get(RecordField.HISTORY_LENGTH, 0))
+    history = [json.loads(stored[f"{RecordField.HISTORY}{n + 1}"]) for n in range(length)]
+    for entry in history:
+        if "at_ms" in entry:  # written by a script, which cannot format a time
+            entry["at"] = _instant(entry.pop("at_ms")).isoformat()
+    lease_until, step = stored.get(RecordField.LEASE_UNTIL), stored.get(RecordField.NEXT_STEP)
+    return Record(
+        id=id,
+        state=stored[RecordField.STATE],
+        generation=int(stored[RecordField.GENERATION]),
+        attempt=int(stored[RecordField.ATTEMPT]),
+        digest=stored[RecordField.DIGEST],
+        changed_at=_instant(stored[RecordField.CHANGED_AT]),
+        created_at=_instant(stored[RecordField.CREATED_AT]),
+        first_queued=stored.get(RecordField.FIRST_QUEUED, ""),
+        queue=stored.get(RecordField.QUEUE, ""),
+        unpublished=RecordField.UNPUBLISHED in stored,
+        lease_until=None if lease_until is None else _instant(lease_until),
+        step=None if step is None else NextStep.from_json(step),
+        provider=stored.get(RecordField.PROVIDER, ""),
+        attempts=tuple(history),
+    )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordSummary:
+    """The part of a record that decides whether a notification may be replayed.
+
+    ``lease_until`` is in milliseconds of the Redis server's clock. ``digests`` are that of the
+    present content, then those from before replays edited it.
+    """
+
+    state: str
+    generation: int
+    attempt: int = 0
+    lease_until: int = 0
+    digests: tuple[str, ...] = ()
+
+
+def read_summary(reply: Sequence[Any]) -> RecordSummary:
+    """Reads what the script ``SUMMARIES`` replies for a record that exists."""
+    if reply[0] == "sent":
+        parts = reply[1].split("|")
+        generation, attempt, digest = parts[1:4]
+        state, lease_until, earlier = "sent", 0, parts[7] if len(parts) > 7 else ""
+    else:
+        state, generation, attempt, digest, lease_until, earlier = reply
+    return RecordSummary(
+        state=state,
+        generation=int(generation),
+        attempt=int(attempt),
+        lease_until=int(lease_until or 0),
+        digests=(digest, *filter(None, (earlier or "").split(","))),
+    )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LedgerHealth:
+    """Whether the ledger has lost keys, and how full its server is.
+
+    At most ``at_risk`` deliveries since ``intact_since`` repeated one whose record was lost.
+    ``keys`` counts the whole database, ``evicted`` the keys that the server has dropped since it
+    started.
+    """
+
+    intact_since: datetime | None
+    at_risk: int
+    used_bytes: int
+    limit_bytes: int
+    keys: int = 0
+    evicted: int = 0
+    replicas: int = 0
+
+    @property
+    def fill(self) -> float:
+        """Share of the memory limit in use; 0 without a limit."""
+        return self.used_bytes / self.limit_bytes if self.limit_bytes else 0.0
+
+
+def read_health(marker: dict[str, str], info: Mapping[str, Any], keys: int) -> LedgerHealth:
+    """Combines the marker, the server's INFO and the number of keys."""
+    intact_since = marker.get(MarkerField.INTACT_SINCE)
+    return LedgerHealth(
+        intact_since=_instant(intact_since) if intact_since else None,
+        at_risk=int(marker.get(MarkerField.AT_RISK, 0)),
+        used_bytes=int(info["used_memory"]),
+        limit_bytes=int(info["maxmemory"]),
+        keys=keys,
+        evicted=int(info["evicted_keys"]),
+        replicas=int(info["connected_slaves"]),
+    )
+
+
+def _instant(ms: str | float) -> datetime:
+    return datetime.fromtimestamp(float(ms) / 1000, UTC)

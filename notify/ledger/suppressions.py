@@ -1,0 +1,390 @@
+"""The suppression list: recipients that get nothing through a channel until they are removed.
+
+A worker checks the list before each send, and adds to it from the outcome. A recipient who opted
+out, an address that does not exist and an endpoint that is gone are suppressed at once; an endpoint
+that only fails, after some days. Notifications for them are archived.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any, Final, cast
+
+from notify.config import EndpointSettings
+from notify.core.notification import Notification
+from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
+from notify.core.recipients import RECIPIENT_CHECKS
+from notify.errors import InvalidInput
+from notify.ledger.connection import Command, Script, SharedRedis, translated
+from notify.recipients import digest
+from notify.telemetry.logs import mask
+
+# The reason for an endpoint that was given up after nothing but failures.
+ENDPOINT_FAILING: Final = "endpoint_failing"
+_WEBHOOK: Final = "webhook"
+# These failures are not the endpoint's fault, and do not count against it.
+_OUR_FAULTS: Final = frozenset(
+    {
+        Reason.INTERNAL_ERROR,
+        Reason.INVALID,
+        Reason.ADDRESS_FORBIDDEN,
+        Reason.WORKER_DIED,
+        Reason.LEDGER_LOST,
+    }
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Suppression:
+    """A recipient that gets nothing through a channel.
+
+    ``source`` is a provider's name, "operator" or "notify"; ``by`` is a comment for people.
+    ``digest`` stands for the recipient where that must not be shown. ``unreported`` is set until
+    the report about it has been published.
+    """
+
+    channel: str
+    recipient: str
+    digest: str
+    reason: str
+    source: str
+    by: str
+    since: datetime
+    unreported: bool = False
+
+    @property
+    def failure(self) -> PermanentFailure:
+        """The outcome of a notification for this recipient. It quotes no recipient or comment."""
+        reason = Reason.ENDPOINT_DISABLED if self.channel == _WEBHOOK else Reason.SUPPRESSED
+        return PermanentFailure(
+            reason, f"since {self.since:%Y-%m-%d}: {self.reason} ({self.source})"
+        )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FailureStreak:
+    """A recipient with nothing but failures since its last success."""
+
+    channel: str
+    recipient: str
+    digest: str
+    failures: int
+    since: datetime
+    last: datetime
+
+
+class SuppressionList:
+    """The suppressions of all channels. Thread-safe. Methods raise ``LedgerUnavailable``.
+
+    Every change is one atomic step. A recipient is found under any of its spellings. ``clock``
+    (epoch seconds) replaces the Redis server's clock, so that tests can let days pass.
+    """
+
+    def __init__(
+        self,
+        redis: SharedRedis,
+        endpoints: EndpointSettings | None = None,
+        *,
+        prefix: str = "notify",
+        clock: Callable[[], float] | None = None,
+    ) -> None:
+        self._redis = redis
+        self._endpoints = endpoints or EndpointSettings()
+        self._suppressions = f"{prefix}:b"
+        self._streaks = f"{prefix}:f"
+        self._clock = clock
+
+    # Before a send.
+
+    def get(self, channel: str, recipient: str) -> Suppression | None:
+        return self.get_many([(channel, recipient)])[0]
+
+    def get_many(self, recipients: Sequence[tuple[str, str]]) -> list[Suppression | None]:
+        """Looks up pairs of channel and recipient, in one round trip."""
+        commands = [self.get_command(*pair) for pair in recipients]
+        self._redis.execute(*commands)
+        return [command.reply for command in commands]
+
+    def get_command(self, channel: str, recipient: str) -> Command[Suppression | None]:
+        """Like ``get``, as a command that shares the round trip of a claim."""
+        name = digest(channel, recipient)
+        key, parse = f"{self._suppressions}:{channel}:{name}", partial(_read, channel, name)
+        return Command("HGETALL", key, parse=parse, read_only=True)
+
+    def key(self, notification: Notification) -> str:
+        """Returns the Redis key that exists exactly while the recipient is suppressed."""
+        channel = notification.channel
+        return f"{self._suppressions}:{channel}:{digest(channel, notification.recipient)}"
+
+    # After a send.
+
+    def success_commands(self, notification: Notification) -> Sequence[Command[Any]]:
+        """Returns the commands that end an endpoint's streak of failures, if it can have one."""
+        if notification.channel != _WEBHOOK:
+            return ()
+        return (self._command(_END_STREAK, notification.channel, notification.recipient),)
+
+    def record_failure(
+        self, notification: Notification, failure: DeliveryFailure, provider: str
+    ) -> Suppression | None:
+        """Returns the new suppression if this failure has caused one.
+
+        An endpoint is suppressed when it has failed ``minimum_failures`` times without a success,
+        over at least ``give_up_after``. A streak is forgotten after twice that time without a
+        failure.
+        """
+        channel, recipient, settings = notification.channel, notification.recipient, self._endpoints
+        unreported = channel == _WEBHOOK and settings.report_channel is not None
+        if failure.suppress:
+            return self.add(
+                channel,
+                recipient,
+                reason=str(failure.reason),
+                source=provider[:32],
+                by="".join(filter(str.isprintable, failure.detail))[:64],
+                unreported=unreported,
+            )
+        if channel != _WEBHOOK or failure.reason in _OUR_FAULTS:
+            return None
+        threshold = int(settings.give_up_after * 1e6), settings.minimum_failures
+        entry = ENDPOINT_FAILING, "notify", int(unreported)
+        return self._suppress(_COUNT_FAILURE, channel, recipient, *threshold, *entry)
+
+    def report(self, suppression: Suppression) -> Notification | None:
+        """Returns the notification that reports a disabled endpoint, or None if none is due.
+
+        The caller publishes it and then calls ``mark_reported``. It depends on the suppression's
+        day and not its time, so a second report for the same day and reason is a duplicate.
+        """
+        channel, recipient = self._endpoints.report_channel, self._endpoints.report_recipient
+        if not suppression.unreported or channel is None or recipient is None:
+            return None
+        day = f"{suppression.since:%Y-%m-%d}"
+        subject = f"Webhook endpoint disabled: {mask(suppression.recipient)}"
+        explanation = (
+            f"{subject}\n\nSince {day} nothing is sent to it ({suppression.reason}); what is meant"
+            " for it is archived as endpoint_disabled.\n\n"
+            f"Its URL: notify suppression list --reveal, key {suppression.digest[:12]}\n"
+            "When it works again: notify suppression remove webhook URL\n"
+        )
+        sms = channel == "sms"
+        return Notification(
+            channel=channel,
+            recipient=recipient,
+            id=f"endpoint-disabled:{suppression.digest}:{day}:{suppression.reason}",
+            subject=None if sms else subject,
+            body=f"{subject} ({suppression.reason}, {day})" if sms else explanation,
+        )
+
+    def mark_reported(self, channel: str, recipient: str) -> None:
+        """Records that the broker has confirmed the report about this recipient."""
+        self._run(_MARK_REPORTED, channel, recipient)
+
+    # What operators do.
+
+    def add(
+        self,
+        channel: str,
+        recipient: str,
+        *,
+        reason: str,
+        source: str,
+        by: str = "",
+        unreported: bool = False,
+    ) -> Suppression | None:
+        """Suppresses a recipient. Returns None, and changes nothing, if it is suppressed already.
+
+        Raises ``InvalidInput`` for an invalid recipient, and for a ``reason``, ``source`` or ``by``
+        that cannot be shown.
+        """
+        if channel not in RECIPIENT_CHECKS:
+            raise InvalidInput(f"channel: must be one of {', '.join(RECIPIENT_CHECKS)}")
+        if problem := RECIPIENT_CHECKS[channel](recipient):
+            raise InvalidInput(f"recipient: {problem}")
+        for name, text, most in (("reason", reason, 32), ("source", source, 32), ("by", by, 64)):
+            if not text.isprintable() or len(text) > most:
+                raise InvalidInput(f"{name}: must be printable, and at most {most} characters")
+        return self._suppress(_ADD, channel, recipient, reason, source, by, int(unreported))
+
+    def remove(self, channel: str, recipient: str) -> bool:
+        """Ends a suppression and forgets the failures. Returns False if there was none."""
+        return bool(self._run(_REMOVE, channel, recipient))
+
+    def erase(self, channel: str, recipient: str) -> bool:
+        """Forgets the recipient's address and failures. Returns False if it is not suppressed.
+
+        The suppression itself stays, under the digest: a person who opted out remains opted out.
+        """
+        return bool(self._run(_ERASE, channel, recipient, "erased"))
+
+    def page(self, channel: str, *, limit: int = 100) -> list[Suppression]:
+        """Returns the newest suppressions of a channel, newest first."""
+        newest = self._newest(f"{self._suppressions}:{channel}", limit)
+        return [found for name, fields in newest if (found := _read(channel, name, fields))]
+
+    def count(self, channel: str) -> int:
+        """Returns how many recipients of a channel are suppressed."""
+        with translated(self._redis.client):
+            return self._redis.client.zcard(f"{self._suppressions}:{channel}")
+
+    def failing(self, channel: str, *, limit: int = 100) -> list[FailureStreak]:
+        """Returns recipients that only fail and are not suppressed yet, latest failure first."""
+        return [
+            FailureStreak(
+                channel=channel,
+                recipient=fields["recipient"],
+                digest=name,
+                failures=int(fields["failures"]),
+                since=_instant(fields["first"]),
+                last=_instant(fields["last"]),
+            )
+            for name, fields in self._newest(f"{self._streaks}:{channel}", limit)
+            if fields
+        ]
+
+    def close(self) -> None:
+        self._redis.close()
+
+    def _command(self, script: Script, channel: str, recipient: str, *args: Any) -> Command[Any]:
+        name = digest(channel, recipient)
+        entries, streaks = f"{self._suppressions}:{channel}", f"{self._streaks}:{channel}"
+        keys = f"{entries}:{name}", entries, f"{streaks}:{name}", streaks
+        now = "" if self._clock is None else int(self._clock() * 1e6)
+        return script.command(keys, (now, name, *args))
+
+    def _run(self, script: Script, channel: str, recipient: str, *args: Any) -> Any:
+        command = self._command(script, channel, recipient, *args)
+        self._redis.execute(command)
+        return command.reply
+
+    def _suppress(
+        self, script: Script, channel: str, recipient: str, *args: Any
+    ) -> Suppression | None:
+        """Runs a script that may suppress the recipient, and returns the suppression if it did."""
+        reply = self._run(script, channel, recipient, recipient, *args)
+        fields = dict(zip(reply[::2], reply[1::2], strict=True))
+        return _read(channel, digest(channel, recipient), fields)
+
+    def _newest(self, index: str, limit: int) -> list[tuple[str, Mapping[str, str]]]:
+        """Returns the newest digests of an index with their hashes, which are empty if gone."""
+        with translated(self._redis.client):
+            names = cast("list[str]", self._redis.client.zrevrange(index, 0, limit - 1))
+            pipeline = self._redis.client.pipeline(transaction=False)
+            for name in names:
+                pipeline.hgetall(f"{index}:{name}")
+            return list(zip(names, pipeline.execute(), strict=True))
+
+
+def _read(channel: str, digest: str, values: Mapping[str, str]) -> Suppression | None:
+    """Reads the hash of a suppression, which is empty if there is none."""
+    if not values:
+        return None
+    return Suppression(
+        channel=channel,
+        recipient=values["recipient"],
+        digest=digest,
+        reason=values["reason"],
+        source=values["source"],
+        by=values["by"],
+        since=_instant(values["since"]),
+        unreported="unreported" in values,
+    )
+
+
+def _instant(micros: str) -> datetime:
+    return datetime.fromtimestamp(int(micros) / 1e6, UTC)
+
+
+# The scripts. Times are microseconds. ARGV begins with the time (empty for the server's clock) and
+# the recipient's digest. KEYS are:
+#
+#   entry    the suppression, a hash: recipient, reason, source, by, since, unreported
+#   entries  the digests of all suppressions of the channel, by the time they were added
+#   streak   the failures since the last success, a hash: recipient, first, last, failures
+#   streaks  the digests of all streaks of the channel, by the time of their last failure
+_PRELUDE: Final = """
+local entry, entries, streak, streaks = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
+local function clock()
+  if ARGV[1] ~= '' then return tonumber(ARGV[1]) end
+  local t = redis.call('TIME')
+  return t[1] * 1000000 + t[2]
+end
+local now, digest = clock(), ARGV[2]
+local function exact(number) return string.format('%.0f', number) end
+local function end_streak()
+  redis.call('DEL', streak)
+  redis.call('ZREM', streaks, digest)
+end
+local function suppress(recipient, reason, source, by, unreported)
+  redis.call('HSET', entry, 'recipient', recipient, 'reason', reason, 'source', source,
+    'by', by, 'since', exact(now))
+  if unreported == '1' then redis.call('HSET', entry, 'unreported', '1') end
+  redis.call('ZADD', entries, exact(now), digest)
+  end_streak()
+  return redis.call('HGETALL', entry)
+end
+"""
+
+_ADD: Final = Script(
+    _PRELUDE
+    + """
+if redis.call('EXISTS', entry) == 1 then return {} end
+return suppress(unpack(ARGV, 3))
+"""
+)
+
+_REMOVE: Final = Script(
+    _PRELUDE
+    + """
+end_streak()
+redis.call('ZREM', entries, digest)
+return redis.call('DEL', entry)
+"""
+)
+
+_END_STREAK: Final = Script(
+    """
+local streak, streaks, digest = KEYS[3], KEYS[4], ARGV[2]
+redis.call('DEL', streak)
+redis.call('ZREM', streaks, digest)
+"""
+)
+
+_COUNT_FAILURE: Final = Script(
+    _PRELUDE
+    + """
+if redis.call('EXISTS', entry) == 1 then return {} end
+local recipient, give_up_after, minimum, reason, source, unreported = unpack(ARGV, 3)
+give_up_after, minimum = tonumber(give_up_after), tonumber(minimum)
+local first, failures = unpack(redis.call('HMGET', streak, 'first', 'failures'))
+first, failures = tonumber(first), tonumber(failures) or 0
+-- A first failure in the future means that the server's clock has been put back.
+if not first or first > now + 5e6 then first, failures = now, 0 end
+failures = failures + 1
+if failures >= minimum and now - first >= give_up_after then
+  return suppress(recipient, reason, source, '', unreported)
+end
+-- A streak without a failure for so long is forgotten.
+local kept = 2 * give_up_after
+redis.call('HSET', streak, 'recipient', recipient, 'first', exact(first), 'last', exact(now),
+  'failures', exact(failures))
+redis.call('PEXPIRE', streak, exact(math.ceil(kept / 1000)))
+redis.call('ZREMRANGEBYSCORE', streaks, '-inf', exact(now - kept))
+redis.call('ZADD', streaks, exact(now), digest)
+redis.call('PEXPIRE', streaks, exact(math.ceil(kept / 1000)))
+return {}
+"""
+)
+
+_MARK_REPORTED: Final = Script(_PRELUDE + "return redis.call('HDEL', entry, 'unreported')")
+
+_ERASE: Final = Script(
+    _PRELUDE
+    + """
+end_streak()
+if redis.call('EXISTS', entry) == 0 then return 0 end
+redis.call('HSET', entry, 'recipient', ARGV[3], 'by', '')
+return 1
+"""
+)

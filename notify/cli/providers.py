@@ -25,7 +25,7 @@ from notify.config.types import read_signing_secret
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
 from notify.errors import InvalidInput, NotFound, UsageError
-from notify.limits import Account, Mode, State
+from notify.limits import Mode, ProviderAccount, ProviderState
 from notify.providers import build_provider
 
 _COLUMNS: Final = (
@@ -54,7 +54,7 @@ def providers(click_context: click.Context, as_json: bool) -> None:
     show_rows(rows, _COLUMNS, as_json=as_json)
 
 
-def _health_row(channel: str, provider: AnyProvider, state: State) -> dict[str, Any]:
+def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> dict[str, Any]:
     sends = state.ok + state.failed
     is_open = state.breaker == "open"
     until = state.until.isoformat() if state.until else None
@@ -107,7 +107,7 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     @pass_context
     def switch(context: Context, /, channel: str, provider: str, span: str | None, by: str) -> None:
         _find_provider(context, provider, channel)
-        account = Account(channel=channel, provider=provider)
+        account = ProviderAccount(channel=channel, provider=provider)
         with context.limits() as limits:
             limits.set_mode(account, mode, by=by, until_seconds=seconds("--for", span))
         echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")

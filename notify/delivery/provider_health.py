@@ -11,7 +11,7 @@ from typing import Final
 
 from notify.config import AnyProvider
 from notify.errors import LedgerUnavailable
-from notify.limits import Account, Limits, Sample, State
+from notify.limits import Limits, ProviderAccount, ProviderState, Sample
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -78,7 +78,7 @@ class ProviderHealth:
         self._owner = owner
         self._lease = lease
         self._clock = clock
-        self._states: Mapping[str, State] = {}
+        self._states: Mapping[str, ProviderState] = {}
         # Until when, by provider and whether it is about urgent ones.
         self._exhausted: dict[tuple[str, bool], float] = {}
         self._permit_lock = threading.Lock()
@@ -122,7 +122,7 @@ class ProviderHealth:
                     self._add(name, sample)
                 raise
             for name, state in states.items():
-                before = self._states.get(name, State())
+                before = self._states.get(name, ProviderState())
                 if (before.breaker, before.mode) != (state.breaker, state.mode):
                     log.warning(
                         "provider changed",
@@ -144,20 +144,20 @@ class ProviderHealth:
             return total.failed
 
     def record(
-        self, name: str, *, failed: bool, seconds: float, breaker_turn: int, trial: bool
+        self, name: str, *, failed: bool, seconds: float, breaker_epoch: int, trial: bool
     ) -> None:
         """A send has ended that began in that turn of the provider's breaker.
 
         What came of a trial is reported at once.
         """
-        late = breaker_turn != self.breaker_turn(name)
+        late = breaker_epoch != self.breaker_epoch(name)
         sample = Sample(
             ok=int(not failed and not late),
             failed=int(failed and not late),
             late_ok=int(not failed and late),
             late_failed=int(failed and late),
             seconds=seconds,
-            probed=("failed" if failed else "ok") if trial else None,
+            trial=("failed" if failed else "ok") if trial else None,
         )
         if self._add(name, sample) >= _MANY_FAILURES:
             self._report_now.set()
@@ -175,9 +175,9 @@ class ProviderHealth:
         """Whether the provider counts as down, half-open included."""
         return self._state(name).breaker != "closed"
 
-    def breaker_turn(self, name: str) -> int:
+    def breaker_epoch(self, name: str) -> int:
         """Changes whenever the breaker does."""
-        return self._state(name).turn
+        return self._state(name).epoch
 
     def slowed(self, name: str) -> bool:
         """Whether the provider has lately asked for less."""
@@ -187,7 +187,7 @@ class ProviderHealth:
         """Whether the provider wants nothing for more than a second."""
         return self._state(name).held > 1
 
-    def _state(self, name: str) -> State:
+    def _state(self, name: str) -> ProviderState:
         return self._states.get(name, _UNKNOWN)
 
     def exhaust(self, name: str, *, urgent: bool, seconds: float) -> None:
@@ -226,8 +226,8 @@ class ProviderHealth:
         with self._permit_lock:
             if self._clock() < self._next_permit.get(name, 0.0):
                 return False
-            account = Account(channel=self.channel, provider=name)
-            granted = self._limits.try_probe(account, self._owner, self._lease)
+            account = ProviderAccount(channel=self.channel, provider=name)
+            granted = self._limits.take_trial_permit(account, self._owner, self._lease)
             self._next_permit[name] = self._clock() + (self._lease if granted else _ASK_AGAIN)
             return granted
 
@@ -248,4 +248,4 @@ class ProviderHealth:
         return Consuming.NOTHING, describe(statuses)
 
 
-_UNKNOWN: Final = State()
+_UNKNOWN: Final = ProviderState()

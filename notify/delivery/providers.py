@@ -23,7 +23,7 @@ from notify.delivery.provider_health import (
 from notify.delivery.receivers import ReceiverBusy, Receivers, Suppressed, Visit
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
-from notify.limits import Account, Granted, Limits
+from notify.limits import Granted, Limits, ProviderAccount
 from notify.providers import Provider
 from notify.recipients import canonical
 from notify.telemetry.logs import event
@@ -56,7 +56,7 @@ class Reservation:
     provider: Provider
     granted: Granted | None = None
     """What was taken of the provider's limits."""
-    breaker_turn: int = 0
+    breaker_epoch: int = 0
     trial: bool = False
     """It has the permit of a provider whose breaker is half open."""
     visit: Visit | None = None
@@ -282,9 +282,9 @@ class Providers:
                 )
                 slots.short = not isinstance(answer, Granted) or answer.wait > 0
                 if not isinstance(answer, Granted):
-                    if answer.why == "barred":
+                    if answer.reason == "suppressed":
                         raise Suppressed
-                    if answer.why == "daily":
+                    if answer.reason == "daily":
                         urgent = notification.priority == "urgent"
                         self.health.exhaust(name, urgent=urgent, seconds=answer.wait)
                         return None
@@ -299,7 +299,7 @@ class Providers:
         return Reservation(
             provider=self._providers[name],
             granted=granted,
-            breaker_turn=self.health.breaker_turn(name),
+            breaker_epoch=self.health.breaker_epoch(name),
         )
 
     def _wait_for_slot(self, reservation: Reservation) -> Reservation:
@@ -335,7 +335,7 @@ class Providers:
             name,
             failed=failure is not None and failure.at_provider,
             seconds=seconds,
-            breaker_turn=reservation.breaker_turn,
+            breaker_epoch=reservation.breaker_epoch,
             trial=reservation.trial,
         )
         if reservation.granted is None:
@@ -361,8 +361,8 @@ class Providers:
                     unused=True,
                 )
 
-    def _account(self, name: str) -> Account:
-        return Account(channel=self.health.channel, provider=name)
+    def _account(self, name: str) -> ProviderAccount:
+        return ProviderAccount(channel=self.health.channel, provider=name)
 
     def close(self) -> None:
         """Reports what has not been reported yet."""

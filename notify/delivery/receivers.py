@@ -15,7 +15,7 @@ from notify.core.outcomes import DeliveryFailure, Outcome
 from notify.delivery.bulkhead import Bulkhead, Place
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
-from notify.limits import Limits, Permission
+from notify.limits import Limits, ReceiverPermit
 from notify.telemetry.logs import event, mask
 
 log = logging.getLogger(__name__)
@@ -38,7 +38,7 @@ class Visit:
     """One send to a receiver's own server."""
 
     url: str
-    permission: Permission
+    permission: ReceiverPermit
     place: Place
 
 
@@ -50,21 +50,21 @@ class Receivers:
         self._lease = lease
         self._bulkhead = Bulkhead(threads)
 
-    def ask(self, url: str, suppressed_key: str | None) -> Permission:
+    def ask(self, url: str, suppressed_key: str | None) -> ReceiverPermit:
         """Whether it may be sent to. Raises ``ReceiverBusy`` and ``LedgerUnavailable``, and
         ``Suppressed`` where there is that key in Redis."""
         # Thousands may be meant for one that is held: Redis is asked for the first of them.
-        wait, permission = self._bulkhead.held(url), Permission()
+        wait, permission = self._bulkhead.held(url), ReceiverPermit()
         if not wait:
             permission = self._limits.enter_receiver(url, lease=self._lease, unless=suppressed_key)
             wait = permission.wait
-        if permission.barred:
+        if permission.suppressed:
             raise Suppressed
         if wait > 0:
             raise ReceiverBusy("receiver held", self._bulkhead.put_off(url, wait))
         return permission
 
-    def begin(self, url: str, permission: Permission) -> Visit:
+    def begin(self, url: str, permission: ReceiverPermit) -> Visit:
         """Takes a thread for it. Raises ``ReceiverBusy``."""
         place = self._bulkhead.enter(url, silent=permission.silent)
         if place is None:
@@ -72,7 +72,7 @@ class Receivers:
             raise ReceiverBusy("receiver slow", self._bulkhead.put_off(url))
         return Visit(url=url, permission=permission, place=place)
 
-    def forgo(self, url: str, permission: Permission) -> None:
+    def forgo(self, url: str, permission: ReceiverPermit) -> None:
         """Makes no use of a permission. Never raises."""
         if permission.trial:
             with suppress(LedgerUnavailable):

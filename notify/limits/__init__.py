@@ -1,27 +1,29 @@
-"""Limits, throttles and breakers, in Redis: what may be sent now, and through whom."""
+"""Rate limits, daily caps, throttles and circuit breakers, shared by all workers.
+
+Called by ``delivery`` around a send, by ``batches`` to see whether a breaker is closed, and by
+``cli`` to show and set the state of providers.
+
+Touches Redis, through ``notify.ledger.connection``, and no third-party package of its own.
+"""
 
 from notify.limits.limits import Limits
 from notify.limits.values import (
-    Account,
-    Breaker,
     Denied,
     Granted,
     Mode,
-    Permission,
+    ProviderAccount,
+    ProviderState,
+    ReceiverPermit,
     Sample,
-    State,
-    Why,
 )
 
 __all__ = [
-    "Account",
-    "Breaker",
     "Denied",
     "Granted",
     "Limits",
     "Mode",
-    "Permission",
+    "ProviderAccount",
+    "ProviderState",
+    "ReceiverPermit",
     "Sample",
-    "State",
-    "Why",
 ]

@@ -1,44 +1,46 @@
-"""The limits over a Redis connection."""
+"""``Limits``: what may be sent now, and through which provider, agreed among all workers."""
 
 import hashlib
 import random
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import date, datetime, timedelta
+from functools import lru_cache
 from typing import Any, Literal, get_args
+from zoneinfo import ZoneInfo
 
 from notify.config.limits import BreakerSettings, LimitSettings, ThrottleSettings
 from notify.errors import InvalidInput
 from notify.ledger.connection import Command, Script, SharedRedis
-from notify.limits import breaking, pacing, receivers, throttling
-from notify.limits.days import day_starts
+from notify.limits import scripts
 from notify.limits.values import (
-    Account,
     Denied,
     Granted,
     Mode,
-    Permission,
+    ProviderAccount,
+    ProviderState,
+    ReceiverPermit,
     Sample,
-    State,
-    micros,
     read_state,
 )
 
-LONGEST_HOLD = 300.0
+_LONGEST_HOLD = 300.0
 _SHORTEST_HOLD = 0.05
-# Of a receiver that gives no answer; doubled after each trial that fails.
+# The first hold of a receiver that gives no answer; it doubles after each trial that fails.
 _FIRST_SILENCE = 5.0
+# So many silent sends in a row hold a URL, and so many silent URLs their server.
 _SILENT_URL = 3
 _SILENT_SERVER = 10
-# For the outcome of somebody else's trial.
+# How long a notification waits for the outcome of another one's trial.
 _TRIAL_WAIT = 1.0
-_NOTHING = Sample()
 
 
 class Limits:
-    """What may be sent now, and through whom, for all processes that share the Redis server.
+    """The rate limits, throttles, holds and breakers of all processes that share a Redis server.
 
-    Thread-safe. Every method is one atomic step, by the Redis server's clock, and raises
-    ``LedgerUnavailable``. Times are seconds.
+    Thread-safe. Every method is one atomic step and raises ``LedgerUnavailable``. Times are
+    seconds. Where a method takes ``unless``, that is the recipient's key in the suppression list:
+    if the key exists, nothing is taken or counted.
     """
 
     def __init__(
@@ -49,8 +51,9 @@ class Limits:
         clock: Callable[[], float] | None = None,
         chance: Callable[[], float] = random.random,
     ) -> None:
-        """``clock`` (epoch seconds) takes the place of the Redis server's: for tests of midnights
-        and of long times. ``chance`` is within 0 and 1."""
+        """``clock`` (epoch seconds) replaces the Redis server's clock, so that tests can let days
+        pass. ``chance`` is uniform in [0, 1).
+        """
         self._prefix = prefix
         self._redis = redis
         self._clock = clock or time.time
@@ -59,7 +62,7 @@ class Limits:
 
     def reserve(
         self,
-        account: Account,
+        account: ProviderAccount,
         limits: LimitSettings,
         *,
         cost: float,
@@ -67,28 +70,35 @@ class Limits:
         lease: float,
         unless: str | None = None,
     ) -> Granted | Denied:
-        """Takes a turn to send, from all limits or from none.
+        """Reserves one send in all of the account's limits, or in none.
 
-        Slots are given out a little ahead, so that threads that wake up late do not lower
-        the rate: 0.25 s for normal notifications and 5 s for urgent ones, which therefore
-        wait for what normal ones took within that quarter second (and for the message that
-        took the last of it, where one costs more). What is ``bulk`` gets nothing while another
-        waits to ask again. ``cost`` is in units of the rate and of
-        the daily cap. The token in flight ends by itself ``lease`` seconds after the slot.
-        Where there is a key ``unless`` in Redis, nothing is given out.
+        Slots are given out a little ahead, so that threads that wake up late do not lower the rate:
+        0.25 s ahead for normal notifications and 5 s for urgent ones. An urgent one therefore waits
+        only for the slots that normal ones took within that quarter second, the last of which may
+        be long if its cost is high. Bulk gets nothing while another priority waits to ask again.
+
+        ``cost`` is in the unit of the rate and the daily cap. The token that counts the send as in
+        flight expires ``lease`` seconds after the slot.
         """
         token = f"{random.getrandbits(96):024x}"
         keys = self._keys(account, "pace", "normal", "urgent")
         if unless is not None:
             keys.append(unless)
-        values = (token, priority, cost, micros(lease), *self._bounds(limits))
-        answer = self._run(pacing.RESERVE, keys, *values)
-        what, wait = answer[0], answer[1] / 1e6
-        if what == "concurrency":
-            return Denied(why=what, wait=0.05 + 0.2 * self._chance())
-        if what != "granted":
-            return Denied(why=what, wait=max(wait, 0.001))
-        day, before, after = answer[2:]
+        # The script takes an empty argument for a limit that is not set.
+        rate = "" if limits.rate is None else limits.rate
+        values: list[Any] = [token, priority, cost, _micros(lease), rate, limits.burst]
+        for cap in (limits.concurrency, limits.daily):
+            values += ("", "") if cap is None else (cap, limits.for_normal(cap))
+        if limits.daily is not None:
+            zone = ZoneInfo(limits.daily_zone)
+            values += _day_starts(zone, datetime.fromtimestamp(self._clock(), zone).date())
+        reply = self._run(scripts.RESERVE, keys, *values)
+        result, wait = reply[0], reply[1] / 1e6
+        if result == "concurrency":
+            return Denied(reason=result, wait=0.05 + 0.2 * self._chance())
+        if result != "granted":
+            return Denied(reason=result, wait=max(wait, 0.001))
+        day, before, after = reply[2:]
         return Granted(
             wait=wait,
             token=token,
@@ -100,25 +110,25 @@ class Limits:
         )
 
     def release(
-        self, account: Account, granted: Granted, limits: LimitSettings, *, unused: bool
+        self, account: ProviderAccount, granted: Granted, limits: LimitSettings, *, unused: bool
     ) -> None:
-        """The send is over, or (``unused``) was not needed; to be called once.
+        """Ends a reservation. Call it once.
 
-        What was not used is given back: the daily count, and the slot if it is still the
-        last that was given out.
+        An ``unused`` reservation also gives back its part of the daily cap, and its slot if no
+        later one has been given out.
         """
         self._redis.execute(*self.release_commands(account, granted, limits, unused=unused))
 
     def release_commands(
         self,
-        account: Account,
+        account: ProviderAccount,
         granted: Granted,
         limits: LimitSettings,
         *,
         unused: bool,
         optional: bool = False,
     ) -> list[Command[Any]]:
-        """What ``release`` does, if anything, for the pipeline of another step."""
+        """Like ``release``, as commands that share the round trip of another step."""
         taken = granted.day or granted.after
         if limits.concurrency is None and not (unused and taken):
             return []
@@ -127,28 +137,29 @@ class Limits:
         taken_then = granted.day, granted.before, granted.after
         values = (self._now(), granted.token, int(unused), granted.cost, count, *taken_then)
         keys = self._keys(account, "pace", priority)
-        return [pacing.RELEASE.command(keys, values, optional=optional)]
+        return [scripts.RELEASE.command(keys, values, optional=optional)]
 
     def slow_down(
-        self, account: Account, limits: LimitSettings, *, retry_after: float | None
+        self, account: ProviderAccount, limits: LimitSettings, *, retry_after: float | None
     ) -> None:
-        """The provider said that it gets too much (HTTP 429, SMTP 421).
+        """Lowers the rate, because the provider has answered that it gets too much (HTTP 429, SMTP
+        421).
 
-        Nothing is granted for ``retry_after`` seconds, 300 at most. Then the rate is half of what
-        it was, is back after 2 s, and free of the slow-down after 8. Where it is refused on the
-        way, it is halved again and comes back half as fast, down to a minute; so it stays near
-        what the provider takes, with a refusal now and then (TCP does the same, RFC 9438).
+        Nothing is granted for ``retry_after`` seconds, 300 at most. Then the rate starts at half of
+        what it was and is back after 2 s; after 8 s the slow-down is over. Another refusal in that
+        time halves the rate again and doubles the time of recovery, up to a minute. So the rate
+        stays near what the provider accepts, with a refusal now and then (as in TCP, RFC 9438).
 
-        Without ``retry_after`` it is 1 s; twice as long, up to 10 s, each time that nothing has
-        been taken since the last refusal. That alone does not lower the rate. Where none is
-        configured, it is the measured one, at least 20/s, in sends.
+        Without ``retry_after`` the hold is 1 s. It doubles, up to 10 s, each time that the provider
+        has accepted nothing since its last refusal; such a refusal does not lower the rate. If no
+        rate is configured, the measured one is used, at least 20 sends a second.
         """
         hold: int | str = ""
         if retry_after and retry_after > 0:
-            hold = micros(max(_SHORTEST_HOLD, min(retry_after, LONGEST_HOLD)))
+            hold = _micros(max(_SHORTEST_HOLD, min(retry_after, _LONGEST_HOLD)))
         rate = "" if limits.rate is None else limits.rate
         keys = self._keys(account, "pace", "breaker")
-        self._run(pacing.SLOW_DOWN, keys, hold, rate)
+        self._run(scripts.SLOW_DOWN, keys, hold, rate)
 
     def throttle(
         self,
@@ -160,11 +171,11 @@ class Limits:
         *,
         unless: str | None = None,
     ) -> float:
-        """Counts a notification for its recipient: 0.0, or the seconds until there is room.
+        """Counts a notification for its recipient and returns 0, or the seconds until there is
+        room.
 
-        Where any window is full nothing is counted, and what is counted is not counted
-        again: a retry and a duplicate have the ``id`` of the first. Nor is it where there is
-        a key ``unless`` in Redis.
+        If any window is full, nothing is counted. An ``id`` is counted only once, so retries and
+        duplicates take no more room.
         """
         keys: list[str] = []
         values: list[Any] = [id]
@@ -173,61 +184,68 @@ class Limits:
             if wanted:
                 keys.append(f"{self._prefix}:t:{_hash(channel, recipient, *content)}")
                 values.append(len(wanted))
-                values += [n for w in wanted for n in (w.messages, micros(w.per))]
+                values += [n for w in wanted for n in (w.messages, _micros(w.per))]
         if not keys:
             return 0.0
         if unless is not None:
             keys.append(unless)
-        return float(self._run(throttling.THROTTLE, keys, *values)) / 1e6
+        return float(self._run(scripts.THROTTLE, keys, *values)) / 1e6
 
-    def enter_receiver(self, url: str, *, lease: float, unless: str | None = None) -> Permission:
-        """Whether a URL that is its recipient's own server may be sent to.
+    def enter_receiver(
+        self, url: str, *, lease: float, unless: str | None = None
+    ) -> ReceiverPermit:
+        """Asks whether a notification may be sent to a recipient's own URL now.
 
-        After a hold one send at a time is let through on trial, for at most ``lease`` seconds,
-        until ``report_receiver_command`` or ``leave_receiver`` says what came of it. Where there is
-        a key ``unless`` in Redis, it is barred.
+        After a hold, one send at a time is let through as a trial. The trial ends with
+        ``report_receiver_command`` or ``leave_receiver``, or after ``lease`` seconds.
         """
         keys = self._receiver_keys(url) + ([] if unless is None else [unless])
-        values = (micros(lease), micros(_TRIAL_WAIT), micros(LONGEST_HOLD))
-        what, wait, *flags = self._run(receivers.ENTER, keys, *values)
+        values = (_micros(lease), _micros(_TRIAL_WAIT), _micros(_LONGEST_HOLD))
+        result, wait, *flags = self._run(scripts.ENTER_RECEIVER, keys, *values)
         silent, known, trial = map(bool, flags)
-        return Permission(
-            barred=what == "barred", wait=wait / 1e6, silent=silent, known=known, trial=trial
+        return ReceiverPermit(
+            suppressed=result == "suppressed",
+            wait=wait / 1e6,
+            silent=silent,
+            known=known,
+            trial=trial,
         )
 
     def report_receiver_command(
         self,
         url: str,
-        what: Literal["answered", "busy", "silent"],
+        result: Literal["answered", "busy", "silent"],
         retry_after: float | None = None,
         on_hold: Callable[[float], object] = lambda seconds: None,
     ) -> Command[None]:
-        """Tells what came of a send to such a URL, in the pipeline of another step.
+        """Returns the command that reports the result of a send to a recipient's own URL.
 
-        A URL that is ``busy`` (HTTP 429, or 503 with a time) is held for ``retry_after`` seconds,
-        1 if not told, 300 at most. After 3 sends in a row without an answer it is held for 5 s, and
-        after each trial that fails for twice as long, 300 s at most; so is its whole server when 10
-        of its URLs were silent and none answered in between. ``on_hold`` is called with the seconds
-        for which it is held from now on, if it is.
+        A URL that is ``busy`` (HTTP 429, or 503 with a time) is held for ``retry_after`` seconds: 1
+        by default, 300 at most. After 3 sends in a row without an answer it is held for 5 s, and
+        after each failed trial for twice as long, 300 s at most. Its whole server is held in the
+        same way when 10 of its URLs were silent and none answered in between. If a hold begins,
+        ``on_hold`` is called with its length.
         """
-        busy = min(retry_after, LONGEST_HOLD) if retry_after and retry_after > 0 else 1.0
-        holds = micros(busy), micros(_FIRST_SILENCE), micros(LONGEST_HOLD)
+        busy = min(retry_after, _LONGEST_HOLD) if retry_after and retry_after > 0 else 1.0
+        holds = _micros(busy), _micros(_FIRST_SILENCE), _micros(_LONGEST_HOLD)
 
-        def parse(answer: Sequence[int]) -> None:
-            if any(answer):
-                on_hold(max(answer) / 1e6)
+        def parse(reply: Sequence[int]) -> None:
+            if any(reply):
+                on_hold(max(reply) / 1e6)
 
-        arguments = (self._now(), what, *holds, _SILENT_URL, _SILENT_SERVER)
-        return receivers.REPORT.command(self._receiver_keys(url), arguments, parse, optional=True)
+        arguments = (self._now(), result, *holds, _SILENT_URL, _SILENT_SERVER)
+        return scripts.REPORT_RECEIVER.command(
+            self._receiver_keys(url), arguments, parse, optional=True
+        )
 
     def leave_receiver(self, url: str) -> None:
-        """Nothing was sent on trial: somebody else may."""
-        self._run(receivers.LEAVE, self._receiver_keys(url))
+        """Gives back a trial that was not used, so that another notification can have it."""
+        self._run(scripts.LEAVE_RECEIVER, self._receiver_keys(url))
 
     def held_receivers(self, urls: Sequence[str]) -> list[float]:
         """For each URL how many seconds nothing is sent to it; 0 where it is not held."""
         keys = [key for url in urls for key in self._receiver_keys(url)]
-        waits = self._run(receivers.HELD, keys) if keys else []
+        waits = self._run(scripts.HELD_RECEIVERS, keys) if keys else []
         return [max(pair) / 1e6 for pair in zip(waits[::2], waits[1::2], strict=True)]
 
     def report(
@@ -235,36 +253,40 @@ class Limits:
         channel: str,
         samples: Mapping[str, Sample],
         settings: Mapping[str, BreakerSettings],
-    ) -> dict[str, State]:
-        """Adds what a process has seen; the states of all providers in ``settings``.
+    ) -> dict[str, ProviderState]:
+        """Adds a process's samples, and returns the states of all providers in ``settings``.
 
-        A closed breaker opens by its settings. When its time is over it is half open, and
-        only the outcome of a probe (``try_probe``) closes it, or opens it again for twice
-        as long. Once it has been closed for a window, the next time is the first again.
+        A closed breaker opens as its settings say. When its time is over it is half open, and only
+        the outcome of a trial closes it, or opens it again for twice as long. The doubling is
+        forgotten once the breaker has been closed for a whole window.
         """
         values: list[Any] = []
         for name, breaker in settings.items():
-            values += _sample(samples.get(name, _NOTHING)) + _rules(breaker)
-        return self._states_of(breaking.REPORT, channel, settings, values)
+            sample = samples.get(name) or Sample()
+            values += [sample.ok, sample.failed, sample.late_ok, sample.late_failed]
+            values += [_micros(sample.seconds), sample.trial or "", int(breaker.enabled)]
+            values += [_micros(breaker.window), breaker.minimum, breaker.error_rate]
+            values += [_micros(breaker.open_for), _micros(breaker.longest)]
+        return self._states_of(scripts.REPORT, channel, settings, values)
 
-    def states(self, channel: str, names: Iterable[str]) -> dict[str, State]:
+    def states(self, channel: str, names: Iterable[str]) -> dict[str, ProviderState]:
         """The states of these providers, changing nothing."""
-        return self._states_of(breaking.STATES, channel, list(names), [])
+        return self._states_of(scripts.STATES, channel, list(names), [])
 
-    def try_probe(self, account: Account, owner: str, seconds: float) -> bool:
-        """Whether ``owner`` may send one notification through a half-open breaker.
+    def take_trial_permit(self, account: ProviderAccount, owner: str, seconds: float) -> bool:
+        """Returns whether ``owner`` may send one notification through a half-open breaker.
 
-        Nobody else may for so many seconds, or until the probe's outcome is reported.
+        No other owner may until the outcome of the trial is reported, or ``seconds`` have passed.
         """
         keys = self._keys(account, "breaker")
-        return bool(self._run(breaking.PROBE, keys, owner, micros(seconds)))
+        return bool(self._run(scripts.TAKE_TRIAL_PERMIT, keys, owner, _micros(seconds)))
 
     def set_mode(
-        self, account: Account, mode: Mode, *, by: str, until_seconds: float | None = None
+        self, account: ProviderAccount, mode: Mode, *, by: str, until_seconds: float | None = None
     ) -> None:
-        """Writes the operator's choice down: until it is changed, or for so many seconds.
+        """Stores the operator's choice, for ``until_seconds`` or until it is changed.
 
-        ``by`` is who and why, to be shown. Raises ``InvalidInput``.
+        ``by`` is a comment for people: who did it, and why. Raises ``InvalidInput``.
         """
         if mode not in get_args(Mode):
             raise InvalidInput(f"mode: must be one of {', '.join(get_args(Mode))}")
@@ -272,60 +294,57 @@ class Limits:
             raise InvalidInput("by: must be printable, and at most 64 characters")
         if until_seconds is not None and until_seconds <= 0:
             raise InvalidInput("until: must be in the future")
-        until = "" if until_seconds is None else micros(until_seconds)
-        self._run(breaking.SET_MODE, self._keys(account, "mode"), mode, by, until)
+        until = "" if until_seconds is None else _micros(until_seconds)
+        self._run(scripts.SET_MODE, self._keys(account, "mode"), mode, by, until)
 
     def close(self) -> None:
         self._redis.close()
 
     def _run(self, script: Script, keys: Sequence[str], *arguments: Any) -> Any:
-        """What a script answers."""
+        """Runs a script and returns its reply."""
         return self._redis.run(script, keys, (self._now(), *arguments))
 
     def _now(self) -> int | str:
         """The first argument of each script, in microseconds; empty for the server's clock."""
-        return "" if self._server_clock is None else micros(self._server_clock())
+        return "" if self._server_clock is None else _micros(self._server_clock())
 
-    def _keys(self, account: Account, *names: str) -> list[str]:
+    def _keys(self, account: ProviderAccount, *names: str) -> list[str]:
         own = f"{self._prefix}:a:{account.channel}:{account.provider}"
         return [f"{own}:{name}" for name in names]
 
     def _receiver_keys(self, url: str) -> list[str]:
-        """Of its server (scheme, host and port) and its own."""
+        """Returns the keys of the URL's server (scheme, host and port) and of the URL itself."""
         server = "/".join(url.split("/", 3)[:3])
         return [f"{self._prefix}:r:{_hash(name)}" for name in (server, url)]
 
     def _states_of(
         self, script: Script, channel: str, names: Iterable[str], values: Sequence[Any]
-    ) -> dict[str, State]:
+    ) -> dict[str, ProviderState]:
         keys = []
         for name in names:
-            account = Account(channel=channel, provider=name)
+            account = ProviderAccount(channel=channel, provider=name)
             keys += self._keys(account, "breaker", "pace", "normal", "urgent", "mode")
         states = map(read_state, self._run(script, keys, *values))
         return dict(zip(names, states, strict=True))
 
-    def _bounds(self, limits: LimitSettings) -> list[Any]:
-        """The limits as the script wants them: empty where there is none."""
-        bounds: list[Any] = ["" if limits.rate is None else limits.rate, limits.burst]
-        for most in (limits.concurrency, limits.daily):
-            bounds += ("", "") if most is None else (most, limits.for_normal(most))
-        if limits.daily is not None:
-            bounds += day_starts(limits.daily_zone, self._clock())
-        return bounds
-
 
 def _hash(*parts: str) -> str:
-    """A recipient has no place in a key, which is shown, logged and dumped."""
+    """Keeps recipients out of keys, which are shown, logged and dumped."""
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32]
 
 
-def _sample(sample: Sample) -> list[Any]:
-    counts = [sample.ok, sample.failed, sample.late_ok, sample.late_failed]
-    return [*counts, micros(sample.seconds), sample.probed or ""]
+@lru_cache(maxsize=64)
+def _day_starts(zone: ZoneInfo, today: date) -> tuple[int, ...]:
+    """Returns when today and the next two days begin, in microseconds.
+
+    ``today`` may be wrong by a day: the script picks the next start by the Redis server's clock.
+    Where clocks skip midnight, the day begins at the change; where midnight comes twice, at the
+    first (PEP 495, fold=0).
+    """
+    midnight = datetime(today.year, today.month, today.day, tzinfo=zone)
+    return tuple(_micros((midnight + timedelta(days=n)).timestamp()) for n in range(3))
 
 
-def _rules(breaker: BreakerSettings) -> list[Any]:
-    times = [micros(breaker.open_for), micros(breaker.longest)]
-    rules = [micros(breaker.window), breaker.minimum, breaker.error_rate]
-    return [int(breaker.enabled), *rules, *times]
+def _micros(seconds: float) -> int:
+    """Converts to whole microseconds, rounding up."""
+    return -int(-seconds * 1e6 // 1)

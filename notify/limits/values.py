@@ -1,16 +1,16 @@
-"""What the limits are asked about, and what they answer."""
+"""The arguments and results of ``Limits``."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Literal, cast
 
 Mode = Literal["enabled", "draining", "disabled"]
-Breaker = Literal["closed", "open", "half_open"]
-Why = Literal["rate", "concurrency", "daily", "slowed", "turn", "barred"]
+BreakerState = Literal["closed", "open", "half_open"]
+DenialReason = Literal["rate", "concurrency", "daily", "slowed", "priority", "suppressed"]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Account:
+class ProviderAccount:
     """One provider of one channel: what a gateway counts and limits."""
 
     channel: str
@@ -19,10 +19,10 @@ class Account:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Granted:
-    """Ours to send, ``wait`` seconds from now and not before.
+    """The caller may send in ``wait`` seconds, and not before.
 
-    The rest is what ``release`` needs to give it back: the token in flight, the cost, the
-    day that it counts for, and the account's clock before and after.
+    The other fields are for ``release``: the token of the send in flight, its cost, the day that it
+    counts for, and the time of the account's next slot before and after this reservation.
     """
 
     wait: float
@@ -41,35 +41,36 @@ class Granted:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Denied:
-    """Not now: ask again in ``wait`` seconds. Nothing was taken."""
+    """Nothing was reserved; the caller may ask again in ``wait`` seconds."""
 
     wait: float
-    why: Why
+    reason: DenialReason
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Permission:
-    """Whether a receiver may be sent to: in ``wait`` seconds, or now where that is 0.
+class ReceiverPermit:
+    """A receiver may be sent to in ``wait`` seconds, unless it is ``suppressed``.
 
-    ``silent`` where it gave no answer last, ``known`` where Redis is to be told of an answer;
-    ``trial`` where nobody else may send until the outcome is known. ``barred``: never.
+    ``silent`` says that its last send got no answer. ``known`` says that Redis has an entry for it
+    or its server, so an answer must be reported. ``trial`` says that no other send is allowed until
+    this one is reported.
     """
 
     wait: float = 0.0
     silent: bool = False
     known: bool = False
     trial: bool = False
-    barred: bool = False
+    suppressed: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Sample:
-    """What one process has seen of an account since its last report.
+    """The sends of one process through one account since its last report.
 
-    ``ok`` and ``failed`` count the sends that began in the breaker's present ``State.turn``,
-    the probe among them; ``late_ok`` and ``late_failed`` those that began before, which are
-    shown but say nothing about how the provider is now. ``seconds`` is the sum of the
-    latencies of all of them. ``probed`` says how a probe ended, where there was one.
+    ``ok`` and ``failed`` count the sends that began in the breaker's present epoch, including a
+    trial. ``late_ok`` and ``late_failed`` count those that began earlier: they are shown, but say
+    nothing about the provider's present condition. ``seconds`` is the sum of all latencies.
+    ``trial`` is the outcome of a trial, if there was one.
     """
 
     ok: int = 0
@@ -77,7 +78,7 @@ class Sample:
     seconds: float = 0.0
     late_ok: int = 0
     late_failed: int = 0
-    probed: Literal["ok", "failed"] | None = None
+    trial: Literal["ok", "failed"] | None = None
 
     def __add__(self, later: "Sample") -> "Sample":
         return Sample(
@@ -86,34 +87,33 @@ class Sample:
             seconds=self.seconds + later.seconds,
             late_ok=self.late_ok + later.late_ok,
             late_failed=self.late_failed + later.late_failed,
-            probed=later.probed or self.probed,
+            trial=later.trial or self.trial,
         )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class State:
-    """An account as all processes see it.
+class ProviderState:
+    """The state of an account, as all processes see it.
 
-    ``mode`` is the operator's choice, made ``by`` somebody, ``until`` it ends by itself.
-    ``opened_at`` is when the breaker left "closed", ``open_for`` how long (s) it is open
-    before the next probe, ``retry_in`` how much of that is left, ``probing`` whether a probe
-    is on its way, ``turn`` a number that changes with each change of the breaker.
+    ``mode`` is the operator's choice, with the comment ``by``, valid ``until`` then. ``opened_at``
+    is when the breaker left "closed", ``open_for`` how many seconds it stays open before the next
+    trial, and ``retry_in`` how many of them are left. ``epoch`` changes whenever the breaker does.
 
-    ``ok``, ``failed`` and ``latency_ms`` (mean) are of the breaker's window; ``rate`` is
-    sends per second over the last ten full seconds, or since the first of them with a send.
-    ``factor`` (0.05 to 1) and ``held`` (s) are what is left of a slow-down; ``daily_used``
-    is in units of cost, ``in_flight`` counts tokens.
+    ``ok``, ``failed`` and the mean ``latency_ms`` cover the breaker's window. ``rate`` is sends per
+    second over the last ten full seconds, or since the first of them with a send. ``factor`` (0.05
+    to 1) and ``held`` (seconds) are what is left of a slow-down. ``daily_used`` is in units of
+    cost, and ``in_flight`` counts tokens.
     """
 
     mode: Mode = "enabled"
     by: str = ""
     until: datetime | None = None
-    breaker: Breaker = "closed"
+    breaker: BreakerState = "closed"
     opened_at: datetime | None = None
     open_for: float = 0.0
     retry_in: float = 0.0
-    probing: bool = False
-    turn: int = 0
+    trial_running: bool = False
+    epoch: int = 0
     ok: int = 0
     failed: int = 0
     latency_ms: float = 0.0
@@ -125,25 +125,27 @@ class State:
 
     @property
     def slowed(self) -> bool:
-        """True while even an account without configured limits must be asked for its turn."""
+        """Whether sends need a reservation even if the account has no configured limits."""
         return self.factor < 1 or self.held > 0
 
 
-def read_state(answer: list[str]) -> State:
-    """A state from a script's answer: texts, with times in microseconds."""
-    mode, by, breaker = answer[:3]
-    until, opened, lasts, left, probing, turn, ok, failed, busy, *rest = map(float, answer[3:])
+def read_state(reply: list[str]) -> ProviderState:
+    """Reads a state from a script's reply, which has strings, and times in microseconds."""
+    mode, by, breaker = reply[:3]
+    until, opened, lasts, left, trial_running, epoch, ok, failed, busy, *rest = map(
+        float, reply[3:]
+    )
     rate, factor, held, used, in_flight = rest
-    return State(
+    return ProviderState(
         mode=cast("Mode", mode),
         by=by,
         until=_instant(until),
-        breaker=cast("Breaker", breaker),
+        breaker=cast("BreakerState", breaker),
         opened_at=_instant(opened),
         open_for=lasts / 1e6,
         retry_in=left / 1e6,
-        probing=bool(probing),
-        turn=int(turn),
+        trial_running=bool(trial_running),
+        epoch=int(epoch),
         ok=int(ok),
         failed=int(failed),
         latency_ms=busy / 1000 / (ok + failed) if ok + failed else 0.0,
@@ -157,8 +159,3 @@ def read_state(answer: list[str]) -> State:
 
 def _instant(micros: float) -> datetime | None:
     return datetime.fromtimestamp(micros / 1e6, UTC) if micros else None
-
-
-def micros(seconds: float) -> int:
-    """Whole microseconds, at least as long."""
-    return -int(-seconds * 1e6 // 1)

@@ -12,7 +12,7 @@ import pytest
 from notify.config import BreakerSettings
 from notify.core.outcomes import Reason
 from notify.delivery import provision
-from notify.limits import Account, Sample
+from notify.limits import ProviderAccount, Sample
 from tests.batches.letters import dead_letter, text
 from tests.cli.conftest import Ran, shell
 from tests.deployment import Deployment
@@ -52,9 +52,9 @@ def test_what_died_of_an_outage_once_the_provider_works(
         facts = json.loads(down.out)
         assert (facts["sent"], facts["left_out"]) == (0, {"provider down": 2, "too often": 1})
         # Who is not in use is not waited for.
-        limits.set_mode(Account(channel="sms", provider="texts"), "disabled", by="ann")
+        limits.set_mode(ProviderAccount(channel="sms", provider="texts"), "disabled", by="ann")
         assert json.loads(shell(*command(), "--json").out)["sent"] == 0
-        limits.set_mode(Account(channel="sms", provider="texts"), "enabled", by="ann")
+        limits.set_mode(ProviderAccount(channel="sms", provider="texts"), "enabled", by="ann")
         limits.report("sms", {}, {"texts": rules.model_copy(update={"enabled": False})})
     done = json.loads(shell(*command(), "--json").out)
     assert (done["sent"], done["left_out"]) == (2, {"too often": 1})

@@ -16,7 +16,7 @@ from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import Suppressed
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
-from notify.limits import Account, Denied, Granted, Sample, State
+from notify.limits import Denied, Granted, ProviderAccount, ProviderState, Sample
 from tests.deployment import sms
 
 LIMITED = LimitSettings.model_validate({"rate": "50/s"})
@@ -33,7 +33,7 @@ class Scripted:
 
     def __init__(self) -> None:
         self.answers: dict[str, list[Granted | Denied]] = {}
-        self.states: dict[str, State] = {}
+        self.states: dict[str, ProviderState] = {}
         self.reported: list[Mapping[str, Sample]] = []
         self.released: list[tuple[str, bool]] = []
         self.slowed: list[tuple[str, float | None]] = []
@@ -41,30 +41,34 @@ class Scripted:
         self.asked = 0
         self.away = False
 
-    def reserve(self, account: Account, limits: Any, **_: Any) -> Granted | Denied:
+    def reserve(self, account: ProviderAccount, limits: Any, **_: Any) -> Granted | Denied:
         self.check()
         script = self.answers.get(account.provider, [])
         return script.pop(0) if script else granted()
 
-    def release(self, account: Account, taken: Granted, limits: Any, *, unused: bool) -> None:
+    def release(
+        self, account: ProviderAccount, taken: Granted, limits: Any, *, unused: bool
+    ) -> None:
         self.released.append((account.provider, unused))
 
-    def slow_down(self, account: Account, limits: Any, *, retry_after: float | None) -> None:
+    def slow_down(
+        self, account: ProviderAccount, limits: Any, *, retry_after: float | None
+    ) -> None:
         self.slowed.append((account.provider, retry_after))
 
     def report(
         self, channel: str, samples: Mapping[str, Sample], settings: Mapping[str, Any]
-    ) -> dict[str, State]:
+    ) -> dict[str, ProviderState]:
         self.check()
         self.reported.append(samples)
-        return {name: self.states.get(name, State()) for name in settings}
+        return {name: self.states.get(name, ProviderState()) for name in settings}
 
-    def try_probe(self, account: Account, owner: str, seconds: float) -> bool:
+    def take_trial_permit(self, account: ProviderAccount, owner: str, seconds: float) -> bool:
         self.asked += 1
         return self.probes[account.provider]
 
     def release_commands(
-        self, account: Account, taken: Granted, limits: Any, *, unused: bool, optional: bool
+        self, account: ProviderAccount, taken: Granted, limits: Any, *, unused: bool, optional: bool
     ) -> list[Command[Any]]:
         return [Command("release", account.provider, unused, optional)]
 
@@ -132,7 +136,7 @@ class Bench:
             clock=self.clock,
         )
 
-    def be(self, **states: State) -> None:
+    def be(self, **states: ProviderState) -> None:
         self.limits.states = states
         self.health.report()
 
@@ -165,21 +169,24 @@ def test_a_slot_ahead_is_waited_for(limited: Bench) -> None:
 
 
 def test_who_is_denied_asks_again_when_told(limited: Bench) -> None:
-    limited.limits.answers["a"] = [Denied(wait=0.3, why="rate"), Denied(wait=0.1, why="slowed")]
+    limited.limits.answers["a"] = [
+        Denied(wait=0.3, reason="rate"),
+        Denied(wait=0.1, reason="slowed"),
+    ]
     assert limited.providers.reserve(NOTE).name == "a"
     assert limited.clock.now == pytest.approx(1000.4)
 
 
 def test_a_breaker_that_opens_while_somebody_waits_sends_him_to_the_next(limited: Bench) -> None:
-    limited.limits.answers["a"] = [Denied(wait=0.3, why="rate")] * 1000
-    limited.be(a=State(breaker="open"))
+    limited.limits.answers["a"] = [Denied(wait=0.3, reason="rate")] * 1000
+    limited.be(a=ProviderState(breaker="open"))
     assert limited.providers.reserve(NOTE).name == "b"
 
 
 def test_a_daily_cap_that_is_reached_takes_the_provider_out_until_the_day_ends(
     limited: Bench,
 ) -> None:
-    limited.limits.answers["a"] = [Denied(wait=3600, why="daily")]
+    limited.limits.answers["a"] = [Denied(wait=3600, reason="daily")]
     assert limited.providers.reserve(NOTE).name == "b"
     assert limited.providers.reserve(NOTE).name == "b"
     # Urgent ones have a share of their own.
@@ -189,7 +196,7 @@ def test_a_daily_cap_that_is_reached_takes_the_provider_out_until_the_day_ends(
 
 
 def test_nobody_is_left(limited: Bench) -> None:
-    limited.be(a=State(mode="disabled"), b=State(breaker="open"))
+    limited.be(a=ProviderState(mode="disabled"), b=ProviderState(breaker="open"))
     with pytest.raises(NoProvider, match="a: disabled, b: breaker open") as raised:
         limited.providers.reserve(NOTE)
     assert raised.value.everywhere
@@ -208,7 +215,7 @@ def test_a_stop_ends_the_wait_and_the_slot_is_given_back(limited: Bench) -> None
 
 
 def test_a_wait_without_end_ends(limited: Bench) -> None:
-    limited.limits.answers = {"a": [Denied(wait=60, why="rate")] * 10_000}
+    limited.limits.answers = {"a": [Denied(wait=60, reason="rate")] * 10_000}
     with pytest.raises(NoProvider, match="twenty minutes"):
         limited.providers.reserve(NOTE)
     assert limited.clock.now >= 2200
@@ -221,7 +228,7 @@ def test_redis_away_is_an_error_of_its_own(limited: Bench) -> None:
 
 
 def test_the_next_provider_is_not_waited_for(limited: Bench) -> None:
-    limited.limits.answers["b"] = [Denied(wait=0.3, why="rate")]
+    limited.limits.answers["b"] = [Denied(wait=0.3, reason="rate")]
     assert limited.providers.reserve_another(NOTE, {"a"}) is None
     assert limited.clock.now == 1000.0
     limited.limits.answers["b"] = [granted(4.0)]
@@ -269,7 +276,7 @@ def test_what_could_not_be_reported_is_reported_the_next_time(bench: Bench) -> N
 
 def test_what_began_before_the_breaker_changed_is_told_apart(bench: Bench) -> None:
     turn = bench.providers.reserve(NOTE)
-    bench.be(a=State(turn=1))
+    bench.be(a=ProviderState(epoch=1))
     bench.providers.finish(turn, RECEIPT, 0.5)
     bench.health.report()
     assert bench.limits.reported[-1] == {"a": Sample(late_ok=1, seconds=0.5)}
@@ -280,38 +287,38 @@ def test_a_provider_that_asks_for_less_gets_less(bench: Bench) -> None:
     bench.providers.finish(bench.providers.reserve(NOTE), busy, 0.1)
     assert bench.limits.slowed == [("a", 9.0)]
     # Without limits of its own it is asked for turns from now on.
-    bench.be(a=State(factor=0.5))
-    bench.limits.answers["a"] = [Denied(wait=0.5, why="slowed")]
+    bench.be(a=ProviderState(factor=0.5))
+    bench.limits.answers["a"] = [Denied(wait=0.5, reason="slowed")]
     bench.providers.reserve(NOTE)
     assert bench.clock.now == 1000.5
 
 
 def test_nobody_waits_for_a_provider_on_hold_while_another_is_ready(bench: Bench) -> None:
-    bench.be(a=State(factor=0.5, held=300))
-    bench.limits.answers["a"] = [Denied(wait=300, why="slowed")]
+    bench.be(a=ProviderState(factor=0.5, held=300))
+    bench.limits.answers["a"] = [Denied(wait=300, reason="slowed")]
     assert bench.providers.reserve(NOTE).name == "b"
     # Only the first can tell a repeat.
     assert bench.providers.reserve(NOTE, pinned="a").name == "a"
     assert bench.clock.now > 1000
-    bench.be(a=State(factor=0.5))
+    bench.be(a=ProviderState(factor=0.5))
     assert bench.providers.reserve(NOTE).name == "a"
 
 
 def test_a_half_open_breaker_lets_one_message_of_this_worker_through(bench: Bench) -> None:
-    bench.be(a=State(breaker="half_open"))
+    bench.be(a=ProviderState(breaker="half_open"))
     trial = bench.providers.reserve(NOTE)
     assert (trial.name, trial.trial) == ("a", True)
     for _ in range(3):
         assert bench.providers.reserve(NOTE).name == "b"
     bench.limits.states = {}
     bench.providers.finish(trial, RECEIPT, 0.1)
-    assert bench.limits.reported[-1]["a"].probed == "ok"
+    assert bench.limits.reported[-1]["a"].trial == "ok"
     assert bench.providers.reserve(NOTE) == bench.providers.reserve(NOTE)
     assert bench.providers.reserve(NOTE).name == "a"
 
 
 def test_a_permit_whose_message_was_not_sent_goes_to_the_next(bench: Bench) -> None:
-    bench.be(a=State(breaker="half_open"))
+    bench.be(a=ProviderState(breaker="half_open"))
     bench.providers.release(bench.providers.reserve(NOTE))
     assert bench.providers.reserve(NOTE).trial
     assert bench.providers.reserve(NOTE).name == "b"
@@ -319,7 +326,7 @@ def test_a_permit_whose_message_was_not_sent_goes_to_the_next(bench: Bench) -> N
 
 def test_who_does_not_get_the_permit_goes_elsewhere_and_asks_once_a_second(bench: Bench) -> None:
     bench.limits.probes["a"] = False
-    bench.be(a=State(breaker="half_open"))
+    bench.be(a=ProviderState(breaker="half_open"))
     for _ in range(5):
         assert bench.providers.reserve(NOTE).name == "b"
     assert bench.limits.asked == 1
@@ -331,7 +338,7 @@ def test_who_does_not_get_the_permit_goes_elsewhere_and_asks_once_a_second(bench
 def test_the_consumer_opens_for_one_message_where_nothing_but_a_trial_is_left(
     bench: Bench,
 ) -> None:
-    bench.be(a=State(breaker="half_open"), b=State(breaker="open"))
+    bench.be(a=ProviderState(breaker="half_open"), b=ProviderState(breaker="open"))
     assert bench.health.consuming(urgent=False) == (
         Consuming.ONE_ON_TRIAL,
         "a: on trial, b: breaker open",
@@ -348,12 +355,12 @@ def test_the_consumer_opens_for_one_message_where_nothing_but_a_trial_is_left(
 def test_the_message_of_a_trial_waits_for_a_provider(bench: Bench) -> None:
     """Another worker tries the provider first; then the breaker is open again; then it works."""
     bench.limits.probes["a"] = False
-    bench.be(a=State(breaker="half_open"), b=State(mode="disabled"))
+    bench.be(a=ProviderState(breaker="half_open"), b=ProviderState(mode="disabled"))
     plain = bench.clock.pause
-    states = [State(breaker="open"), State(breaker="half_open"), State()]
+    states = [ProviderState(breaker="open"), ProviderState(breaker="half_open"), ProviderState()]
 
     def pause(seconds: float) -> bool:
-        bench.be(a=states.pop(0), b=State(mode="disabled"))
+        bench.be(a=states.pop(0), b=ProviderState(mode="disabled"))
         return plain(seconds)
 
     bench.providers._pause = pause
@@ -364,7 +371,7 @@ def test_the_message_of_a_trial_waits_for_a_provider(bench: Bench) -> None:
 def test_it_does_not_wait_where_another_provider_is_on_trial_that_it_is_not_for() -> None:
     """Held, it would keep that provider's messages waiting for twenty minutes."""
     bench = Bench(LimitSettings(), LimitSettings(), robot=True)
-    bench.be(a=State(mode="disabled"), b=State(breaker="half_open"))
+    bench.be(a=ProviderState(mode="disabled"), b=ProviderState(breaker="half_open"))
     hook = Notification(channel="webhook", recipient="https://robot.example/a", data={"n": 1})
     with pytest.raises(NoProvider, match="a: disabled, b: on trial") as raised:
         bench.providers.reserve(hook, on_trial=True)
@@ -375,7 +382,7 @@ def test_it_does_not_wait_where_another_provider_is_on_trial_that_it_is_not_for(
 
 
 def test_it_does_not_wait_for_ever(bench: Bench) -> None:
-    bench.be(a=State(breaker="open"), b=State(breaker="open"))
+    bench.be(a=ProviderState(breaker="open"), b=ProviderState(breaker="open"))
     with pytest.raises(NoProvider, match="twenty minutes") as raised:
         bench.providers.reserve(NOTE, on_trial=True)
     # It waits in a delay queue then: handed back, it would come nearer to its delivery limit.
@@ -386,7 +393,7 @@ def test_a_pinned_one_whose_provider_somebody_else_tries_is_nobodys_reason_to_st
     bench: Bench,
 ) -> None:
     bench.limits.probes["a"] = False
-    bench.be(a=State(breaker="half_open"))
+    bench.be(a=ProviderState(breaker="half_open"))
     with pytest.raises(NoProvider) as raised:
         bench.providers.reserve(NOTE, pinned="a")
     assert not raised.value.everywhere
@@ -435,7 +442,7 @@ def test_what_was_denied_once_is_asked_for_by_one_at_a_time_again(limited: Bench
     limited.providers.reserve(NOTE)
     slots = limited.providers._slots["a"]
     assert not slots.short
-    limited.limits.answers["a"] = [Denied(wait=0.3, why="concurrency")]
+    limited.limits.answers["a"] = [Denied(wait=0.3, reason="concurrency")]
     limited.providers.reserve_another(NOTE, ())
     assert slots.short
 
@@ -453,8 +460,8 @@ def test_a_turn_without_limits_has_no_end_to_tell(bench: Bench) -> None:
 
 def test_what_must_not_be_sent_takes_nothing_and_keeps_no_trial(limited: Bench) -> None:
     limited.limits.probes["a"] = True
-    limited.be(a=State(breaker="half_open"), b=State(mode="disabled"))
-    limited.limits.answers["a"] = [Denied(wait=0.001, why="barred")]
+    limited.be(a=ProviderState(breaker="half_open"), b=ProviderState(mode="disabled"))
+    limited.limits.answers["a"] = [Denied(wait=0.001, reason="suppressed")]
     with pytest.raises(Suppressed):
         limited.providers.reserve(NOTE)
     turn = limited.providers.reserve(NOTE)
@@ -462,7 +469,7 @@ def test_what_must_not_be_sent_takes_nothing_and_keeps_no_trial(limited: Bench) 
 
 
 def test_what_must_not_be_sent_has_no_next_provider(limited: Bench) -> None:
-    limited.limits.answers["b"] = [Denied(wait=0.001, why="barred")]
+    limited.limits.answers["b"] = [Denied(wait=0.001, reason="suppressed")]
     assert limited.providers.reserve_another(NOTE, ["a"]) is None
 
 

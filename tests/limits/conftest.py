@@ -9,7 +9,7 @@ import redis
 from notify.ledger import SharedRedis
 from notify.limits import Limits
 from notify.testing.local import Servers
-from tests.limits.desk import Clock, Desk
+from tests.limits.driver import Clock, LimitsDriver
 
 
 @pytest.fixture
@@ -38,10 +38,9 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def desk(servers: Servers, raw: redis.Redis, prefix: str, clock: Clock) -> Iterator[Desk]:
+def driver(servers: Servers, raw: redis.Redis, prefix: str, clock: Clock) -> Iterator[LimitsDriver]:
     """By a clock that stands still."""
-    limits = Limits(
-        SharedRedis(servers.redis_url), prefix=prefix, clock=clock, chance=lambda: 0.625
-    )
-    yield Desk(limits=limits, clock=clock, raw=raw, prefix=prefix)
+    shared = SharedRedis(servers.redis_url)
+    limits = Limits(shared, prefix=prefix, clock=clock, chance=lambda: 0.625)
+    yield LimitsDriver(limits=limits, shared=shared, clock=clock, raw=raw, prefix=prefix)
     limits.close()

@@ -9,9 +9,9 @@ import pytest
 
 from notify.config import BreakerSettings
 from notify.ledger import SharedRedis
-from notify.limits import Account, Limits, Sample, State
+from notify.limits import Limits, ProviderAccount, ProviderState, Sample
 from notify.testing.local import Servers
-from tests.limits.desk import SMS, START, Clock, Desk
+from tests.limits.driver import SMS, START, Clock, LimitsDriver
 
 pytestmark = pytest.mark.redis
 
@@ -29,8 +29,8 @@ def failed(n: int = 1) -> Sample:
 
 
 NONE = Sample()
-PROBE_OK = Sample(ok=1, probed="ok")
-PROBE_FAILED = Sample(failed=1, probed="failed")
+PROBE_OK = Sample(ok=1, trial="ok")
+PROBE_FAILED = Sample(failed=1, trial="failed")
 OPEN: list[Step] = [(0, "a", failed(10), "open")]
 
 SEQUENCES: dict[str, list[Step]] = {
@@ -127,145 +127,149 @@ def test_sequence(name: str, reporters: dict[str, Limits], clock: Clock) -> None
         assert reporters["a"].states("sms", ["texts"]) == states
 
 
-def report(desk: Desk, sample: Sample = NONE, **changes: Any) -> State:
+def report(driver: LimitsDriver, sample: Sample = NONE, **changes: Any) -> ProviderState:
     rules = SETTINGS.model_copy(update=changes)
-    return desk.limits.report("sms", {"texts": sample}, {"texts": rules})["texts"]
+    return driver.limits.report("sms", {"texts": sample}, {"texts": rules})["texts"]
 
 
-def test_the_times_of_an_open_breaker(desk: Desk) -> None:
+def test_the_times_of_an_open_breaker(driver: LimitsDriver) -> None:
     began = datetime.fromtimestamp(START, UTC)
-    assert report(desk).opened_at is None
-    state = report(desk, failed(10))
+    assert report(driver).opened_at is None
+    state = report(driver, failed(10))
     assert (state.opened_at, state.open_for, state.retry_in) == (began, 10, 10)
-    desk.clock.pass_(4)
-    assert report(desk).retry_in == 6
-    desk.clock.pass_(6)
-    state = report(desk, PROBE_FAILED)
+    driver.clock.pass_(4)
+    assert report(driver).retry_in == 6
+    driver.clock.pass_(6)
+    state = report(driver, PROBE_FAILED)
     # Since when it is down, not since when it was tried last.
     assert (state.opened_at, state.open_for, state.retry_in) == (began, 20, 20)
-    desk.clock.pass_(25)
-    state = report(desk)
+    driver.clock.pass_(25)
+    state = report(driver)
     assert (state.breaker, state.opened_at, state.retry_in) == ("half_open", began, 0)
-    state = report(desk, PROBE_OK)
+    state = report(driver, PROBE_OK)
     assert (state.breaker, state.opened_at, state.open_for) == ("closed", None, 0)
 
 
-def test_each_change_has_a_turn_of_its_own(desk: Desk) -> None:
-    turns = [report(desk).turn]
+def test_each_change_has_a_turn_of_its_own(driver: LimitsDriver) -> None:
+    turns = [report(driver).epoch]
     for pause, sample in ((0, failed(10)), (10, PROBE_FAILED), (20, PROBE_OK), (1, failed(10))):
-        desk.clock.pass_(pause)
-        turns.append(report(desk, sample).turn)
-        assert report(desk, ok(0)).turn == turns[-1]
+        driver.clock.pass_(pause)
+        turns.append(report(driver, sample).epoch)
+        assert report(driver, ok(0)).epoch == turns[-1]
     assert turns == [0, 1, 2, 3, 4]
 
 
-def test_what_is_shown_is_of_the_window_and_the_last_ten_seconds(desk: Desk) -> None:
-    assert (report(desk).rate, report(desk).latency_ms) == (0, 0)
+def test_what_is_shown_is_of_the_window_and_the_last_ten_seconds(driver: LimitsDriver) -> None:
+    assert (report(driver).rate, report(driver).latency_ms) == (0, 0)
     for _ in range(20):
-        report(desk, Sample(ok=6, failed=1, seconds=2, late_ok=2, late_failed=1))
-        desk.clock.pass_(1)
-    state = desk.state
+        report(driver, Sample(ok=6, failed=1, seconds=2, late_ok=2, late_failed=1))
+        driver.clock.pass_(1)
+    state = driver.state
     assert (state.ok, state.failed, state.latency_ms, state.rate) == (160, 40, 200, 10)
-    desk.clock.pass_(5)
-    assert (desk.state.ok, desk.state.rate) == (160, 5)
-    desk.clock.pass_(5)
-    assert (desk.state.rate, desk.state.ok) == (0, 136)
-    desk.clock.pass_(30)
-    assert (desk.state.ok, desk.state.failed, desk.state.latency_ms) == (0, 0, 0)
+    driver.clock.pass_(5)
+    assert (driver.state.ok, driver.state.rate) == (160, 5)
+    driver.clock.pass_(5)
+    assert (driver.state.rate, driver.state.ok) == (0, 136)
+    driver.clock.pass_(30)
+    assert (driver.state.ok, driver.state.failed, driver.state.latency_ms) == (0, 0, 0)
 
 
-def test_switched_off_it_only_counts(desk: Desk) -> None:
-    state = report(desk, failed(50), enabled=False)
+def test_switched_off_it_only_counts(driver: LimitsDriver) -> None:
+    state = report(driver, failed(50), enabled=False)
     assert (state.breaker, state.failed) == ("closed", 50)
-    assert report(desk, failed(50)).breaker == "open"
-    assert report(desk, enabled=False).breaker == "closed"
-    assert not desk.limits.try_probe(SMS, "me", 5)
+    assert report(driver, failed(50)).breaker == "open"
+    assert report(driver, enabled=False).breaker == "closed"
+    assert not driver.limits.take_trial_permit(SMS, "me", 5)
 
 
-def test_all_accounts_of_the_channel_at_once(desk: Desk) -> None:
+def test_all_accounts_of_the_channel_at_once(driver: LimitsDriver) -> None:
     rules = dict.fromkeys(("one", "two", "three"), SETTINGS)
     samples = {"two": failed(10), "three": ok(5), "unheard of": failed(100)}
-    states = desk.limits.report("sms", samples, rules)
+    states = driver.limits.report("sms", samples, rules)
     assert {name: state.breaker for name, state in states.items()} == {
         "one": "closed",
         "two": "open",
         "three": "closed",
     }
     assert (states["one"].ok, states["three"].ok) == (0, 5)
-    assert desk.limits.states("email", ["two"])["two"].breaker == "closed"
-    assert desk.limits.report("sms", {}, {}) == desk.limits.states("sms", []) == {}
+    assert driver.limits.states("email", ["two"])["two"].breaker == "closed"
+    assert driver.limits.report("sms", {}, {}) == driver.limits.states("sms", []) == {}
 
 
-def test_another_window_begins_anew(desk: Desk) -> None:
-    report(desk, failed(9))
-    assert report(desk, failed(9), window=60.0).breaker == "closed"
-    assert report(desk, failed(1), window=60.0).breaker == "open"
+def test_another_window_begins_anew(driver: LimitsDriver) -> None:
+    report(driver, failed(9))
+    assert report(driver, failed(9), window=60.0).breaker == "closed"
+    assert report(driver, failed(1), window=60.0).breaker == "open"
 
 
-def test_reading_changes_nothing(desk: Desk) -> None:
-    report(desk, failed(10))
-    desk.limits.set_mode(SMS, "disabled", by="ops")
-    before = desk.dump()
-    desk.clock.pass_(100)
-    assert desk.state.breaker == "half_open"
-    assert desk.dump() == before
+def test_reading_changes_nothing(driver: LimitsDriver) -> None:
+    report(driver, failed(10))
+    driver.limits.set_mode(SMS, "disabled", by="ops")
+    before = driver.dump()
+    driver.clock.pass_(100)
+    assert driver.state.breaker == "half_open"
+    assert driver.dump() == before
 
 
-def test_keys_expire_but_not_before_they_are_of_no_use(desk: Desk) -> None:
-    report(desk, failed(10), longest=86400.0)
-    (key,) = desk.dump()
-    assert 2 * 86400 - 10 < desk.raw.pttl(key) / 1000 <= 2 * 86400
-    assert report(desk) and list(desk.dump()) == [key]
+def test_keys_expire_but_not_before_they_are_of_no_use(driver: LimitsDriver) -> None:
+    report(driver, failed(10), longest=86400.0)
+    (key,) = driver.dump()
+    assert 2 * 86400 - 10 < driver.raw.pttl(key) / 1000 <= 2 * 86400
+    assert report(driver) and list(driver.dump()) == [key]
 
 
-def test_an_account_without_news_has_no_key(desk: Desk) -> None:
-    report(desk)
-    assert desk.dump() == {}
+def test_an_account_without_news_has_no_key(driver: LimitsDriver) -> None:
+    report(driver)
+    assert driver.dump() == {}
 
 
-def test_a_probe_needs_a_half_open_breaker(desk: Desk) -> None:
+def test_a_probe_needs_a_half_open_breaker(driver: LimitsDriver) -> None:
     for breaker, granted in (("closed", False), ("open", False), ("half_open", True)):
         if breaker == "open":
-            report(desk, failed(10))
+            report(driver, failed(10))
         if breaker == "half_open":
-            desk.clock.pass_(10)
-        assert desk.state.breaker == breaker
-        assert desk.limits.try_probe(SMS, "me", 5) is granted
-        assert desk.state.probing is granted
+            driver.clock.pass_(10)
+        assert driver.state.breaker == breaker
+        assert driver.limits.take_trial_permit(SMS, "me", 5) is granted
+        assert driver.state.trial_running is granted
 
 
-def test_a_probe_belongs_to_its_owner_until_its_lease_ends_or_it_is_over(desk: Desk) -> None:
-    report(desk, failed(10))
-    desk.clock.pass_(10)
-    assert desk.limits.try_probe(SMS, "me", 5)
-    desk.clock.pass_(4.75)
-    assert not desk.limits.try_probe(SMS, "you", 5)
+def test_a_probe_belongs_to_its_owner_until_its_lease_ends_or_it_is_over(
+    driver: LimitsDriver,
+) -> None:
+    report(driver, failed(10))
+    driver.clock.pass_(10)
+    assert driver.limits.take_trial_permit(SMS, "me", 5)
+    driver.clock.pass_(4.75)
+    assert not driver.limits.take_trial_permit(SMS, "you", 5)
     # An answer that was lost is asked for again.
-    assert desk.limits.try_probe(SMS, "me", 5)
-    desk.clock.pass_(4.75)
-    assert not desk.limits.try_probe(SMS, "you", 5)
-    desk.clock.pass_(0.25)
-    assert desk.limits.try_probe(SMS, "you", 5)
-    assert not report(desk, PROBE_FAILED).probing
-    desk.clock.pass_(20)
-    assert desk.limits.try_probe(SMS, "me", 5)
+    assert driver.limits.take_trial_permit(SMS, "me", 5)
+    driver.clock.pass_(4.75)
+    assert not driver.limits.take_trial_permit(SMS, "you", 5)
+    driver.clock.pass_(0.25)
+    assert driver.limits.take_trial_permit(SMS, "you", 5)
+    assert not report(driver, PROBE_FAILED).trial_running
+    driver.clock.pass_(20)
+    assert driver.limits.take_trial_permit(SMS, "me", 5)
 
 
-def test_a_clock_that_was_put_back_does_not_keep_it_open(desk: Desk) -> None:
-    report(desk, failed(10))
-    desk.clock.pass_(-86400)
-    assert (desk.state.breaker, desk.state.retry_in) == ("half_open", 0)
-    assert desk.limits.try_probe(SMS, "me", 5)
-    assert report(desk, PROBE_OK).breaker == "closed"
+def test_a_clock_that_was_put_back_does_not_keep_it_open(driver: LimitsDriver) -> None:
+    report(driver, failed(10))
+    driver.clock.pass_(-86400)
+    assert (driver.state.breaker, driver.state.retry_in) == ("half_open", 0)
+    assert driver.limits.take_trial_permit(SMS, "me", 5)
+    assert report(driver, PROBE_OK).breaker == "closed"
 
 
-def test_a_clock_that_was_put_back_does_not_keep_the_permit_of_one_who_died(desk: Desk) -> None:
-    report(desk, failed(10))
-    desk.clock.pass_(10)
-    assert desk.limits.try_probe(SMS, "dead", 5)
-    desk.clock.pass_(-86400)
-    assert desk.limits.try_probe(SMS, "me", 5)
-    assert not desk.limits.try_probe(SMS, "you", 5)
+def test_a_clock_that_was_put_back_does_not_keep_the_permit_of_one_who_died(
+    driver: LimitsDriver,
+) -> None:
+    report(driver, failed(10))
+    driver.clock.pass_(10)
+    assert driver.limits.take_trial_permit(SMS, "dead", 5)
+    driver.clock.pass_(-86400)
+    assert driver.limits.take_trial_permit(SMS, "me", 5)
+    assert not driver.limits.take_trial_permit(SMS, "you", 5)
 
 
 def test_one_of_twenty_threads_gets_the_probe(limits: Limits) -> None:
@@ -276,7 +280,7 @@ def test_one_of_twenty_threads_gets_the_probe(limits: Limits) -> None:
 
     def probe(owner: str) -> None:
         barrier.wait()
-        granted.append(limits.try_probe(SMS, owner, 60))
+        granted.append(limits.take_trial_permit(SMS, owner, 60))
 
     threads = [threading.Thread(target=probe, args=(f"owner-{n}",)) for n in range(20)]
     for thread in threads:
@@ -286,9 +290,9 @@ def test_one_of_twenty_threads_gets_the_probe(limits: Limits) -> None:
     assert sorted(granted) == [False] * 19 + [True]
 
 
-def test_accounts_are_told_apart(desk: Desk) -> None:
-    report(desk, failed(10))
-    desk.clock.pass_(10)
-    other = Account(channel="email", provider="texts")
-    assert not desk.limits.try_probe(other, "me", 5)
-    assert desk.limits.try_probe(SMS, "me", 5)
+def test_accounts_are_told_apart(driver: LimitsDriver) -> None:
+    report(driver, failed(10))
+    driver.clock.pass_(10)
+    other = ProviderAccount(channel="email", provider="texts")
+    assert not driver.limits.take_trial_permit(other, "me", 5)
+    assert driver.limits.take_trial_permit(SMS, "me", 5)

@@ -14,7 +14,7 @@ from notify.errors import LedgerUnavailable
 from notify.ledger import SharedRedis
 from notify.limits import Granted, Limits, Sample
 from notify.testing.local import PrivateServers, Servers
-from tests.limits.desk import SMS, limited
+from tests.limits.driver import SMS, limited
 
 pytestmark = pytest.mark.redis
 
@@ -30,7 +30,7 @@ ALL: dict[str, Callable[[Limits], object]] = {
     "set_mode": lambda it: it.set_mode(SMS, "disabled", by="ada"),
     "release": lambda it: it.release(SMS, GRANTED, SETTINGS, unused=True),
     "states": lambda it: it.states("sms", ["texts"]),
-    "try_probe": lambda it: it.try_probe(SMS, "me", 1),
+    "take_trial_permit": lambda it: it.take_trial_permit(SMS, "me", 1),
 }
 
 
@@ -78,7 +78,7 @@ def test_a_frozen_server(
     act(impatient)
 
 
-@pytest.mark.parametrize("name", ["release", "states", "try_probe", "set_mode"])
+@pytest.mark.parametrize("name", ["release", "states", "take_trial_permit", "set_mode"])
 def test_a_full_server_answers_and_can_be_steered(
     name: str, limits: Limits, raw: redis.Redis, restartable: PrivateServers
 ) -> None:

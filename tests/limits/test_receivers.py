@@ -5,31 +5,32 @@ from typing import Literal
 
 import pytest
 
-from notify.limits import Limits, Permission
-from tests.limits.desk import Clock, Desk
+from notify.limits import Limits, ReceiverPermit
+from tests.limits.driver import Clock, LimitsDriver
 
 pytestmark = pytest.mark.redis
 
 A, B, ELSEWHERE = "https://x.example/a", "https://x.example/b", "https://x.example:8443/a"
-FREE, TRIAL = Permission(), Permission(known=True, trial=True)
+FREE, TRIAL = ReceiverPermit(), ReceiverPermit(known=True, trial=True)
 
 
 class Receivers:
-    """The limits as two workers use them; ``told`` has the holds that were logged."""
+    """The limits as two workers use them; ``logged`` has the holds that were logged."""
 
-    def __init__(self, desk: Desk) -> None:
-        self.limits: Limits = desk.limits
-        self.clock: Clock = desk.clock
-        self.told: list[float] = []
+    def __init__(self, driver: LimitsDriver) -> None:
+        self.limits: Limits = driver.limits
+        self.shared = driver.shared
+        self.clock: Clock = driver.clock
+        self.logged: list[float] = []
 
-    def ask(self, url: str) -> Permission:
+    def ask(self, url: str) -> ReceiverPermit:
         return self.limits.enter_receiver(url, lease=30)
 
     def report(
         self, url: str, what: Literal["answered", "busy", "silent"], wait: float | None = None
     ) -> None:
-        self.limits._redis.execute(
-            self.limits.report_receiver_command(url, what, wait, self.told.append),
+        self.shared.execute(
+            self.limits.report_receiver_command(url, what, wait, self.logged.append),
         )
 
     def waits(self, *urls: str) -> Sequence[float]:
@@ -37,8 +38,8 @@ class Receivers:
 
 
 @pytest.fixture
-def receivers(desk: Desk) -> Receivers:
-    return Receivers(desk)
+def receivers(driver: LimitsDriver) -> Receivers:
+    return Receivers(driver)
 
 
 @pytest.mark.parametrize(("asked", "held"), [(None, 1), (0, 1), (30, 30), (300, 300), (9e9, 300)])
@@ -47,7 +48,7 @@ def test_who_asks_for_patience_is_left_alone_for_so_long(
 ) -> None:
     receivers.report(A, "busy", asked)
     assert receivers.waits(A, B, ELSEWHERE) == [held, 0, 0]
-    assert receivers.told == [held]
+    assert receivers.logged == [held]
     assert receivers.limits.held_receivers([A, B]) == [held, 0]
     receivers.clock.pass_(held)
     assert receivers.ask(A) == TRIAL
@@ -69,8 +70,8 @@ def test_a_hold_is_neither_shortened_nor_ended_by_what_was_sent_before(
 def test_silence_is_met_with_trials_that_come_more_and_more_seldom(receivers: Receivers) -> None:
     for _ in range(2):
         receivers.report(A, "silent")
-        assert receivers.ask(A) == Permission(silent=True, known=True)
-        assert receivers.ask(B) == Permission(known=True)
+        assert receivers.ask(A) == ReceiverPermit(silent=True, known=True)
+        assert receivers.ask(B) == ReceiverPermit(known=True)
     # Those under way end at the same time, and count as one.
     for _ in range(20):
         receivers.report(A, "silent")
@@ -79,7 +80,7 @@ def test_silence_is_met_with_trials_that_come_more_and_more_seldom(receivers: Re
         holds += receivers.waits(A)
         assert receivers.waits(B) == [0]
         receivers.clock.pass_(holds[-1])
-        assert receivers.ask(A) == Permission(silent=True, known=True, trial=True)
+        assert receivers.ask(A) == ReceiverPermit(silent=True, known=True, trial=True)
         assert receivers.waits(A) == [1]
         receivers.report(A, "silent")
     assert holds == [5, 10, 20, 40, 80, 160, 300, 300]
@@ -121,17 +122,21 @@ def test_a_trial_that_is_not_needed_or_never_ends_is_somebody_elses(receivers: R
     assert receivers.ask(A) == TRIAL
 
 
-def test_nothing_in_redis_names_a_receiver_or_stays(receivers: Receivers, desk: Desk) -> None:
+def test_nothing_in_redis_names_a_receiver_or_stays(
+    receivers: Receivers, driver: LimitsDriver
+) -> None:
     receivers.report(A, "silent")
     receivers.report(B, "busy", 300)
-    keys = list(desk.raw.scan_iter(f"{desk.prefix}:*"))
+    keys = list(driver.raw.scan_iter(f"{driver.prefix}:*"))
     assert len(keys) >= 2
     assert not [key for key in keys if "example" in str(key)]
-    assert all(0 < desk.raw.ttl(key) <= 600 for key in keys)
+    assert all(0 < driver.raw.ttl(key) <= 600 for key in keys)
 
 
-def test_a_suppressed_one_is_barred_whatever_else_holds(receivers: Receivers, desk: Desk) -> None:
+def test_a_suppressed_one_gets_nothing_whatever_else_holds(
+    receivers: Receivers, driver: LimitsDriver
+) -> None:
     receivers.report(A, "busy", 300)
-    desk.raw.set(f"{desk.prefix}:bar", "1", ex=60)
-    answer = receivers.limits.enter_receiver(A, lease=30, unless=f"{desk.prefix}:bar")
-    assert answer.barred
+    driver.raw.set(f"{driver.prefix}:bar", "1", ex=60)
+    answer = receivers.limits.enter_receiver(A, lease=30, unless=f"{driver.prefix}:bar")
+    assert answer.suppressed

@@ -12,7 +12,7 @@ import pytest
 from notify.limits import Granted, Limits
 from notify.testing.local import Servers
 from tests.deployment import ROOT
-from tests.limits.desk import SMS, limited
+from tests.limits.driver import SMS, limited
 
 pytestmark = [pytest.mark.redis, pytest.mark.slow]
 

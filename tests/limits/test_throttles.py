@@ -13,7 +13,7 @@ from notify.config import ThrottleSettings, Window
 from notify.ledger import SharedRedis
 from notify.limits import Limits
 from notify.testing.local import Servers
-from tests.limits.desk import Clock, Desk
+from tests.limits.driver import Clock, LimitsDriver
 
 pytestmark = pytest.mark.redis
 
@@ -24,59 +24,59 @@ HOURLY = ThrottleSettings(
 )
 
 
-def throttle(desk: Desk, id: str, digest: str = "", recipient: str = ADA) -> float:
-    return desk.limits.throttle("sms", recipient, digest or id, id, HOURLY)
+def throttle(driver: LimitsDriver, id: str, digest: str = "", recipient: str = ADA) -> float:
+    return driver.limits.throttle("sms", recipient, digest or id, id, HOURLY)
 
 
-def test_every_window_must_have_room(desk: Desk) -> None:
-    assert [throttle(desk, id) for id in "abc"] == [0, 0, 10]
-    desk.clock.pass_(4)
-    assert throttle(desk, "c") == 6
-    desk.clock.pass_(6)
-    assert throttle(desk, "c") == 0
-    assert throttle(desk, "d") == 50
-    desk.clock.pass_(50)
-    assert [throttle(desk, id) for id in "def"] == [0, 0, 10]
+def test_every_window_must_have_room(driver: LimitsDriver) -> None:
+    assert [throttle(driver, id) for id in "abc"] == [0, 0, 10]
+    driver.clock.pass_(4)
+    assert throttle(driver, "c") == 6
+    driver.clock.pass_(6)
+    assert throttle(driver, "c") == 0
+    assert throttle(driver, "d") == 50
+    driver.clock.pass_(50)
+    assert [throttle(driver, id) for id in "def"] == [0, 0, 10]
 
 
-def test_a_window_does_not_reach_back_to_its_own_beginning(desk: Desk) -> None:
-    assert throttle(desk, "a") == 0
-    desk.clock.pass_(1)
-    assert throttle(desk, "b") == 0
-    desk.clock.pass_(9)
-    assert throttle(desk, "c") == 0
+def test_a_window_does_not_reach_back_to_its_own_beginning(driver: LimitsDriver) -> None:
+    assert throttle(driver, "a") == 0
+    driver.clock.pass_(1)
+    assert throttle(driver, "b") == 0
+    driver.clock.pass_(9)
+    assert throttle(driver, "c") == 0
 
 
-def test_stricter_windows_count_what_was_sent_before_them(desk: Desk) -> None:
+def test_stricter_windows_count_what_was_sent_before_them(driver: LimitsDriver) -> None:
     for id in "abcde":
         one = ThrottleSettings(per_recipient=(Window(messages=5, per=60.0),))
-        assert desk.limits.throttle("sms", ADA, id, id, one) == 0
-        desk.clock.pass_(2)
+        assert driver.limits.throttle("sms", ADA, id, id, one) == 0
+        driver.clock.pass_(2)
     fewer = ThrottleSettings(per_recipient=(Window(messages=2, per=60.0),))
     # There is room when only the last of them is left: sent at 8, with the one before at 6.
-    assert desk.limits.throttle("sms", ADA, "f", "f", fewer) == 56
+    assert driver.limits.throttle("sms", ADA, "f", "f", fewer) == 56
 
 
-def test_the_same_content_has_windows_of_its_own(desk: Desk) -> None:
-    assert throttle(desk, "a", "hello") == 0
-    desk.clock.pass_(5)
-    assert throttle(desk, "b", "hello") == 25
+def test_the_same_content_has_windows_of_its_own(driver: LimitsDriver) -> None:
+    assert throttle(driver, "a", "hello") == 0
+    driver.clock.pass_(5)
+    assert throttle(driver, "b", "hello") == 25
     # What was refused was not counted anywhere.
-    assert throttle(desk, "c", "bye") == 0
-    assert throttle(desk, "d", "again") == 5
+    assert throttle(driver, "c", "bye") == 0
+    assert throttle(driver, "d", "again") == 5
 
 
-def test_others_do_not_count(desk: Desk) -> None:
-    assert [throttle(desk, id) for id in "abc"] == [0, 0, 10]
-    assert throttle(desk, "d", recipient=BOB) == 0
-    assert desk.limits.throttle("email", ADA, "e", "e", HOURLY) == 0
+def test_others_do_not_count(driver: LimitsDriver) -> None:
+    assert [throttle(driver, id) for id in "abc"] == [0, 0, 10]
+    assert throttle(driver, "d", recipient=BOB) == 0
+    assert driver.limits.throttle("email", ADA, "e", "e", HOURLY) == 0
 
 
-def test_a_retry_is_not_counted_again(desk: Desk) -> None:
-    assert [throttle(desk, id) for id in "aaaaab"] == [0] * 6
-    assert throttle(desk, "c") == 10
+def test_a_retry_is_not_counted_again(driver: LimitsDriver) -> None:
+    assert [throttle(driver, id) for id in "aaaaab"] == [0] * 6
+    assert throttle(driver, "c") == 10
     # Not even when it has no room left.
-    assert throttle(desk, "a") == 0
+    assert throttle(driver, "a") == 0
 
 
 def test_without_windows_redis_is_not_asked() -> None:
@@ -84,13 +84,13 @@ def test_without_windows_redis_is_not_asked() -> None:
     assert nowhere.throttle("sms", ADA, "a", "a", ThrottleSettings()) == 0
 
 
-def test_no_key_tells_the_recipient_and_every_key_expires(desk: Desk) -> None:
-    throttle(desk, "a")
-    keys = sorted(desk.dump())
+def test_no_key_tells_the_recipient_and_every_key_expires(driver: LimitsDriver) -> None:
+    throttle(driver, "a")
+    keys = sorted(driver.dump())
     assert len(keys) == 2
-    assert sorted(round(desk.raw.pttl(key) / 1000) for key in keys) == [30, 60]
+    assert sorted(round(driver.raw.pttl(key) / 1000) for key in keys) == [30, 60]
     for key in keys:
-        digits = key.removeprefix(f"{desk.prefix}:t:")
+        digits = key.removeprefix(f"{driver.prefix}:t:")
         assert len(digits) == 32
         assert int(digits, 16)
 

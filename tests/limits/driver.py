@@ -6,9 +6,10 @@ from typing import Any
 import redis
 
 from notify.config import BreakerSettings, LimitSettings
-from notify.limits import Account, Denied, Granted, Limits, Sample, State
+from notify.ledger import SharedRedis
+from notify.limits import Denied, Granted, Limits, ProviderAccount, ProviderState, Sample
 
-SMS = Account(channel="sms", provider="texts")
+SMS = ProviderAccount(channel="sms", provider="texts")
 # In the middle of a bucket of every ring.
 START = 1_800_000_000.5
 
@@ -32,10 +33,11 @@ def limited(**values: Any) -> LimitSettings:
 
 
 @dataclass
-class Desk:
+class LimitsDriver:
     """Asks for turns of one account, at a time that stands still."""
 
     limits: Limits
+    shared: SharedRedis
     clock: Clock
     raw: redis.Redis
     prefix: str
@@ -76,7 +78,7 @@ class Desk:
         self.limits.report(SMS.channel, {SMS.provider: sample}, {SMS.provider: BreakerSettings()})
 
     @property
-    def state(self) -> State:
+    def state(self) -> ProviderState:
         return self.limits.states(SMS.channel, [SMS.provider])[SMS.provider]
 
     def dump(self) -> dict[str, object]:

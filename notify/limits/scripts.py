@@ -1,0 +1,570 @@
+"""The Lua scripts of the limits: pacing, breakers, receivers and throttles, in that order.
+
+Times are microseconds. The first argument of every script is the present time, or empty for the
+Redis server's clock. A script whose last key is ``suppression`` may be called without it; if that
+key exists, the recipient is suppressed, and the script takes and counts nothing.
+"""
+
+from typing import Final
+
+from notify.ledger.connection import Script
+
+_PRELUDE: Final = """
+local function clock()
+  if ARGV[1] ~= '' then return tonumber(ARGV[1]) end
+  local t = redis.call('TIME')
+  return t[1] * 1000000 + t[2]
+end
+local now = clock()
+local function exact(number) return string.format('%.17g', number) end
+-- A stored time that lies in the future means that the server's clock has been put back.
+local function in_future(time) return time > now + 5e6 end
+-- Returns the items of a list as numbers: nil for an item that is empty or missing.
+local function numbers(list, first, last)
+  local found = {}
+  first, last = first or 1, last or #list
+  for i = first, last do found[i] = tonumber(list[i]) end
+  return unpack(found, first, last)
+end
+local function keep(key, micros)
+  local ms = math.ceil(micros / 1000)
+  if redis.call('PTTL', key) < ms then redis.call('PEXPIRE', key, string.format('%.0f', ms)) end
+end
+"""
+
+
+_SLOWED_RATE: Final = """
+-- The rate (1/s) that a slow-down leaves; nil without one, and when it is over. It is half of
+-- ``top`` while held, and grows as TCP's window does after a loss (RFC 9438, section 4.2): fast
+-- at first, slowly where it was refused, and then ever faster.
+local function slowed_rate(top, back, hold)
+  if not top or in_future(hold - 300e6) then return nil end
+  local t = math.max(0, now - hold) / back
+  if t >= 4 then return nil end
+  return top * (1 + (t - 1) ^ 3 / 2)
+end
+"""
+
+
+_RINGS: Final = """
+-- A ring of buckets in a hash: field name..(index % size) is "index ok failed busy". A bucket
+-- with another index is old, or of another width, and counts as empty.
+local function bucket(text, index)
+  local at, ok, failed, busy = string.match(text or '', '^(%S+) (%S+) (%S+) (%S+)$')
+  if tonumber(at) ~= index then return 0, 0, 0 end
+  return tonumber(ok), tonumber(failed), tonumber(busy)
+end
+local function sums(hash, name, size, first, last)
+  local ok, failed, busy, oldest = 0, 0, 0, nil
+  for index = first, last do
+    local a, b, c = bucket(hash[name .. index % size], index)
+    ok, failed, busy = ok + a, failed + b, busy + c
+    if a + b > 0 then oldest = oldest or index end
+  end
+  return ok, failed, busy, oldest
+end
+local function fields(key)
+  local flat, hash = redis.call('HGETALL', key), {}
+  for i = 1, #flat, 2 do hash[flat[i]] = flat[i + 1] end
+  return hash
+end
+-- Sends per second in the last ten full seconds, or since the first of them that had any; and
+-- how many of these succeeded.
+local function measured(hash)
+  local second = math.floor(now / 1e6)
+  local ok, failed, _, oldest = sums(hash, 'r', 11, second - 10, second - 1)
+  if not oldest then return 0, 0 end
+  return (ok + failed) / (second - oldest), ok / (second - oldest)
+end
+"""
+
+
+# Pacing: the rate, concurrency, daily cap and slow-down of an account. Its hash ``pace`` has:
+#
+#   tat     the time of the next slot (as in the generic cell rate algorithm, ITU-T I.371)
+#   seen    when the last slot was given out
+#   turn    when the next caller that is denied a slot should ask again
+#   first   until when bulk gives way to a caller that was denied
+#   dn, du  the cost that normal and urgent notifications have used today
+#   day     when that day ends
+#   hold    until when nothing may be sent, because the provider has refused a send as too much
+#   usual   the rate (1/s) before the first refusal
+#   top     the rate at the last refusal
+#   back    how long the rate takes to return to top
+#   last    when the last refusal came
+#   vain    how many refusals in a row came without a success between them
+#
+# The sorted sets ``normal`` and ``urgent`` hold the tokens of the sends in flight, by the end of
+# their lease. Bulk counts as normal.
+
+
+RESERVE: Final = Script(
+    _PRELUDE
+    + _SLOWED_RATE
+    + """
+local pace, normal_tokens, urgent_tokens, suppression = unpack(KEYS)
+local token, urgent, bulk = ARGV[2], ARGV[3] == 'urgent', ARGV[3] == 'bulk'
+-- A limit that is not set is nil. The remaining arguments are the starts of the next days.
+local cost, lease, rate, burst, concurrency, normal_concurrency, daily, normal_daily =
+  numbers(ARGV, 4, 11)
+if suppression and redis.call('EXISTS', suppression) == 1 then return {'suppressed', 0} end
+local tat, turn, day, normal_today, urgent_today, top, hold, back, seen, first = numbers(
+  redis.call('HMGET', pace,
+    'tat', 'turn', 'day', 'dn', 'du', 'top', 'hold', 'back', 'seen', 'first'))
+local taken = {[false] = normal_today or 0, [true] = urgent_today or 0}
+
+-- A caller that is denied asks again within a second. Until then bulk gives way to it.
+local gives_way = bulk and first and now < first and not in_future(first)
+local function denied(reason, wait)
+  if not bulk then
+    redis.call('HSET', pace, 'first', exact(now + math.min(wait, 1e6) + 0.1e6))
+    keep(pace, 3600e6)
+  end
+  return {reason, wait}
+end
+local slowed = slowed_rate(top, back, hold)
+if top and not slowed then
+  redis.call('HDEL', pace, 'hold', 'usual', 'top', 'back', 'last', 'vain')
+elseif top and now < hold then
+  return denied('slowed', hold - now)
+end
+
+if daily then
+  if not day or now >= day or in_future(day - 48 * 3600e6) then
+    taken, day = {[false] = 0, [true] = 0}, now + 86400e6
+    for i = #ARGV, 12, -1 do
+      if tonumber(ARGV[i]) > now then day = tonumber(ARGV[i]) end
+    end
+  end
+  local over = taken[false] + taken[true] + cost > daily
+  if over or (not urgent and taken[false] + cost > normal_daily) then
+    return {'daily', day - now}
+  end
+end
+
+if concurrency then
+  redis.call('ZREMRANGEBYSCORE', normal_tokens, '-inf', exact(now))
+  redis.call('ZREMRANGEBYSCORE', urgent_tokens, '-inf', exact(now))
+  local normal = redis.call('ZCARD', normal_tokens) + (gives_way and 1 or 0)
+  local full = normal + redis.call('ZCARD', urgent_tokens) >= concurrency
+  if full or (not urgent and normal >= normal_concurrency) then
+    return denied('concurrency', 0.25e6)
+  end
+end
+
+local wait, before, after, kept = 0, '', '', 3600e6
+-- Without a configured rate a slow-down counts sends, as they were measured, not units of cost.
+local speed, units = rate, cost
+if slowed and rate then speed = math.min(rate, slowed) end
+if slowed and not rate then speed, units = slowed, 1 end
+if speed then
+  if gives_way then return {'priority', first - now} end
+  local unit = 1e6 / speed
+  -- No burst while slowed.
+  local credit = slowed and 0 or burst * unit
+  if not tat or in_future(seen or 0) then tat = now - credit end
+  local slot = math.max(tat, now - credit)
+  local too_early = slot - now - (urgent and 5e6 or 0.25e6)
+  if too_early > 0 then
+    -- Callers that are denied ask again one after the other, within a second.
+    turn = math.max(turn or 0, now + too_early)
+    redis.call('HSET', pace, 'turn', exact(turn + math.min(units * unit, 38200)))
+    keep(pace, 3600e6)
+    return denied(rate and 'rate' or 'slowed', too_early + (turn - now - too_early) % 1e6)
+  end
+  wait, before, after = math.max(0, slot - now), exact(slot), exact(slot + units * unit)
+  redis.call('HSET', pace, 'tat', after, 'seen', exact(now))
+  kept = math.max(kept, credit + wait + units * unit)
+end
+if daily then
+  taken[urgent] = taken[urgent] + cost
+  redis.call('HSET', pace, 'day', exact(day), 'dn', exact(taken[false]), 'du', exact(taken[true]))
+  kept = math.max(kept, day - now)
+end
+if speed or daily then keep(pace, kept) end
+if first and not bulk then redis.call('HDEL', pace, 'first') end
+if concurrency then
+  local key = urgent and urgent_tokens or normal_tokens
+  lease = lease + wait
+  redis.call('ZADD', key, exact(now + lease), token)
+  keep(key, lease)
+end
+return {'granted', wait, daily and exact(day) or '', before, after}
+"""
+)
+
+
+RELEASE: Final = Script(
+    """
+local pace, tokens = unpack(KEYS)
+local token, unused, cost, daily_field, day, before, after = unpack(ARGV, 2)
+redis.call('ZREM', tokens, token)
+if unused ~= '1' then return end
+local tat, today, used = unpack(redis.call('HMGET', pace, 'tat', 'day', daily_field))
+if after ~= '' and tat == after then redis.call('HSET', pace, 'tat', before) end
+if day ~= '' and today == day then
+  local left = math.max(0, tonumber(used) - tonumber(cost))
+  redis.call('HSET', pace, daily_field, string.format('%.17g', left))
+end
+"""
+)
+
+
+SLOW_DOWN: Final = Script(
+    _PRELUDE
+    + _SLOWED_RATE
+    + _RINGS
+    + """
+local pace, breaker = KEYS[1], fields(KEYS[2])
+local retry_after, configured_rate = numbers(ARGV, 2, 3)
+local old_top, old_back, hold, last, vain, usual = numbers(
+  redis.call('HMGET', pace, 'top', 'back', 'hold', 'last', 'vain', 'usual'))
+local rate = slowed_rate(old_top, old_back, hold)
+hold, last, vain = hold or 0, last or 0, vain or 0
+local function slow(top, back)
+  -- Half of it is at least a twentieth of the usual rate, or 1/s where that is less.
+  top = math.max(top, 2 * math.min(1, usual / 20))
+  redis.call('HSET', pace, 'usual', exact(usual), 'top', exact(top), 'back', exact(back))
+end
+if not rate then
+  local _, taken = measured(breaker)
+  -- After a quiet spell the measured rate is too low to mean anything.
+  usual, hold, vain = configured_rate or math.max(20, taken), 0, 0
+  slow(usual, 2e6)
+elseif now >= hold and (tonumber(breaker.took) or 0) > last then
+  vain = 0
+  slow(math.min(rate, configured_rate or rate), math.min(60e6, 2 * old_back))
+elseif now >= hold then
+  -- The provider accepts nothing at all, so a lower rate would not help.
+  vain = vain + 1
+end
+-- A refusal that arrives during a hold answers a send from before it, and does not count again.
+if now >= hold then redis.call('HSET', pace, 'last', exact(now), 'vain', vain) end
+local wait = retry_after or math.min(10e6, 1e6 * 2 ^ math.min(vain, 9))
+redis.call('HSET', pace, 'hold', exact(math.max(hold, now + wait)))
+keep(pace, 3600e6)
+"""
+)
+
+
+# Breakers, statistics and the operator's mode. An account's hash ``breaker`` has:
+#
+#   w0…w9         a ring of buckets, each a tenth of the window wide: the sends that are shown
+#   j0…j9         the same for the sends that the breaker judges: those since its last change
+#   width         the width of such a bucket
+#   r0…r10        a ring of seconds, for the measured rate
+#   took          when a success was last reported
+#   open          "1" unless the breaker is closed; when its time is over, it counts as half open
+#   since         when it left the closed state
+#   at, for       when it was last opened, and for how long
+#   closed        when it was last closed
+#   owner, lease  which worker has the permit for a trial, and until when
+#   turn          the epoch: how often the breaker has changed
+#
+# The hash ``mode`` is the operator's choice: mode, by, until. STATES and REPORT take five keys for
+# each account: breaker, pace, normal, urgent, mode.
+
+
+_TIME_LEFT_OPEN: Final = """
+-- How long an open breaker stays so.
+local function time_left_open(at, lasts)
+  if in_future(at) then return 0 end
+  return math.max(0, at + lasts - now)
+end
+"""
+
+_STATE: Final = (
+    _PRELUDE
+    + _SLOWED_RATE
+    + _RINGS
+    + _TIME_LEFT_OPEN
+    + """
+-- Returns the state of the account whose five keys begin at KEYS[k].
+local function state(k, breaker)
+  local mode, pace = fields(KEYS[k + 4]), fields(KEYS[k + 1])
+  if mode['until'] and tonumber(mode['until']) <= now then mode = {} end
+  local left = breaker.open and time_left_open(breaker.at + 0, breaker['for']) or 0
+  local phase = breaker.open and (left > 0 and 'open' or 'half_open') or 'closed'
+  local index = math.floor(now / (tonumber(breaker.width) or 1e6))
+  local ok, failed, busy = sums(breaker, 'w', 10, index - 9, index)
+  local hold = tonumber(pace.hold) or 0
+  local rate = slowed_rate(tonumber(pace.top), tonumber(pace.back), hold)
+  -- It is slowed until it may have bursts again, or any rate.
+  local factor = rate and math.min(0.99, rate / pace.usual) or 1
+  local used = now < (tonumber(pace.day) or 0) and pace.dn + pace.du or 0
+  local live = '(' .. exact(now)
+  local in_flight = redis.call('ZCOUNT', KEYS[k + 2], live, '+inf')
+    + redis.call('ZCOUNT', KEYS[k + 3], live, '+inf')
+  return {mode.mode or 'enabled', mode.by or '', phase, mode['until'] or '0',
+    breaker.open and breaker.since or '0', breaker.open and breaker['for'] or '0',
+    exact(left), breaker.open and now < (tonumber(breaker.lease) or 0) and '1' or '0',
+    breaker.turn or '0', exact(ok), exact(failed), exact(busy), exact((measured(breaker))),
+    exact(factor), exact(factor < 1 and math.max(0, hold - now) or 0), exact(used),
+    exact(in_flight)}
+end
+"""
+)
+
+STATES: Final = Script(
+    _STATE
+    + """
+local states = {}
+for k = 1, #KEYS, 5 do states[#states + 1] = state(k, fields(KEYS[k])) end
+return states
+"""
+)
+
+REPORT: Final = Script(
+    _STATE
+    + """
+local key, breaker
+local function put(name, value)
+  breaker[name] = value
+  if value then redis.call('HSET', key, name, value) else redis.call('HDEL', key, name) end
+end
+local function add(name, size, index, ok, failed, busy)
+  local field = name .. index % size
+  local a, f, c = bucket(breaker[field], index)
+  put(field, string.format('%.0f %.0f %.0f %.0f', index, a + ok, f + failed, c + busy))
+end
+-- Opens the breaker for ``lasts``, or closes it if that is nil.
+local function change(lasts)
+  for i = 0, 9 do if breaker['j' .. i] then put('j' .. i, nil) end end
+  if lasts and not breaker.open then put('since', exact(now)) end
+  put('open', lasts and '1' or nil)
+  put('closed', not lasts and exact(now) or nil)
+  if lasts then
+    put('at', exact(now))
+    put('for', exact(lasts))
+  end
+  put('owner', nil)
+  put('lease', nil)
+  put('turn', exact((tonumber(breaker.turn) or 0) + 1))
+end
+local function count(ok, failed, late_ok, late_failed, busy, window)
+  put('width', exact(window / 10))
+  if ok + late_ok > 0 then put('took', exact(now)) end
+  add('w', 10, math.floor(now / (window / 10)), ok + late_ok, failed + late_failed, busy)
+  add('r', 11, math.floor(now / 1e6), ok + late_ok, failed + late_failed, busy)
+end
+local function judge(ok, failed, trial, window, minimum, error_rate, open_for, longest)
+  if breaker.open then
+    if time_left_open(breaker.at + 0, breaker['for']) > 0 then return end
+    if trial == 'ok' then change(nil) end
+    if trial == 'failed' then change(math.min(longest, breaker['for'] * 2)) end
+    return
+  end
+  if breaker.closed and now - breaker.closed >= window then
+    put('closed', nil)
+    put('for', nil)
+  end
+  if ok + failed == 0 then return end
+  local index = math.floor(now / (window / 10))
+  add('j', 10, index, ok, failed, 0)
+  local good, bad = sums(breaker, 'j', 10, index - 9, index)
+  if good + bad >= minimum and bad >= error_rate * (good + bad) - 1e-9 then
+    change(math.min(longest, breaker.closed and tonumber(breaker['for']) or open_for))
+  end
+end
+local states = {}
+for k = 1, #KEYS, 5 do
+  -- Twelve arguments for each account.
+  local at = 1 + (k - 1) / 5 * 12
+  local ok, failed, late_ok, late_failed, busy = numbers(ARGV, at + 1, at + 5)
+  local trial, enabled = ARGV[at + 6], ARGV[at + 7] == '1'
+  local window, minimum, error_rate, open_for, longest = numbers(ARGV, at + 8, at + 12)
+  key, breaker = KEYS[k], fields(KEYS[k])
+  if ok + failed + late_ok + late_failed > 0 then
+    count(ok, failed, late_ok, late_failed, busy, window)
+  end
+  if enabled then
+    judge(ok, failed, trial, window, minimum, error_rate, open_for, longest)
+  elseif breaker.open then
+    change(nil)
+  end
+  if next(breaker) then keep(key, math.max(3600e6, 2 * window, 2 * longest)) end
+  states[#states + 1] = state(k, breaker)
+end
+return states
+"""
+)
+
+
+TAKE_TRIAL_PERMIT: Final = Script(
+    _PRELUDE
+    + _TIME_LEFT_OPEN
+    + """
+local breaker, owner, lease = KEYS[1], ARGV[2], tonumber(ARGV[3])
+local open, at, lasts, holder, held_until = unpack(
+  redis.call('HMGET', breaker, 'open', 'at', 'for', 'owner', 'lease'))
+if not open or time_left_open(at + 0, lasts) > 0 then return 0 end
+held_until = tonumber(held_until)
+if holder and holder ~= owner and now < held_until and not in_future(held_until - lease) then
+  return 0
+end
+redis.call('HSET', breaker, 'owner', owner, 'lease', exact(now + lease))
+return 1
+"""
+)
+
+
+SET_MODE: Final = Script(
+    _PRELUDE
+    + """
+local key, mode, by, lasts = KEYS[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
+redis.call('DEL', key)
+if mode == 'enabled' then return end
+redis.call('HSET', key, 'mode', mode, 'by', by)
+if not lasts then return end
+redis.call('HSET', key, 'until', exact(now + lasts))
+keep(key, lasts)
+"""
+)
+
+
+# Receivers: recipients that are servers of their own. There is one hash for the server (scheme,
+# host and port) and one for the URL, but none while the receiver works:
+#
+#   silent  how often in a row it gave no answer
+#   until   nothing is sent before that; afterwards one notification at a time is, as a trial
+#   lease   until when a trial is running
+#
+# An answer concerns only the URL, because platforms such as DingTalk or Zapier limit each URL by
+# itself. Silence counts against the URL first, too, so that one that hangs does not hold up the
+# others of a platform. Several silent URLs without an answer between them count against the server.
+
+# KEYS: server, URL, suppression
+# Returns "suppressed", "held" or "free", the wait, and the flags of a ``ReceiverPermit``.
+ENTER_RECEIVER: Final = Script(
+    _PRELUDE
+    + """
+if KEYS[3] and redis.call('EXISTS', KEYS[3]) == 1 then return {'suppressed', 0, 0, 0, 0} end
+local trial_lease, trial_wait, longest = numbers(ARGV, 2, 4)
+local wait, silent, known, trying = 0, 0, 0, {}
+for k = 1, 2 do
+  local silences, over, lease = numbers(redis.call('HMGET', KEYS[k], 'silent', 'until', 'lease'))
+  if silences or over then known = 1 end
+  -- One silent URL says nothing yet about the others of its server.
+  if silences and (k == 2 or over) then silent = 1 end
+  -- A hold beyond the longest one means that the server's clock has been put back.
+  if over and not in_future(over - longest) then
+    trying[#trying + 1] = KEYS[k]
+    wait = math.max(wait, over - now)
+    if (lease or 0) > now then wait = math.max(wait, trial_wait) end
+  end
+end
+if wait > 0 then return {'held', math.ceil(wait), silent, known, 0} end
+for _, key in ipairs(trying) do redis.call('HSET', key, 'lease', exact(now + trial_lease)) end
+return {'free', 0, silent, known, #trying > 0 and 1 or 0}
+"""
+)
+
+
+# Returns for how long the URL and its server are held from now on.
+REPORT_RECEIVER: Final = Script(
+    _PRELUDE
+    + """
+local result = ARGV[2]  -- 'answered', 'busy' or 'silent'
+local retry_after, first, longest, url_silences, server_silences = numbers(ARGV, 3, 7)
+local function hold(key, time)
+  redis.call('HSET', key, 'until', exact(now + time))
+  redis.call('HDEL', key, 'lease')
+  keep(key, time + longest)
+  return math.ceil(time)
+end
+-- A send that ends during a hold began before it, and says nothing about the time after it.
+local function held(key)
+  local over = tonumber(redis.call('HGET', key, 'until') or 0)
+  return over > now and not in_future(over - longest)
+end
+local function silence(key, enough)
+  if held(key) then return 0 end
+  local times = redis.call('HINCRBY', key, 'silent', 1)
+  redis.call('HDEL', key, 'lease')
+  keep(key, 2 * longest)
+  if times < enough then return 0 end
+  return hold(key, math.min(longest, first * 2 ^ math.min(times - enough, 30)))
+end
+local server, url = KEYS[1], KEYS[2]
+if result == 'silent' then
+  -- Each URL counts against its server only once, except in a trial of the server.
+  local counts = redis.call('HEXISTS', url, 'silent') == 0
+    or redis.call('HEXISTS', server, 'until') == 1
+  local held = silence(url, url_silences)
+  return {held, counts and silence(server, server_silences) or 0}
+end
+if not held(server) then redis.call('DEL', server) end
+if result == 'busy' then
+  local over = tonumber(redis.call('HGET', url, 'until') or 0)
+  redis.call('HDEL', url, 'silent')
+  return {hold(url, math.max(retry_after, held(url) and over - now or 0)), 0}
+end
+if not held(url) then redis.call('DEL', url) end
+return {0, 0}
+"""
+)
+
+
+# KEYS: any number of servers and URLs. Returns for how long each is held.
+HELD_RECEIVERS: Final = Script(
+    _PRELUDE
+    + """
+local waits = {}
+for k, key in ipairs(KEYS) do
+  waits[k] = math.max(0, (tonumber(redis.call('HGET', key, 'until')) or 0) - now)
+end
+return waits
+"""
+)
+
+
+# KEYS: server, URL. Gives back a trial that was not used.
+LEAVE_RECEIVER: Final = Script(
+    """
+for _, key in ipairs(KEYS) do redis.call('HDEL', key, 'lease') end
+"""
+)
+
+
+# Throttles. One sorted set holds what a recipient was sent, and one each content that it was sent:
+# the ids of the notifications, by the time when they were counted.
+
+# KEYS: one or two sets, suppression
+# ARGV: now, id, then for each set the number of its windows, and each window's limit and length
+THROTTLE: Final = Script(
+    _PRELUDE
+    + """
+local id, at = ARGV[2], 3
+local wait, longest = 0, {}
+for k, key in ipairs(KEYS) do
+  if not ARGV[at] then
+    if redis.call('EXISTS', key) == 1 then return 0 end
+    break
+  end
+  local windows, span = tonumber(ARGV[at]), 0
+  for w = 1, windows do span = math.max(span, tonumber(ARGV[at + 2 * w])) end
+  redis.call('ZREMRANGEBYSCORE', key, '-inf', exact(now - span))
+  if not redis.call('ZSCORE', key, id) then
+    longest[k] = span
+    for w = 1, windows do
+      local most, per = tonumber(ARGV[at + 2 * w - 1]), tonumber(ARGV[at + 2 * w])
+      local since = '(' .. exact(now - per)
+      local excess = redis.call('ZCOUNT', key, since, '+inf') - most
+      if excess >= 0 then
+        -- There is room when the youngest of those that are too many has left the window.
+        local last = redis.call('ZRANGEBYSCORE', key, since, '+inf', 'WITHSCORES',
+          'LIMIT', excess, 1)
+        wait = math.max(wait, tonumber(last[2]) + per - now)
+      end
+    end
+  end
+  at = at + 1 + 2 * windows
+end
+if wait > 0 then return math.ceil(wait) end
+for k, span in pairs(longest) do
+  redis.call('ZADD', KEYS[k], exact(now), id)
+  redis.call('PEXPIRE', KEYS[k], string.format('%.0f', math.ceil(span / 1000)))
+end
+return 0
+"""
+)

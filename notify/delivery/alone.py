@@ -15,9 +15,8 @@ from typing import Any, Final
 from notify.config import load_settings
 from notify.core.message import Envelope, decode, encode_parts
 from notify.core.outcomes import Reason
-from notify.delivery.outbox import PauseQueue, Requeue
-from notify.delivery.pipeline import Pipeline
-from notify.delivery.sending import GRACE
+from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
+from notify.delivery.provision import GRACE
 from notify.telemetry.logs import set_up_logging
 
 _HANDED_BACK: Final = 75
@@ -39,8 +38,7 @@ def deliver_alone(
         "redelivered": redelivered,
         "on_trial": on_trial,
     }
-    with pipeline.busy():
-        code = _run(pipeline.name, json.dumps(document), pipeline.pause)
+    code = _run(pipeline.name, json.dumps(document), pipeline.pause)
     if code in (_HANDED_BACK, -signal.SIGTERM, -signal.SIGINT):
         raise Requeue("handed back by the process of its own")
     if code == _PAUSED:
@@ -74,12 +72,12 @@ def _run(channel: str, document: str, pause: Callable[[float], bool]) -> int:
 
 def main(channel: str, document: dict[str, Any]) -> int:
     """The process of its own."""
-    from notify.delivery.assembly import Assembly
+    from notify.delivery.assembly import PipelineFactory
 
     settings = load_settings()
     set_up_logging(settings.log.level, settings.log.format)
     stopping = _stopping()
-    pipeline = Assembly(settings, stopping.wait).pipeline(channel)
+    pipeline = PipelineFactory(settings, stopping.wait).pipeline(channel)
     envelope = decode(document["headers"], document["notification"])
     threading.Thread(target=_end_when_stuck, args=(pipeline,), daemon=True).start()
     try:
@@ -112,7 +110,7 @@ def _end_when_stuck(pipeline: Pipeline) -> None:
     while True:
         time.sleep(_LOOK_EVERY)
         late = time.monotonic() - GRACE
-        if any(deadline < late for deadline in list(pipeline.sending.values())):
+        if any(deadline < late for deadline in list(pipeline.providers.sending.values())):
             os._exit(_STUCK)
 
 

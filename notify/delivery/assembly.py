@@ -5,19 +5,18 @@ import socket
 from collections.abc import Callable
 
 from notify.broker.publisher import open_publisher
-from notify.config import AnyProvider, Settings
+from notify.config import Settings
 from notify.delivery.pipeline import Pipeline
-from notify.delivery.provider_health import ProviderHealth
-from notify.delivery.providers import Providers
+from notify.delivery.providers import ProviderHealth, Providers
 from notify.delivery.provision import ledger, limits, shared_redis, suppressions
 from notify.providers import Provider, build_provider
 from notify.telemetry.metrics import WorkerMetrics
 
 
-class Assembly:
-    """What the pipelines of one process share: connections and counters.
+class PipelineFactory:
+    """Makes the pipelines of one process, which share its connections and metrics.
 
-    ``pause`` waits that many seconds and answers whether the worker is stopping.
+    ``pause`` waits that many seconds and returns whether the worker is stopping.
     """
 
     def __init__(self, settings: Settings, pause: Callable[[float], bool]) -> None:
@@ -30,39 +29,37 @@ class Assembly:
         self._limits = limits(settings, redis)
         self._suppression_list = suppressions(settings, redis)
         self._pipelines: list[Pipeline] = []
-        self._providers: dict[
-            str, tuple[ProviderHealth, dict[str, tuple[Provider, AnyProvider]]]
-        ] = {}
+        self._health: dict[str, ProviderHealth] = {}
+        self._providers: dict[str, dict[str, Provider]] = {}
 
-    def pipeline(self, channel: str, threads: int = 1) -> Pipeline:
-        """A pipeline for one queue of a channel, of which so many threads deliver at once.
+    def pipeline(self, name: str, threads: int = 1) -> Pipeline:
+        """Makes the pipeline for one queue of a channel, which so many threads use at once.
 
-        Those of one channel share its providers, but not their turns: normal notifications wait
-        for nothing that is bulk.
+        The queues of a channel share its providers and their health. Each has its own
+        ``Providers``, so that normal notifications never wait for a lock that bulk holds.
         """
-        settings = self._settings
-        own = settings.channel(channel)
-        lease = own.send.lease
-        if channel not in self._providers:
+        settings, channel = self._settings, self._settings.channel(name)
+        if name not in self._providers:
             owner = f"{socket.gethostname()}/{os.getpid()}"
-            health = ProviderHealth(channel, own.providers, self._limits, owner=owner, lease=lease)
-            health.start()
-            self._providers[channel] = (
-                health,
-                {p.name: (build_provider(p, settings.attachments), p) for p in own.providers},
+            self._health[name] = ProviderHealth(
+                name, channel.providers, self._limits, owner=owner, lease=channel.send.lease
             )
+            self._health[name].start()
+            self._providers[name] = {
+                each.name: build_provider(each, settings.attachments) for each in channel.providers
+            }
         providers = Providers(
-            *self._providers[channel],
+            channel,
+            self._providers[name],
+            self._health[name],
             self._limits,
-            lease=lease,
-            throttle=own.throttle,
-            pause=self._pause,
-            suppressed_key=self._suppression_list.key,
             threads=threads,
+            pause=self._pause,
+            suppression_key=self._suppression_list.key,
         )
         pipeline = Pipeline(
+            name,
             channel,
-            own,
             ledger=self.ledger,
             providers=providers,
             suppressions=self._suppression_list,

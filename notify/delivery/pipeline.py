@@ -1,8 +1,7 @@
 """How a notification is delivered: reserve, claim, send, decide, record. Read ``deliver`` first.
 
-It returns when the next step is durable: the delivery is in the ledger, the next attempt waits in a
-delay queue, or the dead letter is on its way to the archive, confirmed by RabbitMQ. Only then may
-the message be acknowledged; ``Requeue`` says that it must go back to its queue instead.
+A message is acknowledged only when its next step is durable: the delivery is in the ledger, or
+RabbitMQ has confirmed the next attempt or the dead letter.
 """
 
 import logging
@@ -10,17 +9,16 @@ import random
 import secrets
 import threading
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
 
 from notify.broker import Publisher
-from notify.broker.topology import direct_to_queue
 from notify.config import ChannelSettings
-from notify.core.message import Envelope, encode
-from notify.core.notification import Notification, check_size
+from notify.core.message import Envelope
+from notify.core.notification import PRIORITIES, Notification, check_size
 from notify.core.outcomes import (
     Dead,
     Delivered,
@@ -34,56 +32,59 @@ from notify.core.outcomes import (
     decide,
     delay_for,
 )
-from notify.delivery.attempt_log import AttemptLog
-from notify.delivery.outbox import Outbox, PauseQueue, Requeue
+from notify.delivery.outbox import Outbox
 from notify.delivery.providers import NoProvider, Providers, Reservation
 from notify.delivery.receivers import ReceiverBusy, Suppressed
-from notify.delivery.sending import Sends
 from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, Unavailable
-from notify.ledger import (
-    AttemptRecord,
-    Busy,
-    Claim,
-    Claimed,
-    ClaimTerms,
-    Command,
-    Conflict,
-    Ledger,
-    NextStep,
-    Unpublished,
-)
+from notify.ledger import AttemptRecord, Command, NextStep
+from notify.ledger.ledger import Busy, Claim, Claimed, ClaimTerms, Conflict, Ledger, Unpublished
 from notify.ledger.suppressions import Suppression, SuppressionList
-from notify.telemetry.logs import event
-from notify.telemetry.metrics import WorkerMetrics
+from notify.telemetry.logs import event, mask
+from notify.telemetry.metrics import WorkerMetrics, reason_label
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("notify.deliver")
 
+_T = TypeVar("_T")
 EXPIRED: Final = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
-# How long one waits whose own providers cannot be used, while others of the channel can.
-_NO_PROVIDER: Final = 30.0
+# The delay for a notification whose own providers are down while others of the channel work.
+_NO_PROVIDER_DELAY: Final = 30.0
+# How long a known outcome waits for Redis and RabbitMQ. That is less than RabbitMQ's consumer
+# timeout of 30 minutes, which would close the channel for all messages.
+_DURABLE_TIMEOUT: Final = 1200.0
+_DURABLE_TIMEOUT_WHEN_STOPPING: Final = 5.0
+_LONGEST_PAUSE: Final = 15.0
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Postponed:
-    """It comes back as it is, in so many seconds: that was no attempt."""
+class Requeue(Exception):
+    """The message must go back to its queue, because its next step is not durable."""
+
+
+class PauseQueue(Requeue):
+    """The message must go back, and the queue must pause until something can be sent again."""
+
+
+class Postponed(NamedTuple):
+    """The message goes to a delay queue unchanged, which does not count as an attempt."""
 
     seconds: float
     reason: str
 
 
 class Attempt(NamedTuple):
-    """What came of it at one provider; ``commands`` tell that Redis with the next step."""
+    """The outcome at one provider. ``commands`` go to Redis with the ledger's next write."""
 
     outcome: Outcome
-    record: AttemptRecord
-    commands: tuple[Command[Any], ...] = ()
+    started: datetime
+    provider: str = ""
+    ms: int = 0
+    commands: Sequence[Command[Any]] = ()
 
 
 class Pipeline:
-    """Delivers the notifications of one channel. Thread-safe.
+    """Delivers the notifications of one queue of the channel ``name``. Thread-safe.
 
-    ``retry_delays`` are those of the delay queues, in seconds; ``pause`` waits that many seconds
-    and returns whether the worker is stopping; ``draw`` is uniform in [0, 1).
+    ``retry_delays`` are those of the delay queues, in seconds. ``pause`` waits that many seconds
+    and returns whether the worker is stopping. ``draw`` is uniform in [0, 1).
     """
 
     def __init__(
@@ -95,98 +96,84 @@ class Pipeline:
         providers: Providers,
         suppressions: SuppressionList,
         publisher: Publisher,
+        metrics: WorkerMetrics,
         retry_delays: Sequence[int],
         pause: Callable[[float], bool],
-        metrics: WorkerMetrics | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
         draw: Callable[[], float] = random.random,
     ) -> None:
         self.name = name
-        self.settings = settings
         self.ledger = ledger
         self.providers = providers
-        self.metrics = WorkerMetrics() if metrics is None else metrics
+        self.metrics = metrics
         self.pause = pause
         self.now = now
-        send = settings.send
-        self.terms = ClaimTerms(
-            lease=send.lease,
-            retention=send.retention,
-            resend_unknown=send.unknown == "resend",
-            first_delay=retry_delays[0],
-        )
-        self.handling = 0
-        self.taken = 0
-        """Messages being handled now, and taken since the start: a watcher compares them."""
-        self._lock = threading.Lock()
+        self.holding: set[int] = set()
+        """The threads that hold a message because its next step cannot be made durable."""
         self._suppressions = suppressions
-        self._publisher = publisher
         self._retry_delays = retry_delays
         self._draw = draw
-        self._sends = Sends()
-        self._outbox = Outbox(ledger, publisher, pause, now)
-        self._log = AttemptLog(self.metrics)
+        self._outbox = Outbox(ledger, publisher, now, self._until_durable)
+        self.adopt(settings)
 
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> str:
-        """Carries one message one step further; returns what was done, for the log.
+        """Returns what was done as soon as the next step is durable, or raises ``Requeue``.
 
-        ``redelivered``: the broker has handed the message out before. ``on_trial``: it is the
-        only one that was taken, to try a provider with, and is held until there is one.
+        ``redelivered`` says that the broker has handed the message out before. A message
+        ``on_trial`` was fetched from a paused queue to try a provider, and waits for one.
         """
-        with self.busy():
-            notification = envelope.notification
-            if problem := self._problem(notification):
-                return self.archive(envelope, Reason.INVALID, problem)
+        if problem := self._problem(envelope.notification):
+            return self.archive(envelope, Reason.INVALID, problem)
 
-            try:
-                reserved = self._reserve(envelope, on_trial)
-                if isinstance(reserved, Postponed):
-                    return self._postpone(envelope, reserved)
-                asked = time.monotonic()
-                claim, block = self._claim(envelope, redelivered, reserved)
-            except LedgerUnavailable as error:
-                raise PauseQueue(str(error)) from error
-            if not isinstance(claim, Claimed):
-                self._release(reserved)
-                return self._without_sending(envelope, claim)
-            if claim.cancelled:
-                self._release(reserved)
-                reserved = PermanentFailure(Reason.CANCELLED, claim.cancelled)
-            elif block is not None:
-                self._release(reserved)
-                reserved = self._outbox.until_done(lambda: self._suppressed(notification, block))
-            self._check_lease(notification, claim, reserved, asked)
+        try:
+            reserved = self._reserve(envelope, on_trial)  # order, rate limit, breaker; may wait
+            if isinstance(reserved, Postponed):
+                return self._postpone(envelope, reserved)
+            claim, reserved = self._claim(envelope, reserved, redelivered)
+        except LedgerUnavailable as error:
+            raise PauseQueue(str(error)) from error
+        if not isinstance(claim, Claimed):  # duplicate, in flight, conflict, unpublished
+            self._release(reserved)
+            return self._without_sending(envelope, claim)
+        envelope = _as_claimed(envelope, claim)
 
-            envelope = _as_claimed(envelope, claim)
-            attempt = self._attempt(envelope, claim, reserved)
-            tried = {attempt.record.provider}
-            rate_limit: TemporaryFailure | None = None
-            while another := self._another_provider(envelope, attempt.outcome, tried):
-                if isinstance(attempt.outcome, TemporaryFailure) and attempt.outcome.rate_limited:
-                    rate_limit = attempt.outcome
-                self._fail_over(envelope, claim, attempt, another)
-                attempt = self._attempt(envelope, claim, another)
-                tried.add(attempt.record.provider)
+        attempts = [self._send(envelope.notification, reserved)]
+        while another := self._another_provider(envelope, attempts):
+            self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
+            attempts.append(self._send(envelope.notification, another))
 
-            outcome = attempt.outcome
-            if rate_limit is not None and isinstance(outcome, TemporaryFailure):
-                # The earlier provider only got too much, and will take it.
-                outcome = rate_limit
-            step = self._next_step(envelope, outcome, attempt.record.provider)
-            self._log.attempt(envelope, attempt.record, step)
-            attempts = self._outbox.until_done(
-                lambda: self._record(notification, claim, attempt, step)
-            )
-            if attempts is None:
-                raise Requeue("the lease ended before the outcome was written")
-            if step is not None:
-                self._outbox.publish(envelope, step, attempts)
-            return attempt.record.outcome
+        step = self._decide(envelope, attempts)  # None, a retry or the archive
+        result = self._log_attempt(envelope, attempts[-1], step)
+        history = self._record(envelope.notification, claim, attempts[-1], step)  # one atomic write
+        if step is not None:
+            self._outbox.publish(envelope, step, history)  # confirmed, then marked in the ledger
+        return result
+
+    def archive(self, envelope: Envelope, reason: Reason, detail: str) -> str:
+        """Publishes the message as a dead letter, without an attempt."""
+        self._outbox.dead_letter(envelope, reason, detail, ())
+        self._log("archived", envelope, outcome="dead", reason=reason, detail=detail)
+        return "dead"
+
+    def adopt(self, settings: ChannelSettings) -> None:
+        """Works out what follows from the settings, at the start and after a reload."""
+        self.settings = settings
+        self.terms = ClaimTerms(
+            lease=settings.send.lease,
+            retention=settings.send.retention,
+            resend_unknown=settings.send.unknown == "resend",
+            first_delay=self._retry_delays[0],
+        )
+        self._policies = {priority: settings.policy(priority) for priority in PRIORITIES}
+        self.providers.adopt(settings)
+
+    # Reserve a provider. A notification that must not be sent gets a ``PermanentFailure`` in place
+    # of the reservation: it is claimed and recorded like any other, with that as its outcome.
 
     def _problem(self, notification: Notification) -> str | None:
-        """Why it can never be sent."""
+        """Returns why the notification can never be sent, if that is so."""
         if notification.channel != self.name:
             return f"channel: {notification.channel} on a queue of {self.name}"
         try:
@@ -195,22 +182,15 @@ class Pipeline:
             return str(error)
         return self.providers.problem(notification)
 
-    # Reserve a provider, and claim the notification.
-
     def _reserve(
         self, envelope: Envelope, on_trial: bool
     ) -> Reservation | PermanentFailure | Postponed:
-        """Waits for a provider, or says why it must not be sent, or not now.
-
-        Raises ``Requeue`` where the worker stops, ``PauseQueue`` where the whole channel has no
-        provider, and ``LedgerUnavailable``.
-        """
+        """Waits for a provider. Raises ``PauseQueue`` if the whole channel has none."""
         notification = envelope.notification
         if notification.expired(self.now()):
             return EXPIRED
-        wait = self.providers.throttled(notification)
-        if wait > 0:
-            return Postponed(seconds=wait, reason="throttled")
+        if wait := self.providers.throttled(notification):
+            return Postponed(wait, "throttled")
         with self.metrics.turn_seconds.labels(*envelope.queue).time():
             while True:
                 try:
@@ -219,155 +199,160 @@ class Pipeline:
                     )
                 except ReceiverBusy as busy:
                     age = (self.now() - envelope.first_queued).total_seconds()
-                    policy = self.settings.policy(notification.priority)
-                    if age + busy.seconds > policy.give_up_after:
+                    if age + busy.seconds > self._policies[notification.priority].give_up_after:
                         return PermanentFailure(Reason.RETRIES_EXHAUSTED, f"last: {busy}")
-                    return Postponed(seconds=busy.seconds, reason=str(busy))
-                except Suppressed:
-                    block = self._suppressions.get(notification.channel, notification.recipient)
-                except NoProvider as error:
-                    block = self._suppressions.get(notification.channel, notification.recipient)
-                    if block is None:
-                        if self.pause(0):
-                            raise Requeue(str(error)) from error
-                        if error.everywhere:
-                            raise PauseQueue(str(error)) from error
-                        return Postponed(seconds=_NO_PROVIDER, reason="no provider")
-                # Without one, the suppression was removed meanwhile.
-                if block is not None:
-                    return self._suppressed(notification, block)
+                    return Postponed(busy.seconds, str(busy))
+                except (Suppressed, NoProvider) as error:
+                    found = self._suppressions.get(notification.channel, notification.recipient)
+                    if found is not None:
+                        self._report(notification, found)
+                        return found.failure
+                    if isinstance(error, Suppressed):
+                        continue  # the suppression has just been removed
+                    if self.pause(0):
+                        raise Requeue(str(error)) from error
+                    if error.everywhere:
+                        raise PauseQueue(str(error)) from error
+                    return Postponed(_NO_PROVIDER_DELAY, "no provider")
+
+    def _release(self, reserved: Reservation | PermanentFailure) -> None:
+        if isinstance(reserved, Reservation):
+            self.providers.release(reserved)
+
+    def _postpone(self, envelope: Envelope, postponed: Postponed) -> str:
+        self._outbox.delay(envelope, delay_for(postponed.seconds, self._retry_delays))
+        self._log("skipped", envelope, outcome=postponed.reason)
+        return postponed.reason
+
+    # Claim the notification.
 
     def _claim(
-        self, envelope: Envelope, redelivered: bool, reserved: Reservation | PermanentFailure
-    ) -> tuple[Claim, Suppression | None]:
-        """The right to send, and why its recipient gets nothing all the same, if so.
-
-        Only what is asked together with the claim is recent enough.
-        """
-        if not isinstance(reserved, Reservation):
-            return self.ledger.claim(
-                envelope, secrets.token_hex(8), self.terms, redelivered=redelivered, provider=""
-            ), None
-        blocked = self._suppressions.get_command(
-            envelope.notification.channel, envelope.notification.recipient
-        )
+        self, envelope: Envelope, reserved: Reservation | PermanentFailure, redelivered: bool
+    ) -> tuple[Claim, Reservation | PermanentFailure]:
+        """Asks for the right to send. A cancellation or suppression replaces the reservation."""
+        notification, claimed_at = envelope.notification, time.monotonic()
+        # Reserving may have taken long: only a lookup in the claim's round trip is recent enough.
+        lookup = self._suppressions.get_command(notification.channel, notification.recipient)
         try:
             claim = self.ledger.claim(
                 envelope,
                 secrets.token_hex(8),
                 self.terms,
                 redelivered=redelivered,
-                provider=reserved.name,
-                commands=[blocked],
+                provider=reserved.name if isinstance(reserved, Reservation) else "",
+                commands=[lookup],
             )
         except LedgerUnavailable:
-            self.providers.release(reserved)
+            self._release(reserved)
             raise
-        return claim, blocked.reply
+        if isinstance(claim, Claimed):
+            if claim.cancelled:
+                self._release(reserved)
+                reserved = PermanentFailure(Reason.CANCELLED, claim.cancelled)
+            elif isinstance(reserved, Reservation) and (suppression := lookup.reply):
+                self._release(reserved)
+                self._until_durable(lambda: self._report(notification, suppression))
+                reserved = suppression.failure
+            self._check_lease(notification.id, claim, reserved, claimed_at)
+        return claim, reserved
 
-    def _release(self, reserved: Reservation | PermanentFailure) -> None:
-        if isinstance(reserved, Reservation):
-            self.providers.release(reserved)
+    def _check_lease(
+        self, id: str, claim: Claimed, reserved: Reservation | PermanentFailure, since: float
+    ) -> None:
+        """Keeps a process that was suspended from sending when its lease could end in mid-send."""
+        if time.monotonic() - since > self.terms.lease - self.settings.send.deadline:
+            self._release(reserved)
+            self._until_durable(lambda: self.ledger.release(id, claim))
+            raise Requeue("the lease was too short for a send")
 
     def _without_sending(self, envelope: Envelope, claim: Claim) -> str:
-        """What to do with a message where the ledger knows better."""
-        refused = type(claim).__name__.lower()
-        self.metrics.claims_refused.labels(*envelope.queue, refused).inc()
+        """Handles a message whose claim the ledger has refused."""
+        self.metrics.claims_refused.labels(*envelope.queue, type(claim).__name__.lower()).inc()
         if isinstance(claim, Unpublished):
             envelope, step = _as_claimed(envelope, claim), claim.step
             self._outbox.publish(envelope, step)
-            self._log.step("step repeated", envelope, outcome=step.do, reason=step.reason)
+            self._log("step repeated", envelope, outcome=step.do, reason=step.reason)
             return step.do
         if isinstance(claim, Conflict):
             return self.archive(envelope, Reason.CONFLICT, "the id is known with other content")
-        if isinstance(claim, Busy):
-            # Then the other's lease has ended, and its outcome is known, or not.
-            return self._postpone(envelope, Postponed(seconds=claim.seconds, reason="busy"))
-        self._log.step("skipped", envelope, outcome="duplicate")
+        if isinstance(claim, Busy):  # the message returns when the other owner's lease has ended
+            return self._postpone(envelope, Postponed(claim.seconds, "busy"))
+        self._log("skipped", envelope, outcome="duplicate")
         return "skipped"
-
-    def _check_lease(
-        self,
-        notification: Notification,
-        claim: Claimed,
-        reserved: Reservation | PermanentFailure,
-        asked: float,
-    ) -> None:
-        """A process that was stopped meanwhile must not send when its claim may be another's."""
-        send = self.settings.send
-        if time.monotonic() - asked > send.lease - send.deadline:
-            self._release(reserved)
-            self._outbox.until_done(lambda: self.ledger.release(notification.id, claim))
-            raise Requeue("the lease was too short for a send")
 
     # Send it, through one provider or the next.
 
-    def _attempt(
-        self, envelope: Envelope, claim: Claimed, reserved: Reservation | PermanentFailure
+    def _send(
+        self, notification: Notification, reserved: Reservation | PermanentFailure
     ) -> Attempt:
-        """Hands it to the provider; what must not be sent ends without one."""
-        notification, started, begun = envelope.notification, self.now(), time.monotonic()
-        if isinstance(reserved, Reservation) and notification.expired(started):
-            self.providers.release(reserved)  # it was long in coming
-            reserved = EXPIRED
+        """Sends, and passes the outcome on to the provider's limits and the suppression list."""
+        started, begun = self.now(), time.monotonic()
         if not isinstance(reserved, Reservation):
-            return Attempt(reserved, _attempt_record(claim, reserved, started, "", 0.0))
-        outcome = self._sends.send(
-            reserved.provider, notification, claim.owner, self.settings.send.deadline
-        )
+            return Attempt(reserved, started)
+        if notification.expired(started):  # while it waited for the reservation
+            self.providers.release(reserved)
+            return Attempt(EXPIRED, started)
+        outcome, provider = self.providers.send(reserved, notification), reserved.name
         seconds = time.monotonic() - begun
-        record = _attempt_record(claim, outcome, started, reserved.name, seconds)
-        finished = self.providers.finish(reserved, outcome, seconds)
-        learnt = self._outbox.until_done(lambda: self._learn(notification, outcome, reserved.name))
-        return Attempt(outcome, record, (*finished, *learnt))
+        commands = self.providers.finish(reserved, outcome, seconds)
+        if isinstance(outcome, Receipt):
+            commands = (*commands, *self._suppressions.success_commands(notification))
+        else:
+            record = partial(self._suppressions.record_failure, notification, outcome, provider)
+            self._until_durable(lambda: self._report(notification, record()))
+        return Attempt(outcome, started, provider, round(seconds * 1000), commands)
 
-    def _another_provider(
-        self, envelope: Envelope, outcome: Outcome, tried: Collection[str]
-    ) -> Reservation | None:
-        """Where this one is at fault, and surely has nothing."""
-        elsewhere = isinstance(outcome, TemporaryFailure) and outcome.at_provider
-        if not elsewhere or envelope.provider in tried or self.pause(0):
-            return None
-        with suppress(LedgerUnavailable):
-            return self.providers.reserve_another(envelope.notification, tried)
+    def _report(self, notification: Notification, suppression: Suppression | None) -> None:
+        """Publishes a report that is due. If that fails, the recipient's next message does it."""
+        report = self._suppressions.report(suppression) if suppression else None
+        if report is not None and self._outbox.try_report(report):
+            self._suppressions.mark_reported(notification.channel, notification.recipient)
+
+    def _another_provider(self, envelope: Envelope, attempts: list[Attempt]) -> Reservation | None:
+        """Reserves another provider if the last was at fault and surely did not take it."""
+        outcome, tried = attempts[-1].outcome, {attempt.provider for attempt in attempts}
+        surely_not_taken = isinstance(outcome, TemporaryFailure) and outcome.at_provider
+        # The envelope names the provider that may have taken an earlier attempt.
+        if surely_not_taken and envelope.provider not in tried and not self.pause(0):
+            with suppress(LedgerUnavailable):
+                return self.providers.reserve_another(envelope.notification, tried)
         return None
 
     def _fail_over(
         self, envelope: Envelope, claim: Claimed, failed: Attempt, another: Reservation
     ) -> None:
-        """Records that one provider failed, and that another has it now; renews the lease."""
-        self._log.attempt(envelope, failed.record, None)
-        notification, asked = envelope.notification, time.monotonic()
+        """Records that one provider has failed and which one is next."""
+        self._log_attempt(envelope, failed, None)
+        id, renewed_at = envelope.notification.id, time.monotonic()
+        entry = _history_entry(claim, failed)
+        write = partial(self.ledger.fail_over, failed=entry, provider=another.name)
         try:
-            still_ours = self._outbox.until_done(
-                lambda: self.ledger.fail_over(
-                    notification.id,
-                    claim,
-                    failed=failed.record,
-                    provider=another.name,
-                    terms=self.terms,
-                    commands=failed.commands,
-                )
-            )
-            if not still_ours:
+            if not self._until_durable(
+                lambda: write(id, claim, self.terms, commands=failed.commands)
+            ):
                 raise Requeue("the lease ended before the next provider had it")
         except Requeue:
             self.providers.release(another)
             raise
-        self._check_lease(notification, claim, another, asked)
+        self._check_lease(id, claim, another, renewed_at)
 
     # Decide what follows, and record it.
 
-    def _next_step(self, envelope: Envelope, outcome: Outcome, provider: str) -> NextStep | None:
-        """None after a delivery."""
-        notification = envelope.notification
+    def _decide(self, envelope: Envelope, attempts: list[Attempt]) -> NextStep | None:
+        *earlier, last = attempts
+        outcome = last.outcome
+        if isinstance(outcome, TemporaryFailure):
+            # An earlier provider that only hit its rate limit will take the notification later.
+            for attempt in earlier:
+                if isinstance(attempt.outcome, TemporaryFailure) and attempt.outcome.rate_limited:
+                    outcome = attempt.outcome
         decision = decide(
             outcome,
             attempt=max(1, envelope.attempt - envelope.rate_limited),
             refusals=envelope.refusals,
             first_queued=envelope.first_queued,
-            expires_at=notification.expires_at,
-            policy=self.settings.policy(notification.priority),
+            expires_at=envelope.notification.expires_at,
+            policy=self._policies[envelope.notification.priority],
             now=self.now(),
             random=self._draw(),
         )
@@ -378,138 +363,112 @@ class Pipeline:
         return NextStep(
             do="delay",
             seconds=delay_for(decision.seconds, self._retry_delays),
-            # No other provider could tell that it has it already.
-            provider=provider if isinstance(outcome, UnknownOutcome) else envelope.provider,
+            # After an unknown outcome, only the same provider can recognise the repeat.
+            provider=last.provider if isinstance(outcome, UnknownOutcome) else envelope.provider,
             rate_limited=envelope.rate_limited + decision.rate_limited,
             refusals=envelope.refusals + 1 if decision.rate_limited else 0,
         )
 
     def _record(
         self, notification: Notification, claim: Claimed, attempt: Attempt, step: NextStep | None
-    ) -> Sequence[dict[str, Any]] | None:
-        """Writes an outcome, and what it needs next as unpublished, in one atomic step.
-
-        Returns all attempts where they are to be archived; None where the claim was no longer
-        ours. Raises ``LedgerUnavailable``; then it is to be repeated.
-        """
-        id, retention = notification.id, self.settings.send.retention
+    ) -> Sequence[dict[str, Any]]:
+        """Writes the outcome with its next step. Returns the history if a dead letter needs it."""
+        ledger, id, retention = self.ledger, notification.id, self.terms.retention
         if step is None:
             assert isinstance(attempt.outcome, Receipt)
-            ours = self.ledger.record_sent(
-                id,
-                claim,
-                digest=notification.digest,
-                receipt=attempt.outcome,
-                retention=retention,
-                commands=attempt.commands,
-            )
-            return () if ours else None
-        attempts = self.ledger.attempts_command(id) if step.do == "dead" else None
-        ours = self.ledger.record_next_step(
-            id,
-            claim,
-            attempt=attempt.record,
-            step=step,
-            retention=retention,
-            commands=attempt.commands if attempts is None else (*attempt.commands, attempts),
-        )
-        if not ours:
-            return None
-        return () if attempts is None else attempts.reply
-
-    def _postpone(self, envelope: Envelope, postponed: Postponed) -> str:
-        self._outbox.delay(envelope, delay_for(postponed.seconds, self._retry_delays))
-        self._log.step("skipped", envelope, outcome=postponed.reason)
-        return postponed.reason
-
-    def archive(self, envelope: Envelope, reason: Reason, detail: str) -> str:
-        """Sends it to the archive without an attempt, confirmed."""
-        self._outbox.dead_letter(envelope, reason, detail, ())
-        self._log.step("archived", envelope, outcome="dead", reason=reason, detail=detail)
-        return "dead"
-
-    # Recipients that get nothing more, and who has to know of it.
-
-    def _suppressed(self, notification: Notification, block: Suppression) -> PermanentFailure:
-        self._publish_report(notification, self._suppressions.report(block))
-        return block.failure
-
-    def _learn(
-        self, notification: Notification, outcome: Outcome, provider: str
-    ) -> Sequence[Command[Any]]:
-        """Takes note of recipients that must get nothing more. Raises ``LedgerUnavailable``.
-
-        What there is to say of a success is returned, for the pipeline of the next step.
-        """
-        if isinstance(outcome, Receipt):
-            return self._suppressions.success_commands(notification)
-        if new := self._suppressions.record_failure(notification, outcome, provider):
-            self._suppressed(notification, new)
-        return ()
-
-    def _publish_report(self, about: Notification, report: Notification | None) -> None:
-        """Where that fails, the next message for the recipient does it."""
-        if report is None:
-            return
-        now = self.now()
-        message = encode(Envelope(notification=report, first_queued=now), now=now)
-        try:
-            self._publisher.publish(*direct_to_queue(message))
-        except (Unavailable, PublishError) as error:
-            log.warning("report not published", extra=event(id=report.id, error=str(error)))
+            write = partial(ledger.record_sent, digest=notification.digest, receipt=attempt.outcome)
         else:
-            self._suppressions.mark_reported(about.channel, about.recipient)
+            entry = _history_entry(claim, attempt)
+            write = partial(ledger.record_next_step, attempt=entry, step=step)
+        history = ledger.attempts_command(id) if step and step.do == "dead" else None
+        commands = (*attempt.commands, history) if history else attempt.commands
+        if not self._until_durable(
+            lambda: write(id, claim, retention=retention, commands=commands)
+        ):
+            raise Requeue("the lease ended before the outcome was written")
+        return history.reply if history else ()
 
-    # What the worker asks.
-
-    def adopt(self, settings: ChannelSettings) -> None:
-        """Goes on with these: retries, throttle, and what limits the same providers."""
-        self.settings = settings
-        self.providers.adopt(settings)
-
-    @property
-    def sending(self) -> Mapping[str, float]:
-        """The sends under way: for each, when its deadline passes (monotonic)."""
-        return self._sends.under_way
-
-    @property
-    def holding(self) -> int:
-        """How many threads wait because what they decided cannot be made durable."""
-        return self._outbox.waiting
-
-    @contextmanager
-    def busy(self) -> Iterator[None]:
-        """While a message is handled, here or in a process of its own."""
-        with self._lock:
-            self.handling += 1
-            self.taken += 1
+    def _until_durable(self, write: Callable[[], _T]) -> _T:
+        """Repeats a write to Redis or RabbitMQ until it succeeds, or raises ``Requeue``."""
+        pause, give_up = 0.5, time.monotonic() + _DURABLE_TIMEOUT
         try:
-            yield
+            while True:
+                try:
+                    return write()
+                except (Unavailable, PublishError) as error:
+                    self.holding.add(threading.get_ident())
+                    log.warning("step not durable yet", extra=event(error=str(error), pause=pause))
+                    if time.monotonic() > give_up:
+                        raise Requeue(str(error)) from error
+                    if self.pause(pause):
+                        give_up = min(give_up, time.monotonic() + _DURABLE_TIMEOUT_WHEN_STOPPING)
+                        time.sleep(min(pause, 1.0))  # a stopping worker's pause returns at once
+                    pause = min(pause * 2, _LONGEST_PAUSE)
         finally:
-            with self._lock:
-                self.handling -= 1
+            self.holding.discard(threading.get_ident())
+
+    # Each step is counted and logged, with the recipient masked and without content.
+
+    def _log_attempt(self, envelope: Envelope, attempt: Attempt, step: NextStep | None) -> str:
+        """Returns the kind of outcome under which the attempt was logged."""
+        metrics, queue, outcome = self.metrics, envelope.queue, attempt.outcome
+        if isinstance(outcome, Receipt):
+            name, kind, reason = "delivered", "sent", ""
+            waited = (self.now() - envelope.first_queued).total_seconds()
+            metrics.delivery_seconds.labels(*queue).observe(max(0.0, waited))
+        else:
+            name = {"delay": "retry", "dead": "dead"}[step.do] if step else "next provider"
+            kind, reason = outcome.kind, outcome.reason
+        metrics.attempts.labels(*queue, attempt.provider, kind, reason).inc()
+        metrics.attempt_seconds.labels(self.name, attempt.provider).observe(attempt.ms / 1000)
+        self._log(
+            name,
+            envelope,
+            provider=attempt.provider,
+            outcome=kind,
+            reason=reason,
+            code=outcome.code,
+            ms=attempt.ms,
+            retry_in=step.seconds if step and step.seconds else None,
+            dead_reason=step.reason if step else None,
+        )
+        return kind
+
+    def _log(self, name: str, envelope: Envelope, **fields: Any) -> None:
+        notification = envelope.notification
+        reason = reason_label(fields.get("dead_reason") or fields.get("reason"))
+        self.metrics.notifications.labels(*envelope.queue, name, reason).inc()
+        extra = event(
+            id=notification.id,
+            channel=notification.channel,
+            priority=notification.priority,
+            recipient=mask(notification.recipient),
+            generation=envelope.generation,
+            attempt=envelope.attempt,
+            **fields,
+        )
+        log.info(name, extra=extra)
 
 
-def _attempt_record(
-    claim: Claimed, outcome: Outcome, started: datetime, provider: str, seconds: float
-) -> AttemptRecord:
-    failure = outcome if isinstance(outcome, DeliveryFailure) else None
+def _history_entry(claim: Claimed, attempt: Attempt) -> AttemptRecord:
+    failure = attempt.outcome
+    assert isinstance(failure, DeliveryFailure)
     return AttemptRecord(
         generation=claim.generation,
         attempt=claim.attempt,
-        at=started.isoformat(timespec="milliseconds"),
-        provider=provider,
-        outcome=failure.kind if failure else "sent",
-        reason=failure.reason if failure else "",
-        detail=failure.detail if failure else "",
-        code=outcome.code,
-        ms=round(seconds * 1000),
-        answer=failure.answer if failure else "",
+        at=attempt.started.isoformat(timespec="milliseconds"),
+        provider=attempt.provider,
+        outcome=failure.kind,
+        reason=failure.reason,
+        detail=failure.detail,
+        code=failure.code,
+        ms=attempt.ms,
+        answer=failure.answer,
     )
 
 
 def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:
-    """The envelope of the attempt that the ledger has."""
+    """Returns the envelope with the ledger's generation and attempt, which may differ."""
     if (envelope.generation, envelope.attempt) == (claim.generation, claim.attempt):
         return envelope
     changes = {"generation": claim.generation, "attempt": claim.attempt}

@@ -1,4 +1,10 @@
-"""Which provider gets a notification, and when: order, weights, rate limits, trials, failover."""
+"""The providers of a channel: which one gets a notification and when, and how each is doing.
+
+``Providers`` serves one queue. The pipeline calls ``reserve``, then ``send`` and ``finish``, or
+``release`` if it sends nothing after all. ``ProviderHealth`` is shared by the queues of a channel.
+It counts the outcomes and exchanges them with the other workers once a second, so that choosing a
+provider without limits takes no round trip to Redis.
+"""
 
 import logging
 import random
@@ -7,41 +13,41 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from enum import Enum, StrEnum, auto
 from typing import Any, Final
 
-from notify.config import AnyProvider, ChannelSettings, ThrottleSettings
+from notify.config import AnyProvider, ChannelSettings
 from notify.config.providers import candidates
 from notify.core.notification import Notification
-from notify.core.outcomes import DeliveryFailure, Outcome
+from notify.core.outcomes import DeliveryFailure, Outcome, PermanentFailure, Reason, Receipt
 from notify.core.segments import count
-from notify.delivery.provider_health import (
-    Availability,
-    ProviderHealth,
-    ProviderStatus,
-    describe,
-)
-from notify.delivery.receivers import ReceiverBusy, Receivers, Suppressed, Visit
+from notify.delivery.receivers import ReceiverBusy, ReceiverReservation, Receivers, Suppressed
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
-from notify.limits import Granted, Limits, ProviderAccount
+from notify.limits import Granted, Limits, ProviderAccount, ProviderState, Sample
 from notify.providers import Provider
 from notify.recipients import canonical
-from notify.telemetry.logs import event
+from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
 
-# A waiting thread looks so often whether it shall stop, or go to another provider.
-_LOOK_AGAIN: Final = 1.0
-# Below RabbitMQ's consumer timeout of 30 minutes, which would close the channel for all.
+# How often a waiting thread checks whether it should stop, or go to another provider.
+_POLL_INTERVAL: Final = 1.0
+# Below RabbitMQ's consumer timeout of 30 minutes, which would close the channel for all messages.
 _LONGEST_WAIT: Final = 1200.0
-# For another provider after one has failed: the lease of the claim runs meanwhile.
-_SHORT_WAIT: Final = 1.0
+# The longest wait for another provider after a failure, because the claim's lease is running.
+_FAILOVER_WAIT: Final = 1.0
+_REPORT_EVERY: Final = 1.0
+# So many failures are reported at once, because every further second would bring more.
+_MANY_FAILURES: Final = 5
+# How long to wait before asking again for a trial permit that another worker has.
+_PERMIT_RETRY: Final = 1.0
 
 
 class NoProvider(Exception):
-    """No provider may be used for this notification now; the text says why of each.
+    """No provider can take this notification now; the message gives the state of each.
 
-    ``everywhere``: nor for any other of the channel.
+    ``everywhere`` says that the same holds for every notification of the channel.
     """
 
     def __init__(self, reason: str, *, everywhere: bool = False) -> None:
@@ -58,91 +64,119 @@ class Reservation:
     """What was taken of the provider's limits."""
     breaker_epoch: int = 0
     trial: bool = False
-    """It has the permit of a provider whose breaker is half open."""
-    visit: Visit | None = None
-    """Where the request goes to a server of the recipient's own."""
+    """Whether this is the one send that a half-open breaker lets through."""
+    receiver: ReceiverReservation | None = None
+    """Set if the request goes to the recipient's own server."""
 
     @property
     def name(self) -> str:
         return self.provider.name
 
 
+class Availability(StrEnum):
+    """Whether a provider may be given a notification now."""
+
+    USABLE = "usable"
+    ON_TRIAL = "on trial"
+    """Its breaker is half open: one notification at a time, by whichever worker has the permit."""
+    DRAINING = "draining"
+    """It gets only the notifications that it may have received already."""
+    BREAKER_OPEN = "breaker open"
+    DISABLED = "disabled"
+    EXHAUSTED = "daily cap reached"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProviderStatus:
+    """What a provider is chosen by. Without weights, the order of the configuration decides."""
+
+    name: str
+    weight: float | None = None
+    availability: Availability = Availability.USABLE
+
+
+class Consuming(Enum):
+    """What a worker may take from a queue."""
+
+    NOTHING = auto()
+    ONE_ON_TRIAL = auto()
+    """A provider's breaker is half open."""
+    EVERYTHING = auto()
+
+
 class _Slots:
-    """Of one provider. While they are ``short``, whoever asks for the next has the ``lock``."""
+    """While a provider's slots are ``scarce``, a thread holds ``lock`` to ask Redis for one."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
-        # Until there is one to be had at once.
-        self.short = True
+        # Slots count as scarce until one is granted without a wait.
+        self.scarce = True
 
 
 class Providers:
-    """The providers of one channel, for the threads of one worker. Thread-safe.
+    """Chooses providers for the ``threads`` of one queue, and sends through them. Thread-safe.
 
-    ``pause`` waits that many seconds and returns whether the worker is stopping. ``suppressed_key``
-    names what is in Redis while a notification must not be sent: then nothing is reserved for it.
-    ``threads`` are the worker's.
+    ``pause`` waits that many seconds and returns whether the worker is stopping.
+    ``suppression_key`` returns a recipient's key in the suppression list, so that the limits give
+    nothing to a suppressed recipient.
     """
 
     def __init__(
         self,
-        health: ProviderHealth,
-        providers: Mapping[str, tuple[Provider, AnyProvider]],
+        settings: ChannelSettings,
+        providers: Mapping[str, Provider],
+        health: "ProviderHealth",
         limits: Limits,
         *,
-        lease: float,
-        throttle: ThrottleSettings,
+        threads: int,
         pause: Callable[[float], bool],
-        suppressed_key: Callable[[Notification], str] | None = None,
+        suppression_key: Callable[[Notification], str],
         draw: Callable[[], float] = random.random,
         clock: Callable[[], float] = time.monotonic,
-        threads: int = 8,
     ) -> None:
         self.health = health
-        self._providers = {name: provider for name, (provider, _) in providers.items()}
-        self._settings = {name: settings for name, (_, settings) in providers.items()}
-        self._slots = {name: _Slots() for name in providers}
-        self._receivers = Receivers(limits, threads=threads, lease=lease)
+        self.sending: dict[int, float] = {}
+        """For each thread that is sending, when its deadline passes (monotonic)."""
+        self._providers = providers
         self._limits = limits
-        self._lease = lease
-        self._throttle = throttle
+        self._deadline = settings.send.deadline
+        self._lease = settings.send.lease
+        self._slots = {name: _Slots() for name in providers}
+        self._receivers = Receivers(limits, threads=threads, lease=self._lease)
         self._pause = pause
-        self._suppressed_key = suppressed_key
+        self._suppression_key = suppression_key
         self._draw = draw
         self._clock = clock
+        self.adopt(settings)
 
     def adopt(self, settings: ChannelSettings) -> None:
-        """The same providers, perhaps in another order, with other limits."""
+        """Works out what follows from the settings. A reload cannot add or remove a provider."""
         self._settings = {each.name: each for each in settings.providers}
+        self._limited = {each.name for each in settings.providers if each.limits.any}
+        self._to_recipient = {each.name for each in settings.providers if each.to_recipient}
+        self._chosen_by_recipient = any(each.matches for each in settings.providers)
         self._throttle = settings.throttle
         self.health.adopt(settings.providers)
 
     def problem(self, notification: Notification) -> str | None:
-        """Why no provider will ever send it."""
-        own = self._candidates(notification)
-        if not own:
+        """Returns why no provider will ever send the notification, if that is so."""
+        eligible = self._candidates(notification)
+        if not eligible:
             return "recipient: no provider is configured for it"
         urgent = notification.priority == "urgent"
-        for name in own:
+        for name in eligible:
             limits = self._settings[name].limits
             if limits.daily is None:
                 return None
-            most = limits.daily if urgent else limits.for_normal(limits.daily)
-            if cost(notification, limits.unit) <= most:
+            cap = limits.daily if urgent else limits.for_normal(limits.daily)
+            if cost(notification, limits.unit) <= cap:
                 return None
         return "is more than any provider sends in a day"
 
-    def _candidates(self, notification: Notification) -> Collection[str]:
-        """The providers that are configured for its recipient."""
-        own = list(self._settings.values())
-        if any(each.matches for each in own):
-            own = list(candidates(own, notification))
-        return {each.name for each in own}
-
     def throttled(self, notification: Notification) -> float:
-        """Seconds until its recipient may have one more; 0 where it may now, or never.
+        """Counts the notification for its recipient and returns 0, or the seconds to wait.
 
-        Raises ``LedgerUnavailable``.
+        A suppressed recipient is not throttled. Raises ``LedgerUnavailable``.
         """
         settings = self._throttle
         if not (settings.per_recipient or settings.same_content):
@@ -153,123 +187,200 @@ class Providers:
             notification.digest,
             notification.id,
             settings,
-            unless=self._key(notification),
+            unless=self._suppression_key(notification),
         )
-
-    def _key(self, notification: Notification) -> str | None:
-        return None if self._suppressed_key is None else self._suppressed_key(notification)
 
     def reserve(
         self, notification: Notification, *, pinned: str = "", on_trial: bool = False
     ) -> Reservation:
-        """Waits until the best provider may have it.
+        """Waits until the best provider may have the notification.
 
-        ``pinned`` is the provider that may have had it already. Raises ``NoProvider`` when none may
-        be used (``on_trial``: only after twenty minutes of that, or when others could be) or the
-        worker is stopping, ``ReceiverBusy`` where the recipient is a server of its own that gets
-        nothing now, ``Suppressed`` where that is found out on the way, and ``LedgerUnavailable``.
+        ``pinned`` is the provider that may have received it already. Raises ``NoProvider`` if none
+        can be used or the worker is stopping; a message ``on_trial`` waits twenty minutes for one
+        first, unless a provider for other recipients is available. Raises ``ReceiverBusy`` if the
+        recipient's own server gets nothing now, ``Suppressed`` if a limit finds the recipient
+        suppressed, and ``LedgerUnavailable``.
         """
-        own = self._candidates(notification)
-        if not any(self._settings[name].to_recipient for name in own):
-            return self._wait_for_one(notification, own, pinned, on_trial)
+        eligible = self._candidates(notification)
+        if self._to_recipient.isdisjoint(eligible):
+            return self._wait_for_provider(notification, eligible, pinned, on_trial)
         url = canonical(notification.channel, notification.recipient)
-        permission = self._receivers.ask(url, self._key(notification))
+        permit = self._receivers.take_permit(url, self._suppression_key(notification))
         try:
-            reservation = self._wait_for_one(notification, own, pinned, on_trial)
+            reservation = self._wait_for_provider(notification, eligible, pinned, on_trial)
         except BaseException:
-            self._receivers.forgo(url, permission)
+            self._receivers.return_permit(url, permit)
             raise
-        if not self._settings[reservation.name].to_recipient:
-            self._receivers.forgo(url, permission)
+        if reservation.name not in self._to_recipient:
+            self._receivers.return_permit(url, permit)
             return reservation
         try:
-            return replace(reservation, visit=self._receivers.begin(url, permission))
+            return replace(reservation, receiver=self._receivers.reserve(url, permit))
         except ReceiverBusy:
             self.release(reservation)
             raise
 
-    def _wait_for_one(
-        self, notification: Notification, own: Collection[str], pinned: str, on_trial: bool
+    def reserve_another(
+        self, notification: Notification, tried: Collection[str]
+    ) -> Reservation | None:
+        """Reserves a provider that has not been ``tried``, if one is available at once.
+
+        If the recipient's own server has failed, all providers that send there count as tried.
+        Raises ``LedgerUnavailable``.
+        """
+        if not self._to_recipient.isdisjoint(tried):
+            tried = self._to_recipient.union(tried)
+        eligible = self._candidates(notification)
+        with suppress(NoProvider, Suppressed):
+            reservation, _ = self._try_in_order(notification, eligible, "", tried, 0.0)
+            if reservation is None:
+                return None
+            if reservation.granted is None or reservation.granted.wait <= _FAILOVER_WAIT:
+                return self._wait_for_slot(reservation)
+            self.release(reservation)
+        return None
+
+    def send(self, reservation: Reservation, notification: Notification) -> Outcome:
+        """Hands the notification to the reserved provider. Never raises."""
+        thread = threading.get_ident()
+        self.sending[thread] = time.monotonic() + self._deadline
+        try:
+            receipt = reservation.provider.send(notification, deadline=self._deadline)
+            if not isinstance(receipt, Receipt):  # a user's own class may return anything
+                raise TypeError("not a receipt")
+            return receipt
+        except DeliveryFailure as failure:
+            return failure
+        except Exception as error:
+            # A bug: retrying it for hours would hide it. The archive keeps the notification.
+            log.error("provider is broken", extra=event(error=safe_traceback(error)))
+            return PermanentFailure(Reason.INTERNAL_ERROR, type(error).__name__)
+        finally:
+            del self.sending[thread]
+
+    def finish(
+        self, reservation: Reservation, outcome: Outcome, seconds: float
+    ) -> Sequence[Command[Any]]:
+        """Ends a reservation after a send, and counts the outcome. Never raises.
+
+        Returns commands for Redis, which the caller executes with the ledger's next write.
+        """
+        failure = outcome if isinstance(outcome, DeliveryFailure) else None
+        name, settings = reservation.name, self._settings[reservation.name]
+        commands: Sequence[Command[Any]] = ()
+        if reservation.receiver is not None:
+            commands = self._receivers.finish(reservation.receiver, outcome, seconds)
+        if failure is not None and failure.slow_down and name not in self._to_recipient:
+            log.warning(
+                "provider wants less", extra=event(channel=self.health.channel, provider=name)
+            )
+            with suppress(LedgerUnavailable):
+                self._limits.slow_down(
+                    self._account(name), settings.limits, retry_after=failure.retry_after
+                )
+                # Read the slow-down back now, or this worker would go on at the full rate.
+                self.health.report()
+        failed = failure is not None and failure.at_provider
+        self.health.record(reservation, failed=failed, seconds=seconds)
+        if reservation.granted is None:
+            return commands
+        released = self._limits.release_commands(
+            self._account(name), reservation.granted, settings.limits, unused=False, optional=True
+        )
+        return (*commands, *released)
+
+    def release(self, reservation: Reservation) -> None:
+        """Gives back a reservation under which nothing was sent. Never raises."""
+        name = reservation.name
+        if reservation.receiver is not None:
+            self._receivers.release(reservation.receiver)
+        if reservation.trial:
+            self.health.return_permit(name)
+        if reservation.granted is not None:
+            with suppress(LedgerUnavailable):
+                self._limits.release(
+                    self._account(name),
+                    reservation.granted,
+                    self._settings[name].limits,
+                    unused=True,
+                )
+
+    def close(self) -> None:
+        """Reports what has not been reported yet."""
+        with suppress(LedgerUnavailable):
+            self.health.report()
+
+    def _candidates(self, notification: Notification) -> Collection[str]:
+        """Returns the names of the providers that are configured for the recipient."""
+        if not self._chosen_by_recipient:
+            return self._settings.keys()
+        return {each.name for each in candidates(list(self._settings.values()), notification)}
+
+    def _wait_for_provider(
+        self, notification: Notification, eligible: Collection[str], pinned: str, on_trial: bool
     ) -> Reservation:
         urgent = notification.priority == "urgent"
         give_up = self._clock() + _LONGEST_WAIT
         while self._clock() < give_up:
-            reservation, wait = self._try(notification, own, pinned, (), _LOOK_AGAIN)
+            reservation, wait = self._try_in_order(
+                notification, eligible, pinned, (), _POLL_INTERVAL
+            )
             if reservation is not None:
                 return self._wait_for_slot(reservation)
             if wait is None:
                 statuses = self.health.statuses(urgent=urgent)
-                # Held back, it would keep those of another provider waiting that is on trial.
-                others = {each.availability for each in statuses if each.name not in own}
+                # A trial that went on waiting would hold up the messages for another provider.
+                others = {each.availability for each in statuses if each.name not in eligible}
                 for_others = others & {Availability.USABLE, Availability.ON_TRIAL}
                 if for_others or not on_trial:
                     usable = any(each.availability is Availability.USABLE for each in statuses)
                     everywhere = not usable and not for_others
                     raise NoProvider(describe(statuses), everywhere=everywhere)
-            if self._pause(_LOOK_AGAIN if wait is None else wait):
+            if self._pause(_POLL_INTERVAL if wait is None else wait):
                 raise NoProvider("the worker is stopping")
         raise NoProvider("no provider took it in twenty minutes")
 
-    def reserve_another(
-        self, notification: Notification, tried: Collection[str]
-    ) -> Reservation | None:
-        """Another provider than those, if one can be had at once.
-
-        Where a server of the recipient's own has failed, every provider that sends there has.
-        Raises ``LedgerUnavailable``.
-        """
-        to_recipient = {each.name for each in self._settings.values() if each.to_recipient}
-        if not to_recipient.isdisjoint(tried):
-            tried = to_recipient.union(tried)
-        own = self._candidates(notification)
-        with suppress(NoProvider, Suppressed):
-            reservation, _ = self._try(notification, own, "", tried, 0.0)
-            if reservation is None:
-                return None
-            if reservation.granted is None or reservation.granted.wait <= _SHORT_WAIT:
-                return self._wait_for_slot(reservation)
-            self.release(reservation)
-        return None
-
-    def _try(
+    def _try_in_order(
         self,
         notification: Notification,
-        own: Collection[str],
+        eligible: Collection[str],
         pinned: str,
         tried: Collection[str],
-        patience: float,
+        timeout: float,
     ) -> tuple[Reservation | None, float | None]:
-        """A reservation, or how long to wait before the next try; neither where nobody is left."""
+        """Returns a reservation, or the seconds until the next try, or neither if no provider is
+        left.
+        """
         statuses = self.health.statuses(urgent=notification.priority == "urgent")
-        usable = [each for each in statuses if each.name in own]
+        usable = [each for each in statuses if each.name in eligible]
         best = in_order(usable, pinned=pinned, tried=tried, draw=self._draw())
-        # Nobody waits for one that asked for a pause while another is ready.
+        # A provider that has asked for a pause is passed over while another is ready.
         for status in [each for each in best if not self.health.held(each.name)] or best:
             on_trial = status.availability is Availability.ON_TRIAL
             if on_trial and not self.health.take_permit(status.name):
                 continue
             answer: Reservation | float | None = None
             try:
-                answer = self._reserve_with(status.name, notification, patience)
+                answer = self._reserve_with(status.name, notification, timeout)
             finally:
                 if on_trial and not isinstance(answer, Reservation):
                     self.health.return_permit(status.name)
             if isinstance(answer, Reservation):
                 return replace(answer, trial=True) if on_trial else answer, 0.0
-            if answer is not None and patience:
+            if answer is not None and timeout:
                 return None, answer
         return None, None
 
     def _reserve_with(
-        self, name: str, notification: Notification, patience: float
+        self, name: str, notification: Notification, timeout: float
     ) -> Reservation | float | None:
-        """A reservation, seconds to wait for one, or None where there is none to be had."""
+        """Returns a reservation, the seconds until the next try, or None at the daily cap."""
         limits, slots = self._settings[name].limits, self._slots[name]
         granted = None
-        if limits.any or self.health.slowed(name):
-            # One thread at a time asks for what is short; the others would ask in vain.
-            alone = slots.short
-            if alone and not slots.lock.acquire(timeout=patience):
+        if name in self._limited or self.health.slowed(name):
+            # While slots are scarce, one thread at a time asks: the others would ask in vain.
+            exclusive = slots.scarce
+            if exclusive and not slots.lock.acquire(timeout=timeout):
                 return 0.0
             try:
                 answer = self._limits.reserve(
@@ -278,9 +389,9 @@ class Providers:
                     cost=cost(notification, limits.unit),
                     priority=notification.priority,
                     lease=self._lease,
-                    unless=self._key(notification),
+                    unless=self._suppression_key(notification),
                 )
-                slots.short = not isinstance(answer, Granted) or answer.wait > 0
+                slots.scarce = not isinstance(answer, Granted) or answer.wait > 0
                 if not isinstance(answer, Granted):
                     if answer.reason == "suppressed":
                         raise Suppressed
@@ -288,13 +399,13 @@ class Providers:
                         urgent = notification.priority == "urgent"
                         self.health.exhaust(name, urgent=urgent, seconds=answer.wait)
                         return None
-                    if patience:
-                        self._pause(min(answer.wait, patience))
+                    if timeout:
+                        self._pause(min(answer.wait, timeout))
                         return 0.0
                     return answer.wait
                 granted = answer
             finally:
-                if alone:
+                if exclusive:
                     slots.lock.release()
         return Reservation(
             provider=self._providers[name],
@@ -309,65 +420,8 @@ class Providers:
             raise NoProvider("the worker is stopping")
         return reservation
 
-    def finish(
-        self, reservation: Reservation, outcome: Outcome, seconds: float
-    ) -> Sequence[Command[Any]]:
-        """Takes note of what came of a send, and how long it took. Never raises.
-
-        Returns what tells Redis that it is over, for the pipeline of the next step.
-        """
-        failure = outcome if isinstance(outcome, DeliveryFailure) else None
-        name, settings = reservation.name, self._settings[reservation.name]
-        commands: Sequence[Command[Any]] = ()
-        if reservation.visit is not None:
-            commands = self._receivers.finish(reservation.visit, outcome, seconds)
-        if failure is not None and failure.slow_down and not settings.to_recipient:
-            log.warning(
-                "provider wants less", extra=event(channel=self.health.channel, provider=name)
-            )
-            with suppress(LedgerUnavailable):
-                self._limits.slow_down(
-                    self._account(name), settings.limits, retry_after=failure.retry_after
-                )
-                # Or the next ones would be sent to it before this worker knows.
-                self.health.report()
-        self.health.record(
-            name,
-            failed=failure is not None and failure.at_provider,
-            seconds=seconds,
-            breaker_epoch=reservation.breaker_epoch,
-            trial=reservation.trial,
-        )
-        if reservation.granted is None:
-            return commands
-        released = self._limits.release_commands(
-            self._account(name), reservation.granted, settings.limits, unused=False, optional=True
-        )
-        return (*commands, *released)
-
-    def release(self, reservation: Reservation) -> None:
-        """Nothing was sent. Never raises."""
-        name = reservation.name
-        if reservation.visit is not None:
-            self._receivers.release(reservation.visit)
-        if reservation.trial:
-            self.health.return_permit(name)
-        if reservation.granted is not None:
-            with suppress(LedgerUnavailable):
-                self._limits.release(
-                    self._account(name),
-                    reservation.granted,
-                    self._settings[name].limits,
-                    unused=True,
-                )
-
     def _account(self, name: str) -> ProviderAccount:
         return ProviderAccount(channel=self.health.channel, provider=name)
-
-    def close(self) -> None:
-        """Reports what has not been reported yet."""
-        with suppress(LedgerUnavailable):
-            self.health.report()
 
 
 def in_order(
@@ -396,10 +450,197 @@ def in_order(
 
 
 def cost(notification: Notification, unit: str) -> int:
-    """What it counts for in the unit of a limit: 1 for ``messages``, else its SMS segments or the
-    bytes of its content."""
+    """Returns what a notification counts for in a limit's unit: messages, segments or bytes."""
     if unit == "segments":
         return count(notification.body or "").segments
     if unit == "bytes":
         return notification.size + sum(each.size for each in notification.attachments)
     return 1
+
+
+def describe(providers: Sequence[ProviderStatus]) -> str:
+    """Returns the availability of each provider, in one line for people."""
+    return ", ".join(f"{each.name}: {each.availability}" for each in providers)
+
+
+class ProviderHealth:
+    """The modes, breakers and daily caps of a channel's providers, as all workers see them.
+
+    Thread-safe. ``owner`` names this worker; ``lease`` is longer than any send, in seconds.
+    """
+
+    def __init__(
+        self,
+        channel: str,
+        providers: Sequence[AnyProvider],
+        limits: Limits,
+        *,
+        owner: str,
+        lease: float,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.channel = channel
+        self._providers = {provider.name: provider for provider in providers}
+        self._limits = limits
+        self._owner = owner
+        self._lease = lease
+        self._clock = clock
+        self._states = {name: ProviderState() for name in self._providers}
+        self._slowed: set[str] = set()
+        # When a reached daily cap ends, by provider and by whether it is the urgent one.
+        self._exhausted: dict[tuple[str, bool], float] = {}
+        self._permit_lock = threading.Lock()
+        self._next_permit: dict[str, float] = {}
+        self._samples_lock = threading.Lock()
+        self._samples = {name: Sample() for name in self._providers}
+        self._reporting = threading.Lock()
+        self._report_now = threading.Event()
+
+    def adopt(self, providers: Sequence[AnyProvider]) -> None:
+        """Takes new settings, or a new order, for the same providers."""
+        self._providers = {provider.name: provider for provider in providers}
+
+    def start(self) -> None:
+        """Reads the providers' states, and starts the thread that reports once a second."""
+        with suppress(LedgerUnavailable):
+            self.report()
+        threading.Thread(target=self._run, name="provider-health", daemon=True).start()
+
+    def _run(self) -> None:
+        while True:
+            self._report_now.wait(_REPORT_EVERY)
+            self._report_now.clear()
+            # An outage of Redis is not logged here: the claims fail too, and log it.
+            with suppress(LedgerUnavailable):
+                self.report()
+
+    def report(self) -> None:
+        """Writes this worker's samples to Redis, and reads the states that result.
+
+        Raises ``LedgerUnavailable``, and keeps the samples for the next report then.
+        """
+        with self._reporting:
+            with self._samples_lock:
+                samples = {name: each for name, each in self._samples.items() if each != Sample()}
+                self._samples |= {name: Sample() for name in samples}
+            breakers = {name: each.breaker for name, each in self._providers.items()}
+            try:
+                states = self._limits.report(self.channel, samples, breakers)
+            except LedgerUnavailable:
+                with self._samples_lock:
+                    for name, sample in samples.items():
+                        self._samples[name] += sample
+                raise
+            for name, state in states.items():
+                before = self._states[name]
+                if (before.breaker, before.mode) != (state.breaker, state.mode):
+                    log.warning(
+                        "provider changed",
+                        extra=event(
+                            channel=self.channel,
+                            provider=name,
+                            breaker=state.breaker,
+                            mode=state.mode,
+                            by=state.by,
+                        ),
+                    )
+            self._slowed = {name for name, state in states.items() if state.slowed}
+            self._states = states
+
+    def record(self, reservation: Reservation, *, failed: bool, seconds: float) -> None:
+        """Counts a send for the next report. The outcome of a trial is reported at once."""
+        name = reservation.name
+        with self._samples_lock:
+            sample = self._samples[name]
+            if reservation.breaker_epoch == self.breaker_epoch(name):
+                sample.ok += not failed
+                sample.failed += failed
+            else:
+                sample.late_ok += not failed
+                sample.late_failed += failed
+            sample.seconds += seconds
+            if reservation.trial:
+                sample.trial = "failed" if failed else "ok"
+            if sample.failed >= _MANY_FAILURES:
+                self._report_now.set()
+        if reservation.trial:
+            self.return_permit(name)
+            with suppress(LedgerUnavailable):
+                self.report()
+
+    @property
+    def names(self) -> Collection[str]:
+        return self._providers.keys()
+
+    def breaker_open(self, name: str) -> bool:
+        """Whether the provider counts as down, half-open included."""
+        return self._states[name].breaker != "closed"
+
+    def breaker_epoch(self, name: str) -> int:
+        """Changes whenever the breaker does."""
+        return self._states[name].epoch
+
+    def slowed(self, name: str) -> bool:
+        """Whether the provider has lately asked for less."""
+        return name in self._slowed
+
+    def held(self, name: str) -> bool:
+        """Whether the provider wants nothing for more than a second."""
+        return self._states[name].held > 1
+
+    def exhaust(self, name: str, *, urgent: bool, seconds: float) -> None:
+        """Takes a provider out for so long, because its daily cap for this priority is reached."""
+        self._exhausted[name, urgent] = self._clock() + seconds
+
+    def statuses(self, *, urgent: bool) -> Sequence[ProviderStatus]:
+        """Every provider, in the order of the configuration."""
+        return [
+            ProviderStatus(
+                name=name, weight=each.weight, availability=self._availability(name, urgent)
+            )
+            for name, each in self._providers.items()
+        ]
+
+    def _availability(self, name: str, urgent: bool) -> Availability:
+        state = self._states[name]
+        if state.mode == "disabled":
+            return Availability.DISABLED
+        if state.breaker == "open":
+            return Availability.BREAKER_OPEN
+        if (name, urgent) in self._exhausted and self._clock() < self._exhausted[name, urgent]:
+            return Availability.EXHAUSTED
+        if state.mode == "draining":
+            return Availability.DRAINING
+        if state.breaker == "half_open":
+            return Availability.ON_TRIAL
+        return Availability.USABLE
+
+    def take_permit(self, name: str) -> bool:
+        """Returns whether the caller may try a provider whose breaker is half open.
+
+        No other thread or worker may until ``record`` or ``return_permit`` is called. Raises
+        ``LedgerUnavailable``.
+        """
+        with self._permit_lock:
+            if self._clock() < self._next_permit.get(name, 0.0):
+                return False
+            account = ProviderAccount(channel=self.channel, provider=name)
+            granted = self._limits.take_trial_permit(account, self._owner, self._lease)
+            self._next_permit[name] = self._clock() + (self._lease if granted else _PERMIT_RETRY)
+            return granted
+
+    def return_permit(self, name: str) -> None:
+        """Lets another thread of this worker take the permit."""
+        with self._permit_lock:
+            self._next_permit.pop(name, None)
+
+    def consuming(self, *, urgent: bool) -> tuple[Consuming, str]:
+        """What may be taken from the queue, and why not more. Raises ``LedgerUnavailable``."""
+        self.report()
+        statuses = self.statuses(urgent=urgent)
+        available = {each.availability for each in statuses}
+        if Availability.USABLE in available:
+            return Consuming.EVERYTHING, describe(statuses)
+        if Availability.ON_TRIAL in available:
+            return Consuming.ONE_ON_TRIAL, describe(statuses)
+        return Consuming.NOTHING, describe(statuses)

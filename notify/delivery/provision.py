@@ -2,17 +2,20 @@
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
+from typing import Final
 
 from notify.broker import declare, reach, topology
 from notify.broker.management import Management
 from notify.broker.topology import Topology
 from notify.config import Settings
-from notify.delivery.sending import GRACE
 from notify.errors import ConfigError, LedgerUnavailable
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.suppressions import SuppressionList
 from notify.limits import Limits
 from notify.telemetry.systemd import stop_timeout
+
+# A send may overrun its deadline by so many seconds; the lease is longer still.
+GRACE: Final = 3.0
 
 
 def wanted(settings: Settings) -> Topology:

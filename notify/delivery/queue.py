@@ -6,18 +6,17 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
-from threading import Event
+from threading import Event, Lock
 from typing import Any, Final
 
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
 from notify.config import Settings
 from notify.core.message import EXCHANGE, Envelope, decode, decode_published, read_json
 from notify.delivery.alone import deliver_alone
-from notify.delivery.heartbeats import Heartbeats
-from notify.delivery.outbox import PauseQueue, Requeue
+from notify.delivery.heartbeats import deliver_heartbeat
 from notify.delivery.pause import QueuePause
-from notify.delivery.pipeline import Pipeline
-from notify.delivery.provider_health import Consuming
+from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
+from notify.delivery.providers import Consuming
 from notify.errors import LedgerUnavailable, MessageError
 from notify.telemetry.logs import event, safe_traceback
 
@@ -56,7 +55,10 @@ class WorkQueue:
         self.concurrency: int = own.concurrency
         self.pipeline = pipeline
         self.pause = QueuePause(self.name, self._consuming, stopping)
-        self._heartbeats = Heartbeats(pipeline)
+        self.handling = 0
+        self.taken = 0
+        """How many messages are being delivered now, and have been in all; for the watchdog."""
+        self._counting = Lock()
         self._noted = 0.0
 
     def _consuming(self) -> tuple[Consuming, str]:
@@ -79,6 +81,9 @@ class WorkQueue:
             return Settlement(Verdict.REJECT, "is not a notification")
         self._note_progress(envelope, info["exchange"], published)
         id = envelope.notification.id
+        with self._counting:
+            self.handling += 1
+            self.taken += 1
         try:
             done = self._deliver(envelope, bool(info["redelivered"]), on_trial)
             return Settlement(Verdict.ACKNOWLEDGE, done)
@@ -91,10 +96,17 @@ class WorkQueue:
             # Its message may quote the notification.
             log.error("delivery is broken", extra=event(id=id, error=safe_traceback(error)))
             return Settlement(Verdict.REJECT, "broken")
+        finally:
+            with self._counting:
+                self.handling -= 1
 
     def _deliver(self, envelope: Envelope, redelivered: bool, on_trial: bool) -> str:
         if envelope.heartbeat and envelope.notification.channel == self.channel:
-            return self._heartbeats.take(envelope, redelivered=redelivered, on_trial=on_trial)
+            result = deliver_heartbeat(
+                self.pipeline, envelope, redelivered=redelivered, on_trial=on_trial
+            )
+            self.pipeline.metrics.heartbeats.labels(*envelope.queue, result).inc()
+            return f"heartbeat {result}"
         if envelope.alone:
             return deliver_alone(self.pipeline, envelope, redelivered, on_trial)
         return self.pipeline.deliver(envelope, redelivered=redelivered, on_trial=on_trial)

@@ -16,8 +16,8 @@ from typing import Final
 
 from notify.broker import QueueDepth
 from notify.delivery.probe import Probe
+from notify.delivery.provision import GRACE
 from notify.delivery.queue import WorkQueue
-from notify.delivery.sending import GRACE
 from notify.delivery.status import Doing, StatusLine
 from notify.errors import BrokerUnavailable, Unconfirmed
 from notify.telemetry.logs import event
@@ -132,7 +132,9 @@ class Watchdog:
         )
 
     def _deadlines(self) -> list[float]:
-        return [each for queue in self._queues for each in [*queue.pipeline.sending.values()]]
+        return [
+            each for queue in self._queues for each in [*queue.pipeline.providers.sending.values()]
+        ]
 
     def _send_probe(self, now: float) -> None:
         error = self._probe.send()
@@ -152,9 +154,8 @@ class Watchdog:
             self._probe.reconnect()
 
     def _look_at_queue(self, queue: WorkQueue, now: float) -> None:
-        pipeline = queue.pipeline
-        taken = pipeline.taken
-        busy = pipeline.handling >= queue.concurrency
+        taken = queue.taken
+        busy = queue.handling >= queue.concurrency
         moving = taken != self._moved[queue.name][0]
         excused = busy or moving or queue.pause.reason or self._trouble
         if excused or not self._depth.ready(queue.name):
@@ -170,8 +171,8 @@ class Watchdog:
         )
         everything = all(queue.pause.reason for queue in queues)
         return Doing(
-            sending=sum(len(queue.pipeline.sending) for queue in queues),
-            held=sum(queue.pipeline.holding for queue in queues),
+            sending=sum(len(queue.pipeline.providers.sending) for queue in queues),
+            held=sum(len(queue.pipeline.holding) for queue in queues),
             paused=reasons if everything else "",
             trouble=self._trouble,
             stopping=self._stopping.is_set(),

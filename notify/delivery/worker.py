@@ -22,7 +22,7 @@ from celery.worker.control import Panel
 from notify.broker import QueueDepth
 from notify.config import WORKERS, Settings
 from notify.delivery.app import make_app
-from notify.delivery.assembly import Assembly
+from notify.delivery.assembly import PipelineFactory
 from notify.delivery.connection import tolerate_unreadable_properties
 from notify.delivery.consumer import Control, PrefetchQueue
 from notify.delivery.probe import Probe, ProbeStep
@@ -82,13 +82,13 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     leave_processor_to_others(min(getattr(settings.channel(c).queues, p).nice for c, p in wanted))
     configured, settings = settings, check(settings, wanted)
     stopping = threading.Event()
-    assembly = Assembly(settings, stopping.wait)
+    factory = PipelineFactory(settings, stopping.wait)
     queues = []
     for each, priority in wanted:
         threads = getattr(settings.channel(each).queues, priority).concurrency
-        pipeline = assembly.pipeline(each, threads)
+        pipeline = factory.pipeline(each, threads)
         queues.append(WorkQueue(settings, each, priority, pipeline, stopping))
-    probe = Probe(assembly.publisher, _PROBE_TIMEOUT)
+    probe = Probe(factory.publisher, _PROBE_TIMEOUT)
     broker = settings.broker
     depth = QueueDepth(broker.urls, timeout=_PROBE_TIMEOUT, trusted=broker.ca_file)
     watchdog = Watchdog(queues, depth, probe, stopping)
@@ -96,13 +96,13 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     make_reloader(configured, [queue.pipeline for queue in queues], watchdog.resume).watch()
     process = (channel, kind) if channel else (kind,)
     copy = int(number) if number.isdecimal() and number.isascii() else 1
-    show_metrics(assembly.metrics, queues)
-    assembly.metrics.serve(settings, *process, copy=copy)
+    show_metrics(factory.metrics, queues)
+    factory.metrics.serve(settings, *process, copy=copy)
     name = "-".join(process) + (f".{number}" if number else "")
     worker = make_celery_worker(settings, name, queues, probe, stopping, watchdog.tell_ready)
     worker.start()
     log.info("stopped", extra=event(queue=", ".join(queue.name for queue in queues)))
-    assembly.close()
+    factory.close()
     return EXIT_NOT_ALIVE if watchdog.gave_up else worker.exitcode or 0
 
 
@@ -142,8 +142,8 @@ def show_metrics(metrics: WorkerMetrics, queues: Sequence[WorkQueue]) -> None:
         labels, pipeline = (queue.channel, queue.priority), queue.pipeline
         health = pipeline.providers.health
         metrics.begin(*labels, health.names)
-        metrics.sending.labels(*labels).set_function(partial(len, pipeline.sending))
-        metrics.held.labels(*labels).set_function(partial(getattr, pipeline, "holding"))
+        metrics.sending.labels(*labels).set_function(partial(len, pipeline.providers.sending))
+        metrics.held.labels(*labels).set_function(partial(len, pipeline.holding))
         metrics.paused.labels(*labels).set_function(partial(_is_paused, queue))
         for name in health.names:
             down = metrics.breaker_open.labels(queue.channel, name)

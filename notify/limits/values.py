@@ -63,7 +63,7 @@ class ReceiverPermit:
     suppressed: bool = False
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(kw_only=True, slots=True)
 class Sample:
     """The sends of one process through one account since its last report.
 

@@ -6,8 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.delivery.provider_health import Availability, ProviderStatus, describe
-from notify.delivery.providers import in_order
+from notify.delivery.providers import Availability, ProviderStatus, describe, in_order
 
 USABLE = Availability.USABLE
 

@@ -19,12 +19,12 @@ from notify.core.outcomes import (
     TemporaryFailure,
 )
 from notify.core.outcomes import UnknownOutcome as Unknown
-from notify.delivery.outbox import Requeue
-from notify.delivery.pipeline import EXPIRED, Pipeline
-from notify.delivery.providers import Reservation
+from notify.delivery.pipeline import EXPIRED, Pipeline, Requeue
+from notify.delivery.providers import ProviderHealth, Providers, Reservation
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claim, Claimed, Command, Duplicate, NextStep, Unpublished
 from notify.ledger.suppressions import Suppression
+from notify.telemetry.metrics import WorkerMetrics
 from tests.deployment import sms
 
 NOW = datetime(2026, 12, 1, tzinfo=UTC)
@@ -35,7 +35,7 @@ OPTED_OUT = Suppression(
 )
 
 
-class Fake:
+class FakeProvider:
     """A provider whose next outcomes are known."""
 
     def __init__(self, name: str, *outcomes: Outcome) -> None:
@@ -49,18 +49,32 @@ class Fake:
         return outcome
 
 
-@dataclass
-class Around:
-    """What the pipeline works with; ``said`` is what it told its router and its ledger."""
+class Clock:
+    """Stands for the module ``time``: it passes only in ``sleep``."""
 
-    providers: list[Fake]
-    said: list[Any] = field(default_factory=list)
+    now = 0.0
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def sleep(self, seconds: float) -> None:
+        self.now += seconds
+
+
+@dataclass
+class Dependencies:
+    """What the pipeline works with; ``calls`` is what it asked of its providers and its ledger."""
+
+    providers: list[FakeProvider]
+    calls: list[Any] = field(default_factory=list)
     published: list[tuple[str, Message]] = field(default_factory=list)
-    offering: Callable[[], bool] = lambda: True
+    failing_over: Callable[[], bool] = lambda: True
     claiming: Callable[[], None] = lambda: None
+    recording: Callable[[], None] = lambda: None
+    clock: Clock = field(default_factory=Clock)
     stopping: bool = False
     now: datetime = NOW
-    block: Suppression | None = None
+    suppression: Suppression | None = None
     claimed: Claim | None = None
 
     def reserve(self, *_: Any, **__: Any) -> Reservation:
@@ -87,16 +101,17 @@ class Around:
         )
 
     def offer(self, *_: Any, **__: Any) -> bool:
-        return self.offering()
+        return self.failing_over()
 
     def record_sent(self, *_: Any, **__: Any) -> bool:
-        self.said.append("sent")
+        self.recording()
+        self.calls.append("sent")
         return True
 
     def record_next_step(
         self, *_: Any, step: Any, commands: Sequence[Command[Any]], **__: Any
     ) -> bool:
-        self.said.append((step.state, step.reason))
+        self.calls.append((step.state, step.reason))
         for command in commands:
             command.reply = command.parse(None)
         return True
@@ -104,25 +119,32 @@ class Around:
     def finish(
         self, reserved: Reservation, outcome: Outcome, seconds: float
     ) -> Sequence[Command[Any]]:
-        self.said.append(("finished", reserved.name))
+        self.calls.append(("finished", reserved.name))
         return ()
 
     def pipeline(self, **send: Any) -> Pipeline:
         settings = ChannelSettings.model_validate(
             {"send": {"unknown": "archive"} | send, "providers": [_PROVIDER]}
         ).model_copy(update={"name": "sms"})
+        unused: Any = None
+        health = ProviderHealth("sms", settings.providers, unused, owner="me", lease=30)
+        real = Providers(
+            settings, {}, health, unused, threads=1, pause=unused, suppression_key=unused
+        )
         providers = SimpleNamespace(
+            send=real.send,
+            adopt=real.adopt,
             reserve=self.reserve,
             reserve_another=self.reserve_another,
             problem=lambda notification: None,
             throttled=lambda notification: 0.0,
             finish=self.finish,
-            release=lambda reserved: self.said.append(("given back", reserved.name)),
+            release=lambda reserved: self.calls.append(("given back", reserved.name)),
         )
         ledger = SimpleNamespace(
             claim=self.claim,
             fail_over=self.offer,
-            release=lambda id, claim: self.said.append("released"),
+            release=lambda id, claim: self.calls.append("released"),
             record_sent=self.record_sent,
             record_next_step=self.record_next_step,
             attempts_command=lambda id: Command(parse=lambda answer: ()),
@@ -131,18 +153,29 @@ class Around:
         publisher = SimpleNamespace(publish=lambda *message: self.published.append(message))
         suppressions = SimpleNamespace(
             report=lambda suppression: None,
-            get_command=lambda *recipient: Command(parse=lambda answer: self.block),
+            get_command=lambda *recipient: Command(parse=lambda answer: self.suppression),
             success_commands=lambda notification: (),
-            record_failure=lambda notification, outcome, name: self.said.append(("learnt", name)),
+            record_failure=lambda notification, outcome, name: self.calls.append(("learnt", name)),
         )
         untyped: Any = SimpleNamespace(
             ledger=ledger, publisher=publisher, providers=providers, suppressions=suppressions
         )
-        around = vars(untyped) | self.time()
-        return Pipeline("sms", settings, **around, retry_delays=DEFAULT_RETRY_DELAYS)
+        dependencies = vars(untyped) | self.time()
+        return Pipeline(
+            "sms",
+            settings,
+            **dependencies,
+            metrics=WorkerMetrics(),
+            retry_delays=DEFAULT_RETRY_DELAYS,
+        )
+
+    def pause(self, seconds: float) -> bool:
+        if not self.stopping:
+            self.clock.sleep(seconds)
+        return self.stopping
 
     def time(self) -> dict[str, Any]:
-        return {"pause": lambda _: self.stopping, "now": lambda: self.now, "draw": lambda: 0.5}
+        return {"pause": self.pause, "now": lambda: self.now, "draw": lambda: 0.5}
 
 
 _PROVIDER = {
@@ -163,59 +196,61 @@ def envelope(**changes: Any) -> Envelope:
 
 def test_what_expired_while_it_waited_for_its_turn_costs_no_turn_and_says_nothing() -> None:
     """Neither a daily count, nor that the provider works, nor that its recipient does not."""
-    around = Around([Fake("a")])
+    dependencies = Dependencies([FakeProvider("a")])
 
     def long_in_coming() -> None:
-        around.now += timedelta(minutes=2)
+        dependencies.now += timedelta(minutes=2)
 
-    around.claiming = long_in_coming
+    dependencies.claiming = long_in_coming
     one = envelope(expires_at=NOW + timedelta(minutes=1))
-    assert around.pipeline().deliver(one) == "permanent"
-    assert around.said == [("given back", "a"), ("dead", EXPIRED.reason)]
+    assert dependencies.pipeline().deliver(one) == "permanent"
+    assert dependencies.calls == [("given back", "a"), ("dead", EXPIRED.reason)]
 
 
 @pytest.mark.parametrize("pinned", ["", "b"])
 def test_the_next_provider_has_what_the_first_did_not_take(pinned: str) -> None:
-    around = Around([Fake("a", BUSY), Fake("b", Receipt(provider="b"))])
-    assert around.pipeline().deliver(envelope(provider=pinned)) == "sent"
+    dependencies = Dependencies([FakeProvider("a", BUSY), FakeProvider("b", Receipt(provider="b"))])
+    assert dependencies.pipeline().deliver(envelope(provider=pinned)) == "sent"
 
 
 def test_what_a_provider_may_have_had_before_waits_for_that_provider() -> None:
     """It is busy now, and will be able to tell the repeat; another never could."""
-    around = Around([Fake("a", BUSY), Fake("b")])
-    assert around.pipeline().deliver(envelope(provider="a", attempt=2)) == "temporary"
-    ((_, message),) = around.published
+    dependencies = Dependencies([FakeProvider("a", BUSY), FakeProvider("b")])
+    assert dependencies.pipeline().deliver(envelope(provider="a", attempt=2)) == "temporary"
+    ((_, message),) = dependencies.published
     assert message.headers[PROVIDER] == "a"
 
 
 def test_who_may_have_had_it_is_not_forgotten_when_another_fails() -> None:
-    around = Around([Fake("b", BUSY)])
-    assert around.pipeline().deliver(envelope(provider="a", attempt=2)) == "temporary"
-    assert around.published[0][1].headers[PROVIDER] == "a"
+    dependencies = Dependencies([FakeProvider("b", BUSY)])
+    assert dependencies.pipeline().deliver(envelope(provider="a", attempt=2)) == "temporary"
+    assert dependencies.published[0][1].headers[PROVIDER] == "a"
 
 
-def limits(around: Around) -> tuple[int, int]:
+def limits(dependencies: Dependencies) -> tuple[int, int]:
     """What the next message says of rate limits: how many there were, and how many in a row."""
-    ((_, message),) = around.published
+    ((_, message),) = dependencies.published
     return message.headers.get(RATE_LIMITED, 0), message.headers.get(REFUSALS, 0)
 
 
 def test_the_next_message_says_how_many_attempts_were_no_retries() -> None:
     before = {"attempt": 5, "rate_limited": 2, "refusals": 1}
-    for outcome, told in ((TOO_MUCH, (3, 2)), (BUSY, (2, 0))):
-        around = Around([Fake("a", outcome)])
-        around.pipeline().deliver(envelope(**before))
-        assert limits(around) == told
+    for outcome, expected in ((TOO_MUCH, (3, 2)), (BUSY, (2, 0))):
+        dependencies = Dependencies([FakeProvider("a", outcome)])
+        dependencies.pipeline().deliver(envelope(**before))
+        assert limits(dependencies) == expected
 
 
 def test_a_rate_limit_of_one_provider_and_an_error_of_the_next_is_a_rate_limit() -> None:
-    around = Around([Fake("a", TOO_MUCH), Fake("b", TemporaryFailure(Reason.PROVIDER_ERROR))])
-    around.pipeline().deliver(envelope())
-    assert limits(around) == (1, 1)
+    dependencies = Dependencies(
+        [FakeProvider("a", TOO_MUCH), FakeProvider("b", TemporaryFailure(Reason.PROVIDER_ERROR))]
+    )
+    dependencies.pipeline().deliver(envelope())
+    assert limits(dependencies) == (1, 1)
 
 
 @pytest.mark.parametrize(
-    ("generation", "step", "told"),
+    ("generation", "step", "expected"),
     [
         (1, NextStep(do="delay", seconds=5, rate_limited=3, refusals=2), (3, 2)),
         # The ledger made the step itself, after a worker died.
@@ -225,66 +260,90 @@ def test_a_rate_limit_of_one_provider_and_an_error_of_the_next_is_a_rate_limit()
     ],
 )
 def test_a_step_that_is_repeated_says_the_same(
-    generation: int, step: NextStep, told: tuple[int, int]
+    generation: int, step: NextStep, expected: tuple[int, int]
 ) -> None:
-    around = Around([Fake("a")])
-    around.claimed = Unpublished(generation=generation, attempt=5, step=step)
-    around.pipeline().deliver(envelope(attempt=5, rate_limited=2, refusals=1))
-    assert limits(around) == told
+    dependencies = Dependencies([FakeProvider("a")])
+    dependencies.claimed = Unpublished(generation=generation, attempt=5, step=step)
+    dependencies.pipeline().deliver(envelope(attempt=5, rate_limited=2, refusals=1))
+    assert limits(dependencies) == expected
 
 
 def test_what_is_no_receipt_is_a_bug_and_ends_in_the_archive() -> None:
     """A class of somebody else's may return anything."""
     nothing: Any = None
-    around = Around([Fake("a", nothing)])
-    assert around.pipeline().deliver(envelope()) == "permanent"
-    assert around.published[0][0] == "notify.dead"
+    dependencies = Dependencies([FakeProvider("a", nothing)])
+    assert dependencies.pipeline().deliver(envelope()) == "permanent"
+    assert dependencies.published[0][0] == "notify.dead"
 
 
-def test_a_process_that_was_stopped_after_its_claim_does_not_send(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_process_that_was_stopped_after_its_claim_does_not_send(clock: Clock) -> None:
     """SIGSTOP, a frozen virtual machine: another may have the claim by now."""
-    around = Around([Fake("a")])
-    clock = [100.0]
-    monkeypatch.setattr("notify.delivery.pipeline.time.monotonic", lambda: clock[0])
+    dependencies = Dependencies([FakeProvider("a")])
 
     def stopped() -> None:
-        clock[0] += 25
+        clock.sleep(25)
 
-    around.claiming = stopped
+    dependencies.claiming = stopped
     with pytest.raises(Requeue, match="lease"):
-        around.pipeline(deadline="10s").deliver(envelope())
-    assert around.said == [("given back", "a"), "released"]
+        dependencies.pipeline(deadline="10s").deliver(envelope())
+    assert dependencies.calls == [("given back", "a"), "released"]
 
 
-def test_a_turn_with_the_next_provider_that_is_not_used_is_given_back(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    clock = Clock()
+    monkeypatch.setattr("notify.delivery.pipeline.time", clock)
+    return clock
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(("stopping", "seconds", "most_tries"), [(False, 1200, 90), (True, 5, 8)])
+def test_a_known_outcome_waits_for_redis_with_pauses(
+    stopping: bool, seconds: float, most_tries: int, clock: Clock
 ) -> None:
-    """Redis is away when the next provider would have it, and then the worker stops."""
-    monkeypatch.setattr("notify.delivery.outbox._STOP_PATIENCE", 0.1)
-    around = Around([Fake("a", BUSY), Fake("b", Unknown(Reason.CONNECTION_LOST))])
+    dependencies = Dependencies(
+        [FakeProvider("a", Receipt(provider="a"))], stopping=stopping, clock=clock
+    )
+    tries = []
 
-    def away() -> bool:
-        around.stopping = True
+    def away() -> None:
+        tries.append(clock.now)
         raise LedgerUnavailable("Redis: away")
 
-    around.offering = away
+    dependencies.recording = away
+    with pytest.raises(Requeue, match="away"):
+        dependencies.pipeline().deliver(envelope())
+    assert tries[-2] <= seconds < tries[-1] < seconds * 1.2
+    assert len(tries) <= most_tries
+
+
+@pytest.mark.usefixtures("clock")
+def test_a_reservation_of_the_next_provider_that_is_not_used_is_given_back() -> None:
+    """Redis is away when the next provider would have it, and then the worker stops."""
+    dependencies = Dependencies(
+        [FakeProvider("a", BUSY), FakeProvider("b", Unknown(Reason.CONNECTION_LOST))]
+    )
+
+    def away() -> bool:
+        dependencies.stopping = True
+        raise LedgerUnavailable("Redis: away")
+
+    dependencies.failing_over = away
     with pytest.raises(Requeue):
-        around.pipeline().deliver(envelope())
-    assert around.said[-1] == ("given back", "b")
+        dependencies.pipeline().deliver(envelope())
+    assert dependencies.calls[-1] == ("given back", "b")
 
 
 def test_who_is_found_blocked_with_the_claim_is_not_written_to_and_costs_no_turn() -> None:
-    around = Around([Fake("a")], block=OPTED_OUT)
-    assert around.pipeline().deliver(envelope()) == "permanent"
-    assert around.said == [("given back", "a"), ("dead", Reason.SUPPRESSED)]
+    dependencies = Dependencies([FakeProvider("a")], suppression=OPTED_OUT)
+    assert dependencies.pipeline().deliver(envelope()) == "permanent"
+    assert dependencies.calls == [("given back", "a"), ("dead", Reason.SUPPRESSED)]
 
 
 def test_what_is_a_duplicate_is_not_archived_for_its_recipient() -> None:
-    """The block is newer than what was delivered."""
-    around = Around([Fake("a")], block=OPTED_OUT)
-    around.claimed = Duplicate()
-    assert around.pipeline().deliver(envelope()) == "skipped"
-    assert around.published == []
-    assert around.said == [("given back", "a")]
+    """The suppression is newer than what was delivered."""
+    dependencies = Dependencies([FakeProvider("a")], suppression=OPTED_OUT)
+    dependencies.claimed = Duplicate()
+    assert dependencies.pipeline().deliver(envelope()) == "skipped"
+    assert dependencies.published == []
+    assert dependencies.calls == [("given back", "a")]

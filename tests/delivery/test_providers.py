@@ -7,12 +7,11 @@ from typing import Any
 
 import pytest
 
-from notify.config import AnyProvider, LimitSettings, ThrottleSettings
+from notify.config import AnyProvider, ChannelSettings, LimitSettings, ThrottleSettings
 from notify.config.profiles import Match
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure, UnknownOutcome
-from notify.delivery.provider_health import Consuming, ProviderHealth
-from notify.delivery.providers import NoProvider, Providers
+from notify.delivery.providers import Consuming, NoProvider, ProviderHealth, Providers
 from notify.delivery.receivers import Suppressed
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
@@ -125,13 +124,17 @@ class Bench:
         own = [kind(name="a", limits=a), AnyProvider(name="b", limits=b)]
         shared: Any = self.limits
         self.health = ProviderHealth("sms", own, shared, owner="me", lease=30.0, clock=self.clock)
+        self.settings = ChannelSettings.model_construct(
+            providers=own, throttle=ThrottleSettings(**throttle)
+        )
         self.providers = Providers(
+            self.settings,
+            {each.name: Fake(each.name) for each in own},
             self.health,
-            {each.name: (Fake(each.name), each) for each in own},
             shared,
-            lease=30.0,
-            throttle=ThrottleSettings(**throttle),
-            pause=self.clock.pause,
+            threads=8,
+            suppression_key=lambda _: "",
+            pause=lambda seconds: self.clock.pause(seconds),
             draw=lambda: 0.0,
             clock=self.clock,
         )
@@ -363,7 +366,7 @@ def test_the_message_of_a_trial_waits_for_a_provider(bench: Bench) -> None:
         bench.be(a=states.pop(0), b=ProviderState(mode="disabled"))
         return plain(seconds)
 
-    bench.providers._pause = pause
+    bench.clock.pause = pause  # type: ignore[method-assign]
     assert bench.providers.reserve(NOTE, on_trial=True).name == "a"
     assert states == []
 
@@ -440,11 +443,25 @@ def test_while_there_are_slots_to_spare_nobody_waits_for_another_to_ask(limited:
 
 def test_what_was_denied_once_is_asked_for_by_one_at_a_time_again(limited: Bench) -> None:
     limited.providers.reserve(NOTE)
-    slots = limited.providers._slots["a"]
-    assert not slots.short
     limited.limits.answers["a"] = [Denied(wait=0.3, reason="concurrency")]
     limited.providers.reserve_another(NOTE, ())
-    assert slots.short
+
+    def reserve(*_: Any, **__: Any) -> Granted:
+        # While Redis is being asked, a second caller does not get to ask.
+        assert limited.providers.reserve_another(NOTE, {"b"}) is None
+        return granted()
+
+    limited.limits.reserve = reserve  # type: ignore[method-assign]
+    assert limited.providers.reserve(NOTE).name == "a"
+
+
+def test_a_reload_can_give_a_provider_its_first_limit_and_take_it_away(
+    bench: Bench, limited: Bench
+) -> None:
+    bench.providers.adopt(limited.settings)
+    assert bench.providers.reserve(NOTE).granted is not None
+    bench.providers.adopt(bench.settings)
+    assert bench.providers.reserve(NOTE).granted is None
 
 
 def test_the_end_of_a_turn_is_told_with_the_next_step(limited: Bench) -> None:

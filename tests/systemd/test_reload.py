@@ -11,8 +11,7 @@ import pytest
 
 from notify.config import Settings, load_settings
 from notify.delivery import worker
-from notify.delivery.provider_health import ProviderHealth
-from notify.delivery.providers import Providers
+from notify.delivery.providers import ProviderHealth, Providers
 from notify.delivery.provision import stop_problem
 from notify.delivery.reload import adoptable, make_reloader
 from notify.errors import ConfigError
@@ -104,11 +103,12 @@ def test_providers_go_on_with_what_was_adopted(config: Callable[..., Settings]) 
     health = ProviderHealth("sms", old.providers, limits, owner="me", lease=30)
     provider: Any = SimpleNamespace(name="any")
     providers = Providers(
+        old,
+        {each.name: provider for each in old.providers},
         health,
-        {each.name: (provider, each) for each in old.providers},
         limits,
-        lease=30,
-        throttle=old.throttle,
+        threads=1,
+        suppression_key=lambda _: "",
         pause=lambda _: False,
     )
     turned = old.model_copy(update={"providers": tuple(reversed(old.providers))})

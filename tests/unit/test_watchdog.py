@@ -33,18 +33,28 @@ class Scene:
         self.error: NotifyError | None = None
         self.ready: int | None = 0
         self.reconnects = 0
-        self.pipeline = SimpleNamespace(sending={}, handling=0, taken=0, holding=0, name="sms")
+        self.pipeline = SimpleNamespace(providers=SimpleNamespace(sending={}), name="sms")
         self.probe = SimpleNamespace(
             queue="probe", returned=self.now, send=lambda: self.error, reconnect=self._reconnect
         )
         self.pause = SimpleNamespace(reason="")
-        queue = SimpleNamespace(
-            name="notify.sms.normal", concurrency=2, pipeline=self.pipeline, pause=self.pause
+        self.queue = queue = SimpleNamespace(
+            name="notify.sms.normal",
+            concurrency=2,
+            handling=0,
+            taken=0,
+            pipeline=self.pipeline,
+            pause=self.pause,
         )
         # Another queue of the same worker, in which there is nothing to do.
-        idle = SimpleNamespace(sending={}, handling=0, taken=0, holding=0)
+        idle = SimpleNamespace(providers=SimpleNamespace(sending={}))
         other = SimpleNamespace(
-            name="notify.email.normal", concurrency=2, pipeline=idle, pause=self.pause
+            name="notify.email.normal",
+            concurrency=2,
+            handling=0,
+            taken=0,
+            pipeline=idle,
+            pause=self.pause,
         )
         queues: Any = [queue, other]
         depth: Any = SimpleNamespace(ready=lambda name: self.ready if name == queue.name else 0)
@@ -104,11 +114,11 @@ def test_idle_means_ready_messages_free_slots_and_nothing_taken() -> None:
     scene.after(1)
     scene.ready = 5
     assert scene.after(20).idle == 20
-    scene.pipeline.taken = 1
+    scene.queue.taken = 1
     assert scene.after(20).idle == 0
-    scene.pipeline.handling = 2
+    scene.queue.handling = 2
     assert scene.after(20).idle == 0
-    scene.pipeline.handling = 1
+    scene.queue.handling = 1
     assert scene.after(20).idle == 20
     scene.pause.reason = "Redis: ConnectionError"
     assert scene.after(20).idle == 0
@@ -120,14 +130,14 @@ def test_idle_means_ready_messages_free_slots_and_nothing_taken() -> None:
 
 def test_the_latest_send_counts() -> None:
     scene = Scene()
-    scene.pipeline.sending = {"a": scene.now + 5, "b": scene.now + 1}
+    scene.pipeline.providers.sending = {"a": scene.now + 5, "b": scene.now + 1}
     assert scene.after(0).overdue == -1
     assert scene.after(4).overdue == 3
 
 
 def test_a_worker_that_stops_may_take_as_long_as_its_sends() -> None:
     scene = Scene()
-    scene.pipeline.sending = {"a": scene.now + 60}
+    scene.pipeline.providers.sending = {"a": scene.now + 60}
     scene.stopping.set()
     assert fault(scene.after(59)) == ""
     assert fault(scene.after(5)) == "send is stuck past its deadline"

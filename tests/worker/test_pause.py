@@ -10,7 +10,7 @@ import pytest
 
 from notify.delivery import pause as pauses
 from notify.delivery.pause import QueuePause
-from notify.delivery.provider_health import Consuming
+from notify.delivery.providers import Consuming
 from tests.waiting import eventually
 
 QUEUE = "notify.sms.normal"

@@ -13,7 +13,7 @@ from notify.broker.topology import DEAD, Topology, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
 from notify.delivery import provision
-from notify.delivery.sending import GRACE
+from notify.delivery.provision import GRACE
 from notify.errors import BrokerUnavailable, BrokerUntrusted
 from notify.operations.doctor.checks import (
     Finding,

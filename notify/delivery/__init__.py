@@ -1,7 +1,13 @@
-"""The Celery worker: takes notifications from RabbitMQ and hands them to the pipeline.
+"""The worker: takes notifications from RabbitMQ and carries them to a provider.
 
-``worker`` puts it together, ``task`` is the way of each message, ``consumer`` and ``connection``
-say where this worker is not as Celery and kombu would have it, and why.
+A message passes ``consumer`` (Celery's side), ``queue`` (a thread of its queue), ``pipeline``
+(reserve, claim, send, decide, record) and ``providers``. Read ``pipeline`` first. ``worker`` puts
+the process together, and ``watchdog`` ends it when it only looks alive.
+
+Called by ``cli``, which runs ``worker``. The rooms below use ``provision`` to open and declare what
+the settings describe, and ``schedules`` uses ``app``.
+
+Touches RabbitMQ through Celery, kombu and py-amqp (consuming) and ``broker`` (publishing), Redis
+through ``ledger`` and ``limits``, gateways through ``providers``, and systemd through
+``telemetry``. It starts a child process for a message that is suspected of being poison.
 """
-
-__all__: list[str] = []

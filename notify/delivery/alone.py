@@ -1,4 +1,9 @@
-"""Delivers one notification in a process of its own, which may die without harm to others."""
+"""Delivers one notification in a child process, which may die without harm to the others.
+
+A poison message kills its worker again and again, so the messages in flight with it reach the
+delivery limit too. The archiver sends each of them back once, marked ``alone``. Here the innocent
+ones are delivered, and the poison kills only the child.
+"""
 
 import json
 import logging
@@ -19,18 +24,17 @@ from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
 from notify.delivery.provision import GRACE
 from notify.telemetry.logs import set_up_logging
 
-_HANDED_BACK: Final = 75
+# The exit codes of the child.
+_REQUEUED: Final = 75
 _PAUSED: Final = 76
 _STUCK: Final = 77
-_LOOK_EVERY: Final = 1.0
-# Longer than the wait for its turn, which is twenty minutes at most.
-_LONGEST: Final = 1500.0
+_CHECK_EVERY: Final = 1.0
+# Longer than the wait for a provider, which is twenty minutes at most.
+_CHILD_TIMEOUT: Final = 1500.0
 
 
-def deliver_alone(
-    pipeline: Pipeline, envelope: Envelope, redelivered: bool, on_trial: bool = False
-) -> str:
-    """Like ``Pipeline.deliver``; what ends its process is archived as ``poison``."""
+def deliver_alone(pipeline: Pipeline, envelope: Envelope, redelivered: bool, on_trial: bool) -> str:
+    """Like ``Pipeline.deliver``, but archives the notification as poison if the child dies."""
     headers, notification = encode_parts(envelope)
     document = {
         "headers": headers,
@@ -38,8 +42,8 @@ def deliver_alone(
         "redelivered": redelivered,
         "on_trial": on_trial,
     }
-    code = _run(pipeline.name, json.dumps(document), pipeline.pause)
-    if code in (_HANDED_BACK, -signal.SIGTERM, -signal.SIGINT):
+    code = _run_child(pipeline.name, json.dumps(document), pipeline.pause)
+    if code in (_REQUEUED, -signal.SIGTERM, -signal.SIGINT):
         raise Requeue("handed back by the process of its own")
     if code == _PAUSED:
         raise PauseQueue("nothing can be sent now")
@@ -49,11 +53,11 @@ def deliver_alone(
     return "alone"
 
 
-def _run(channel: str, document: str, pause: Callable[[float], bool]) -> int:
-    """The exit code of its process, which is told when the worker stops."""
+def _run_child(channel: str, document: str, pause: Callable[[float], bool]) -> int:
+    """Runs the child and returns its exit code. Sends it SIGTERM when the worker stops."""
     command = [sys.executable, "-m", "notify.delivery.alone", channel]
-    give_up = time.monotonic() + _LONGEST
-    # In a group of its own: Ctrl-C is for the worker.
+    give_up = time.monotonic() + _CHILD_TIMEOUT
+    # The child has its own process group, so that Ctrl-C reaches only the worker.
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, process_group=0
     ) as child:
@@ -62,7 +66,7 @@ def _run(channel: str, document: str, pause: Callable[[float], bool]) -> int:
             child.stdin.write(document.encode())
         while True:
             try:
-                return child.wait(_LOOK_EVERY)
+                return child.wait(_CHECK_EVERY)
             except subprocess.TimeoutExpired:
                 if time.monotonic() > give_up:
                     child.kill()
@@ -71,12 +75,16 @@ def _run(channel: str, document: str, pause: Callable[[float], bool]) -> int:
 
 
 def main(channel: str, document: dict[str, Any]) -> int:
-    """The process of its own."""
+    """Delivers the notification in the child, and returns the exit code."""
     from notify.delivery.assembly import PipelineFactory
 
     settings = load_settings()
     set_up_logging(settings.log.level, settings.log.format)
-    stopping = _stopping()
+    stopping = threading.Event()
+    # Another thread sets the event, because the interrupted one may hold the event's lock.
+    signal.signal(
+        signal.SIGTERM, lambda *_: threading.Thread(target=stopping.set, daemon=True).start()
+    )
     pipeline = PipelineFactory(settings, stopping.wait).pipeline(channel)
     envelope = decode(document["headers"], document["notification"])
     threading.Thread(target=_end_when_stuck, args=(pipeline,), daemon=True).start()
@@ -87,28 +95,16 @@ def main(channel: str, document: dict[str, Any]) -> int:
     except PauseQueue:
         return _PAUSED
     except Requeue:
-        return _HANDED_BACK
+        return _REQUEUED
     finally:
         pipeline.providers.close()
     return 0
 
 
-def _stopping() -> threading.Event:
-    """Set when the worker stops."""
-    event = threading.Event()
-
-    def stop(*_: object) -> None:
-        # Not here: the thread that is interrupted may hold the lock of the event.
-        threading.Thread(target=event.set, daemon=True).start()
-
-    signal.signal(signal.SIGTERM, stop)
-    return event
-
-
 def _end_when_stuck(pipeline: Pipeline) -> None:
-    """A thread cannot be killed, but its process can."""
+    """Ends the child when its send overruns the deadline: a thread cannot be killed."""
     while True:
-        time.sleep(_LOOK_EVERY)
+        time.sleep(_CHECK_EVERY)
         late = time.monotonic() - GRACE
         if any(deadline < late for deadline in list(pipeline.providers.sending.values())):
             os._exit(_STUCK)
@@ -116,7 +112,7 @@ def _end_when_stuck(pipeline: Pipeline) -> None:
 
 if __name__ == "__main__":
     code = main(sys.argv[1], json.load(sys.stdin))
-    # A provider's stray thread may be writing a line, and take ours along.
+    # A provider's stray thread may be writing the log, with our last line in its batch.
     logging.shutdown()
-    # It must not keep a finished process.
+    # Such a thread must not keep the process alive.
     os._exit(code)

@@ -15,109 +15,96 @@ from kombu.entity import Exchange, Queue, binding
 
 from notify.broker import topology
 from notify.config import Settings, load_settings
-from notify.delivery.connection import Connection
+from notify.delivery.connection import VerifiedConnection
 
 # A read or write on a broker connection that takes longer than this many seconds fails.
 _SOCKET_TIMEOUT = 10
 
 
-class Amqp(AMQP):
-    """Celery's way to RabbitMQ, which makes sure that it is RabbitMQ."""
+class VerifiedAmqp(AMQP):
+    """Makes Celery use ``VerifiedConnection`` wherever it connects."""
 
-    Connection = Connection
+    Connection = VerifiedConnection
 
 
 def make_app(settings: Settings) -> Celery:
-    """An application for ``settings``; a worker registers its task (``notify.delivery.task``)."""
-    app = Celery("notify", set_as_current=False, fixups=[], amqp=Amqp)
+    """Returns an application without tasks; a worker registers its own."""
+    app = Celery("notify", set_as_current=False, fixups=[], amqp=VerifiedAmqp)
     app.config_from_object(celery_settings(settings))
     return app
 
 
 def celery_settings(settings: Settings) -> dict[str, Any]:
     """Celery's settings. Each is there because its default loses, repeats or stops something."""
-    return (
-        _BROKER
-        | _TASKS
-        | _WORKER
-        | {
-            "broker_url": ";".join(settings.broker.urls),
-            "broker_heartbeat": settings.broker.heartbeat,
-            "broker_transport_options": _TRANSPORT | {"trusted": settings.broker.ca_file},
-            "broker_connection_timeout": settings.broker.connect_timeout,
-            "task_queues": task_queues(settings.queues()),
-        }
-    )
+    return {
+        "broker_url": ";".join(settings.broker.urls),
+        "broker_heartbeat": settings.broker.heartbeat,
+        "broker_transport_options": {
+            # Confirms on Celery's own connections would let an alarm stop the consumer; what must
+            # be confirmed goes through notify.broker.
+            "confirm_publish": False,
+            "read_timeout": _SOCKET_TIMEOUT,
+            "write_timeout": _SOCKET_TIMEOUT,
+            "trusted": settings.broker.ca_file,
+        },
+        "broker_connection_timeout": settings.broker.connect_timeout,
+        "broker_connection_retry": True,
+        "broker_connection_retry_on_startup": True,
+        "broker_connection_max_retries": None,
+        # Without it a channel error (queue deleted, consumer timeout) ends the worker.
+        "broker_channel_error_retry": True,
+        "task_queues": task_queues(settings.queues()),
+        "task_acks_late": True,
+        "task_reject_on_worker_lost": True,
+        # A failed task is dead-lettered, never acknowledged.
+        "task_acks_on_failure": False,
+        "task_acks_on_timeout": False,
+        "task_create_missing_queues": False,
+        "task_default_exchange": topology.EXCHANGE,
+        "task_default_exchange_type": "topic",
+        "task_ignore_result": True,
+        "task_serializer": "json",
+        "accept_content": ["json"],
+        "result_backend": None,
+        "enable_utc": True,
+        "timezone": "UTC",
+        "worker_consumer": "notify.delivery.consumer:WorkerConsumer",
+        "worker_prefetch_multiplier": 1,
+        "worker_detect_quorum_queues": True,
+        "worker_disable_rate_limits": True,
+        # Threads cannot be cancelled; the ledger's claim keeps the redelivered copy from sending.
+        "worker_cancel_long_running_tasks_on_connection_loss": False,
+        # The queue for the answers to "celery inspect" (for a worker's own see ControlMailbox):
+        # RabbitMQ 4.3 refuses one that is transient and not exclusive, so it is durable, and goes
+        # away by itself.
+        "control_queue_exclusive": False,
+        "control_queue_durable": True,
+        "control_queue_expires": 60.0,
+        "worker_hijack_root_logger": False,
+        "worker_redirect_stdouts": False,
+        "worker_send_task_events": False,
+    }
 
 
 def task_queues(pairs: Sequence[tuple[str, str]]) -> list[Queue]:
     """The work queues exactly as the topology has them, so that Celery may declare them too."""
-    exchanges = {e.name: e for e in topology.build(pairs, [1], 1).exchanges}
-    own, back = (_exchange(exchanges[n]) for n in (topology.EXCHANGE, topology.RETURN_EXCHANGE))
-    arguments = {q.name: q.arguments for q in topology.build(pairs, [1], 1).queues}
+    plan = topology.build(pairs, [1], 1)
+    exchanges = {
+        each.name: Exchange(each.name, type=each.type, durable=True, arguments=each.arguments)
+        for each in plan.exchanges
+    }
+    main, returns = exchanges[topology.EXCHANGE], exchanges[topology.RETURN_EXCHANGE]
+    arguments = {queue.name: queue.arguments for queue in plan.queues}
     return [
         Queue(
             topology.work_queue(*pair),
-            exchange=own,
+            exchange=main,
             routing_key=".".join(pair),
-            bindings=[binding(e, routing_key=".".join(pair)) for e in (own, back)],
+            bindings=[binding(e, routing_key=".".join(pair)) for e in (main, returns)],
             queue_arguments=arguments[topology.work_queue(*pair)],
         )
         for pair in pairs
     ]
-
-
-def _exchange(exchange: topology.Exchange) -> Exchange:
-    return Exchange(exchange.name, type=exchange.type, durable=True, arguments=exchange.arguments)
-
-
-_TRANSPORT = {
-    # Confirms on Celery's own connections would let an alarm stop the consumer; what must be
-    # confirmed goes through notify.broker.
-    "confirm_publish": False,
-    "read_timeout": _SOCKET_TIMEOUT,
-    "write_timeout": _SOCKET_TIMEOUT,
-}
-_BROKER = {
-    "broker_connection_retry": True,
-    "broker_connection_retry_on_startup": True,
-    "broker_connection_max_retries": None,
-    # Without it a channel error (queue deleted, consumer timeout) ends the worker.
-    "broker_channel_error_retry": True,
-}
-_TASKS = {
-    "task_acks_late": True,
-    "task_reject_on_worker_lost": True,
-    # A failed task is dead-lettered, never acknowledged.
-    "task_acks_on_failure": False,
-    "task_acks_on_timeout": False,
-    "task_create_missing_queues": False,
-    "task_default_exchange": topology.EXCHANGE,
-    "task_default_exchange_type": "topic",
-    "task_ignore_result": True,
-    "task_serializer": "json",
-    "accept_content": ["json"],
-    "result_backend": None,
-    "enable_utc": True,
-    "timezone": "UTC",
-}
-_WORKER = {
-    "worker_consumer": "notify.delivery.consumer:Consumer",
-    "worker_prefetch_multiplier": 1,
-    "worker_detect_quorum_queues": True,
-    "worker_disable_rate_limits": True,
-    # Threads cannot be cancelled; the ledger's claim keeps the redelivered copy from sending.
-    "worker_cancel_long_running_tasks_on_connection_loss": False,
-    # The queue for the answers to "celery inspect" (a worker's own is in notify.delivery.consumer):
-    # RabbitMQ 4.3 refuses one that is transient and not exclusive, so it is durable, and goes
-    # away by itself.
-    "control_queue_exclusive": False,
-    "control_queue_durable": True,
-    "control_queue_expires": 60.0,
-    "worker_hijack_root_logger": False,
-    "worker_redirect_stdouts": False,
-    "worker_send_task_events": False,
-}
 
 
 def _configure(sender: Celery, **_: Any) -> None:
@@ -125,5 +112,5 @@ def _configure(sender: Celery, **_: Any) -> None:
 
 
 # The configuration is read when it is first needed, not when this module is imported.
-app = Celery("notify", set_as_current=False, fixups=[], amqp=Amqp)
+app = Celery("notify", set_as_current=False, fixups=[], amqp=VerifiedAmqp)
 app.on_configure.connect(_configure, sender=app, weak=False)

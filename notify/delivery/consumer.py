@@ -1,45 +1,145 @@
-"""Celery's consumer, where it must not do what it does."""
+"""Celery's side of a message: from RabbitMQ to a thread of its queue, and the acknowledgement.
+
+``DeliveryStrategy`` is the way of every message. The classes after it change Celery, kombu and
+py-amqp where these would lose a message, log its content, or let one message stop the worker.
+Everything here runs in Celery's event loop, the only thread that may use the connection.
+"""
 
 import logging
+import os
 import socket
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from uuid import uuid4
 
+from amqp.serialization import PROPERTY_CLASSES, decode_properties_basic
+from amqp.spec import Basic
+from celery import Celery
 from celery.app.control import Control as CeleryControl
 from celery.worker.consumer.consumer import Consumer as CeleryConsumer
+from celery.worker.request import Request
+from celery.worker.state import task_ready, task_reserved
 from kombu.entity import Queue
+from kombu.exceptions import DecodeError
 from kombu.pidbox import Mailbox as KombuMailbox
+from kombu.transport import pyamqp
 
-from notify.core.message import TASK
+from notify.core.message import ID, TASK, check_depth
 from notify.telemetry.logs import event
 
+if TYPE_CHECKING:
+    from notify.delivery.queue import Settlement, WorkQueue
+
 log = logging.getLogger(__name__)
+
 
 _DELAY_STEP: Final = "celery.worker.consumer.delayed_delivery:DelayedDelivery"
 
 
-class PrefetchQueue(Queue):
-    """A queue of which this worker holds at most ``prefetch`` messages, and which these name."""
+class DeliveryStrategy:
+    """Hands each message of the task ``notify.deliver`` to a thread, and settles it afterwards.
 
-    attrs = (*Queue.attrs, ("prefetch", int))  # type: ignore[assignment]
-    prefetch: int
+    Celery's own strategy (celery/worker/strategy.py) acknowledges revoked and expired messages
+    unsent, holds those with an ``eta`` in memory until the prefetch is full, and logs arguments.
+    Its tracing also adds a third to the processor time of a delivery. This one keeps only Celery's
+    list of requests, from which ``celery inspect``, Flower and the shutdown know what is under way.
+    Celery makes a strategy for each connection.
+    """
 
-    def consume(
-        self, consumer_tag: str = "", callback: Any = None, *arguments: Any, **options: Any
-    ) -> Any:
-        def named(message: Any) -> None:
-            message.delivery_info["queue"] = self.name
-            callback(message)
+    def __init__(self, task: Any, app: Celery, consumer: Any) -> None:
+        self._task = task
+        self._app = app
+        self._consumer = consumer
 
-        # For each consumer, fixed when it begins: so it is said just before, each time.
-        self.channel.basic_qos(0, self.prefetch, False)
-        return super().consume(consumer_tag, named, *arguments, **options)
+    def __call__(self, message: Any, protocol_1: Any, *_: Any) -> None:
+        """Ignores the remaining arguments: promises with which a thread could ack or reject."""
+        info, headers = message.delivery_info, protocol_1 or message.headers
+        queue: WorkQueue = self._task.queues[info["queue"]]
+        on_trial = info.get("on_trial", False)
+        request = self._request(message, str(headers["id"]))
+        task_reserved(request)
+        request.send_event(
+            "task-received",
+            name=TASK,
+            args=request.argsrepr,
+            kwargs=request.kwargsrepr,
+            retries=0,
+            eta=None,
+            expires=None,
+        )
+        # A queue has a thread for each prefetched message: only after a reconnect can one wait.
+        request.on_accepted(os.getpid(), time.monotonic())
+        queue.pause.on_trial = queue.pause.on_trial or on_trial
+        self._consumer.pool.submit(
+            queue.name,
+            partial(self._task.run, queue, message, on_trial),
+            partial(self._settle, queue, request, on_trial),
+        )
+
+    def _request(self, message: Any, id: str) -> Request:
+        """Returns what Celery shows of a message: the notification's id, and never its content."""
+        notification = message.headers.get(ID)
+        printable = isinstance(notification, str) and notification.isascii()
+        shown = {"id": notification[:128]} if printable and notification.isprintable() else {}
+        headers = {"id": id, "task": TASK, "argsrepr": "()", "kwargsrepr": repr(shown)}
+        return Request(
+            message,
+            on_ack=partial(_ack_or_reject, message, message.ack),
+            on_reject=partial(_ack_or_reject, message, message.reject),
+            app=self._app,
+            task=self._task,
+            hostname=self._consumer.hostname,
+            eventer=self._consumer.event_dispatcher,
+            connection_errors=self._consumer.connection_errors,
+            headers=headers,
+            body=((), shown, None),
+            decoded=True,
+        )
+
+    def _settle(
+        self, queue: "WorkQueue", request: Request, on_trial: bool, settlement: "Settlement | None"
+    ) -> None:
+        """Tells RabbitMQ. There is no settlement if the work never began, or was interrupted."""
+        if on_trial:
+            queue.pause.on_trial = False
+        if settlement is None:
+            task_ready(request)
+            request.reject(requeue=True)
+            return
+        if settlement.action == "ack":
+            runtime = time.time() - request.time_start
+            request.on_success((False, repr(settlement.text), runtime))
+            return
+        task_ready(request)
+        if settlement.pause:
+            # Pause first, or the requeued message would come again at once.
+            queue.pause.begin(settlement.pause)
+        if settlement.action == "reject":
+            request.send_event("task-failed", exception=settlement.text, traceback="")
+        request.reject(requeue=settlement.action == "requeue")
 
 
-class Consumer(CeleryConsumer):
+def _ack_or_reject(
+    message: Any, method: Callable[..., Any], _: Any, errors: Any, *requeue: bool
+) -> None:
+    """Calls ``method``, and tolerates a lost connection, which Celery would log as critical.
+
+    RabbitMQ hands the message out again then, and the ledger knows what became of it.
+    """
+    try:
+        method(*requeue)
+    except errors:
+        connection = message.channel.connection
+        if connection is not None and connection.connected:
+            # RabbitMQ is not reading. Half a frame may have left, so the connection is unusable.
+            raise
+        log.info("connection lost: a message will come again")
+
+
+class WorkerConsumer(CeleryConsumer):
     """Knows one task, and dead-letters all other messages as they are.
 
     Celery logs the body of a message that it cannot use, and acknowledges one that it cannot
@@ -47,8 +147,11 @@ class Consumer(CeleryConsumer):
     """
 
     class Blueprint(CeleryConsumer.Blueprint):
-        """Without delayed delivery: 28 queues, and a set-up against every broker in turn, which
-        holds up each connect while one is away (celery/worker/consumer/delayed_delivery.py)."""
+        """Leaves out Celery's delayed delivery (celery/worker/consumer/delayed_delivery.py).
+
+        That step declares 28 queues on every broker in turn, which holds up each connect while one
+        broker is down.
+        """
 
         default_steps = tuple(
             step for step in CeleryConsumer.Blueprint.default_steps if step != _DELAY_STEP
@@ -67,7 +170,7 @@ class Consumer(CeleryConsumer):
         return super().ensure_connected(conn)
 
     def on_connection_error_after_connected(self, exc: Exception) -> None:
-        """Closes at once what nobody answers any more; Celery would say good-bye first."""
+        """Closes the sockets at once; Celery would first wait for the dead peer to agree."""
         self.cut_connections()
         super().on_connection_error_after_connected(exc)
 
@@ -79,8 +182,10 @@ class Consumer(CeleryConsumer):
                 connection.connection.transport.sock.shutdown(socket.SHUT_RDWR)
 
     def update_strategies(self) -> None:
-        """Every application of Celery has tasks built in: ``celery.group`` would publish what a
-        stranger likes, with the rights of this worker."""
+        """Removes Celery's built-in tasks.
+
+        With ``celery.group`` a stranger could publish anything with the rights of this worker.
+        """
         super().update_strategies()
         for name in self.strategies.keys() - {TASK}:
             del self.strategies[name]
@@ -129,7 +234,67 @@ class Consumer(CeleryConsumer):
             message.reject_log_error(log, self.connection_errors)
 
 
-class Mailbox(KombuMailbox):
+class PrefetchQueue(Queue):
+    """A queue with a prefetch of its own, which writes its name into each message it delivers."""
+
+    attrs = (*Queue.attrs, ("prefetch", int))  # type: ignore[assignment]
+    prefetch: int
+
+    def consume(
+        self, consumer_tag: str = "", callback: Any = None, *arguments: Any, **options: Any
+    ) -> Any:
+        def named(message: Any) -> None:
+            message.delivery_info["queue"] = self.name
+            callback(message)
+
+        # A consumer keeps the prefetch that its channel had when it began.
+        self.channel.basic_qos(0, self.prefetch, False)
+        return super().consume(consumer_tag, named, *arguments, **options)
+
+
+class GuardedMessage(pyamqp.Message):
+    """A message that refuses a compressed body, and JSON that is nested too deeply.
+
+    Kombu decompresses without a limit, before anybody has seen the message: 337 bytes of bzip2
+    become 0.9 GB (``kombu.message.Message``).
+    """
+
+    def __init__(self, message: Any, channel: Any = None, **options: Any) -> None:
+        if (message.properties.get("application_headers") or {}).get("compression"):
+            self.errors: list[Any] = [(DecodeError, DecodeError("is compressed"), None)]
+        super().__init__(message, channel=channel, **options)
+
+    def _decode(self) -> Any:
+        body = self.body
+        check_depth(body if isinstance(body, str) else bytes(body).decode("latin-1"))
+        return super()._decode()
+
+
+class GuardedChannel(pyamqp.Channel):
+    Message: Any = GuardedMessage
+
+
+def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
+    """Reads a message's properties as py-amqp does, but treats unreadable ones as empty.
+
+    py-amqp raises in the middle of reading from the socket if a property is not UTF-8, a time lies
+    beyond the year 9999, or tables are nested a thousand levels deep. Each delivery of such a
+    message would cost the worker its connection, and the messages behind it one of their
+    deliveries.
+    """
+    try:
+        properties, end = decode_properties_basic(content, offset)
+    except Exception:
+        return {}, len(content)
+    return properties, end
+
+
+def tolerate_unreadable_properties() -> None:
+    """Makes py-amqp use ``read_properties`` in this process."""
+    PROPERTY_CLASSES[Basic.CLASS_ID] = read_properties
+
+
+class ControlMailbox(KombuMailbox):
     """Has a new queue for each connection.
 
     Celery's is one for each worker and lives on one node of RabbitMQ. When that node dies, the
@@ -147,5 +312,5 @@ class Mailbox(KombuMailbox):
         )
 
 
-class Control(CeleryControl):
-    Mailbox = Mailbox
+class RemoteControl(CeleryControl):
+    Mailbox = ControlMailbox

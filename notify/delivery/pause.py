@@ -10,63 +10,64 @@ from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
 
-_LOOK_EVERY: Final = 1.0
+_CHECK_EVERY: Final = 1.0
 
 
 class QueuePause:
-    """Whether a queue is consumed.
+    """Pauses and resumes the consumer of one queue.
 
-    ``look`` says what may be taken from it, and why not more; it raises while that cannot be
-    known, and has a thread of its own, as it may take long. All else happens in the event loop,
-    the only thread that may use the connection.
+    ``check`` returns what may be taken from the queue and why not more, or raises if that is
+    unknown. It may be slow, so it runs in a thread of its own. Everything else runs in the event
+    loop, the only thread that may use the connection.
 
-    Where a provider may be tried, one message is fetched from the paused queue at a time: each
-    that is taken and cannot be sent goes back, which RabbitMQ counts against its delivery limit.
+    To try a provider, only one message at a time is fetched from the paused queue: a message that
+    cannot be sent is requeued, and RabbitMQ counts that against its delivery limit.
     """
 
     def __init__(
-        self, queue: str, look: Callable[[], tuple[Consuming, str]], stopping: threading.Event
+        self, queue: str, check: Callable[[], tuple[Consuming, str]], stopping: threading.Event
     ) -> None:
         self._queue = queue
-        self._look = look
+        self._check = check
         self._stopping = stopping
-        self._changes = 0
+        # Counts pauses and resumptions, so that a check from an earlier pause is ignored.
+        self._epoch = 0
         self.consumer: Any = None
-        """Celery's."""
+        """Celery's consumer, which sets this when it is made."""
         self.reason = ""
         """Why the queue is paused; empty while it is consumed."""
         self.on_trial = False
         """Whether a message is under way that was taken to try a provider."""
 
     def begin(self, reason: str) -> None:
-        """Consumes nothing from now on, nor after the next connect."""
+        """Pauses the queue. The pause outlasts a reconnect."""
         if self.reason:
             return
         self.reason = reason
-        self._changes += 1
+        self._epoch += 1
         log.warning("paused", extra=event(queue=self._queue, why=reason))
-        threading.Thread(target=self._watch, args=(self._changes,), daemon=True).start()
+        threading.Thread(target=self._watch, args=(self._epoch,), daemon=True).start()
         connection = self.consumer.connection
         if connection is not None and connection.connected:
             self.consumer.cancel_task_queue(self._queue)
         else:
             self.consumer.app.amqp.queues.deselect(self._queue)
 
-    def _watch(self, change: int) -> None:
-        """Tells the event loop again and again, as it forgets when it loses the connection."""
-        while not self._stopping.wait(_LOOK_EVERY) and change == self._changes:
+    def _watch(self, epoch: int) -> None:
+        """Passes on the result of every check, since the loop drops callbacks on a reconnect."""
+        while not self._stopping.wait(_CHECK_EVERY) and epoch == self._epoch:
             try:
-                consuming, reason = self._look()
+                consuming, reason = self._check()
             except Exception as error:
                 log.debug("still paused", extra=event(why=type(error).__name__))
             else:
-                self.consumer.call_soon(self._adopt, change, consuming, reason)
+                self.consumer.call_soon(self._apply, epoch, consuming, reason)
 
-    def _adopt(self, change: int, consuming: Consuming, reason: str) -> None:
-        if change != self._changes or self._stopping.is_set():
+    def _apply(self, epoch: int, consuming: Consuming, reason: str) -> None:
+        if epoch != self._epoch or self._stopping.is_set():
             return
         if consuming is Consuming.EVERYTHING:
-            self._changes += 1
+            self._epoch += 1
             self.reason = ""
             log.info("resumed", extra=event(queue=self._queue))
             self.consumer.add_task_queue(self._queue)

@@ -1,4 +1,4 @@
-"""A message to ourselves through the consuming channel: the only proof that it consumes."""
+"""Probes: messages that a worker sends itself, as the only proof that its channel consumes."""
 
 import time
 from typing import Any, Final
@@ -13,7 +13,7 @@ from notify.broker import Publisher
 from notify.core.message import TASK, Message
 from notify.errors import NotifyError
 
-_LOOK_EVERY: Final = 5.0
+_CHECK_EVERY: Final = 5.0
 
 
 class Probe:
@@ -23,12 +23,12 @@ class Probe:
         self._publisher = publisher
         self._timeout = timeout
         self.queue = ""
-        """Of this connection; empty while there is none."""
+        """The probe queue of the present connection; empty while there is no connection."""
         self.consumer: Any = None
         self.returned = time.monotonic()
 
     def send(self) -> NotifyError | None:
-        """Publishes a probe; what kept it from the broker, if anything did."""
+        """Publishes a probe. Returns the error if that fails."""
         if not self.queue:
             return None
         message = Message(
@@ -44,7 +44,7 @@ class Probe:
         return None
 
     def reconnect(self) -> None:
-        """Makes Celery see that its connection is gone, though nobody has said so."""
+        """Cuts a half-open connection, so that Celery notices and connects again."""
         if self.consumer is not None:
             self.consumer.cut_connections()
 
@@ -53,17 +53,17 @@ class Probe:
 
 
 class ProbeStep(bootsteps.StartStopStep):
-    """Consumes the queue of the probes on the channel that consumes the work queues.
+    """A step of Celery's start that consumes the probes on the channel of the work queues.
 
-    It has a new name for each connection: the broker may still hold the old one for a connection
-    that it has not noticed to be gone.
+    The probe queue has a new name for each connection, because the broker may still hold the old
+    one for a connection whose end it has not noticed.
     """
 
     requires = ("celery.worker.consumer.tasks:Tasks",)
 
     def __init__(self, consumer: Any, **options: Any) -> None:
         self._consumer: Any = None
-        self._sentinels: list[Sentinel] = []
+        self._sentinels: list[QueueSentinel] = []
         super().__init__(consumer, **options)
 
     def start(self, consumer: Any) -> None:
@@ -79,7 +79,7 @@ class ProbeStep(bootsteps.StartStopStep):
         version = str(consumer.connection.connection.server_properties.get("version", ""))
         if version.startswith("3."):
             names = consumer.app.tasks[TASK].queues
-            self._sentinels = [Sentinel(channel, name, consumer.hostname) for name in names]
+            self._sentinels = [QueueSentinel(channel, name, consumer.hostname) for name in names]
 
     def register_with_event_loop(self, consumer: Any, hub: Any) -> None:
         for sentinel in self._sentinels:
@@ -97,18 +97,18 @@ class ProbeStep(bootsteps.StartStopStep):
     shutdown = stop
 
 
-class Sentinel:
-    """An exchange that goes away with a work queue, and so tells that the queue is another one.
+class QueueSentinel:
+    """An exchange that disappears with a work queue, and so reveals that the queue was replaced.
 
-    Where a queue is deleted and declared again at once, RabbitMQ 3 says nothing: it moves the
-    consumer to the new queue, and keeps back as many messages as it handed out of the old one.
-    An auto-delete exchange ends with its last binding, and a binding with its queue. To ask for
-    an exchange that is gone is an error that closes the channel, after which Celery connects
-    again; to ask for one that is there costs one frame and no answer.
+    If a queue is deleted and declared again at once, RabbitMQ 3 does not tell the consumer. It
+    moves the consumer to the new queue, and holds back as many messages as it had handed out of the
+    old one. An auto-delete exchange ends with its last binding, and a binding with its queue.
+    Asking for an exchange that is gone closes the channel, after which Celery connects again;
+    asking for one that exists costs one frame and no answer.
     """
 
     def __init__(self, channel: Any, queue: str, worker: str) -> None:
-        # One for each worker: another's that connects again must not make this one's anew.
+        # Each worker has its own, or another worker's reconnect would declare it again unnoticed.
         self._name = f"notify.sentinel.{worker}.{queue}"
         self._channel = channel
         self._timer: Any = None
@@ -116,14 +116,14 @@ class Sentinel:
         channel.queue_bind(queue, self._name)
 
     def watch(self, hub: Any) -> None:
-        """Asks every few seconds until it is removed."""
-        self._timer = hub.call_repeatedly(_LOOK_EVERY, self._ask)
+        """Checks for the exchange every few seconds, until ``remove`` is called."""
+        self._timer = hub.call_repeatedly(_CHECK_EVERY, self._check)
 
-    def _ask(self) -> None:
+    def _check(self) -> None:
         self._channel.exchange_declare(self._name, "fanout", passive=True, nowait=True)
 
     def remove(self) -> None:
-        """To ask for it after that would end the connection, and with it what is in flight."""
+        """Stops the checks first: one more would end the connection, with all that is in flight."""
         if self._timer is not None:
             self._timer.cancel()
         self._channel.exchange_delete(self._name, nowait=True)

@@ -1,4 +1,4 @@
-"""Brings RabbitMQ and Redis into the state that Notify needs, or says what is missing."""
+"""RabbitMQ and Redis as the settings describe them: opens, declares and checks them."""
 
 from collections.abc import Sequence
 from contextlib import closing, suppress
@@ -30,7 +30,7 @@ def management(settings: Settings) -> Management:
 
 
 def shared_redis(settings: Settings) -> SharedRedis:
-    """For the ledger, the limits and the suppressions of one process."""
+    """Returns a connection that the ledger, the limits and the suppression list can share."""
     return SharedRedis(settings.redis.url, settings.redis.timeout)
 
 
@@ -69,9 +69,9 @@ def declare_all(settings: Settings) -> None:
 
 
 def stop_problem(settings: Settings, channel: str) -> str:
-    """Why a worker of that channel could be killed while it stops; empty where it has the time.
+    """Returns why systemd could kill a stopping worker of this channel, or an empty string.
 
-    It finishes what it sends, then makes sure of what follows.
+    A stopping worker needs time to finish its sends, and then to publish their next steps.
     """
     deadline, allowed = settings.channel(channel).send.deadline, stop_timeout()
     needed = deadline + GRACE + settings.broker.confirm_timeout
@@ -84,11 +84,11 @@ def stop_problem(settings: Settings, channel: str) -> str:
 
 
 def check_services(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:
-    """The settings with a broker first that answers; raises unless RabbitMQ and Redis are as the
-    worker of these queues (channel and priority) needs them.
+    """Checks RabbitMQ and Redis for the worker of these queues (channel and priority).
 
-    ``TopologyMismatch`` lists the differences of the topology, ``ConfigError`` those of
-    Redis's settings; ``Unavailable`` where one does not answer.
+    Returns the settings with a broker that answers moved to the front. Raises ``TopologyMismatch``
+    with the differences of the topology, ``ConfigError`` with those of Redis's settings, and
+    ``Unavailable`` if a server does not answer.
     """
     api, broker = management(settings), settings.broker
     try:

@@ -1,8 +1,8 @@
-"""Watches the worker and ends it when it would only look alive.
+"""The watchdog: tells systemd what the worker is doing, and ends a worker that only looks alive.
 
-A worker is alive while its probes come back, its sends end, and messages that are ready are
-taken. What is not its fault (RabbitMQ does not answer or has an alarm, Redis is away) is
-said, not punished: a restart would not help.
+A worker is alive while its probes come back, its sends end, and it takes the messages that are
+ready. An outage of RabbitMQ or Redis, or an alarm, is shown in the status but does not end the
+worker, because a restart would not help.
 """
 
 import logging
@@ -12,56 +12,96 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Final
 
 from notify.broker import QueueDepth
 from notify.delivery.probe import Probe
 from notify.delivery.provision import GRACE
 from notify.delivery.queue import WorkQueue
-from notify.delivery.status import Doing, StatusLine
 from notify.errors import BrokerUnavailable, Unconfirmed
 from notify.telemetry.logs import event
-from notify.telemetry.systemd import tell_ready, tell_status, tell_stopping
+from notify.telemetry.systemd import since, tell_ready, tell_status, tell_stopping
 
 log = logging.getLogger(__name__)
 
 EXIT_NOT_ALIVE: Final = 70
-_FRESH: Final = 10.0
-_SILENCE: Final = 30.0
-_IDLE: Final = 15.0
-_EVERY: Final = 2.0
-_DRAIN: Final = 30.0
+# After so many seconds without a probe the worker reconnects, and stops feeding systemd's watchdog.
+RECONNECT_AFTER: Final = 10.0
+MAX_SILENCE: Final = 30.0
+_MAX_IDLE: Final = 15.0
+_CHECK_EVERY: Final = 2.0
+_DRAIN_TIMEOUT: Final = 30.0
 
 
 @dataclass(frozen=True, kw_only=True)
-class Facts:
-    """What is known at one moment; times are seconds."""
+class Liveness:
+    """The signs of life at one moment, in seconds."""
 
     overdue: float = 0.0
     """By how much the send that is latest has passed its deadline."""
     silence: float = 0.0
-    """Since a probe came back, or since the broker was known to be at fault."""
+    """The time since a probe came back, or since the broker was last known to be at fault."""
     idle: float = 0.0
-    """Since when messages were ready in a queue that is not paused, threads free, and none was
-    taken."""
+    """For how long an unpaused queue has had ready messages and free threads, and taken none."""
 
 
-def fault(facts: Facts) -> str:
+def fault(liveness: Liveness) -> str:
     """Why this worker must end; empty while it is alive."""
-    if facts.overdue > GRACE:
+    if liveness.overdue > GRACE:
         return "send is stuck past its deadline"
-    if facts.silence > _SILENCE:
+    if liveness.silence > MAX_SILENCE:
         return "no probe came back through the consuming channel"
-    if facts.idle > _IDLE:
+    if liveness.idle > _MAX_IDLE:
         return "messages are ready and none is taken"
     return ""
 
 
-class Watchdog:
-    """A thread that looks every two seconds, and feeds systemd's watchdog.
+@dataclass(frozen=True, kw_only=True)
+class Activity:
+    """What the worker is doing at one moment."""
 
-    ``queues`` are those of the worker, whose ready messages ``depth`` knows.
-    """
+    sending: int = 0
+    """Sends under way."""
+    held: int = 0
+    """Outcomes that can be neither written nor published."""
+    paused: str = ""
+    """Why nothing is consumed on purpose."""
+    broker_error: str = ""
+    """What is wrong with RabbitMQ."""
+    stopping: bool = False
+    note: str = ""
+    """Anything else that an operator should know."""
+
+
+class StatusLine:
+    """Describes an ``Activity`` for ``systemctl status``, and remembers when a wait began."""
+
+    def __init__(self, now: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
+        self._now = now
+        self._waits_for = ""
+        self._began = now()
+
+    def line(self, activity: Activity) -> str:
+        sends = f"{activity.sending} under way" if activity.sending else ""
+        if activity.stopping:
+            return f"draining; {sends or 'nothing under way'}"
+        kind = reason = ""
+        if activity.paused:
+            kind, reason = "paused", activity.paused
+        elif activity.broker_error:
+            kind, reason = "waiting for RabbitMQ", activity.broker_error
+        elif activity.held:
+            kind = "waiting for Redis or RabbitMQ"
+            reason = f"{activity.held} outcomes can be neither written nor published"
+        if kind != self._waits_for:
+            self._waits_for, self._began = kind, self._now()
+        beginning = f"{kind} {since(self._began)}" if kind else "consuming"
+        return "; ".join(part for part in (beginning, reason, sends, activity.note) if part)
+
+
+class Watchdog:
+    """A thread that checks the worker every two seconds, and feeds systemd's watchdog."""
 
     def __init__(
         self,
@@ -76,15 +116,15 @@ class Watchdog:
         self._probe = probe
         self._stopping = stopping
         self._clock = clock
-        self._trouble = ""
+        self._broker_error = ""
         self._connection = ""
-        self._given_up = ""
+        self._cut_connection = ""
         self._status = StatusLine()
-        self._told_of_stop = False
+        self._stop_announced = False
         self._note = ""
-        self._excused = clock()
-        # For each queue how many messages had been taken, and when one was last, or need not be.
-        self._moved = {queue.name: (-1, clock()) for queue in queues}
+        self._excused_at = clock()
+        # For each queue: its count of taken messages, and when it last had no reason to take more.
+        self._progress = {queue.name: (-1, clock()) for queue in queues}
         self.gave_up = False
 
     def start(self) -> None:
@@ -92,43 +132,43 @@ class Watchdog:
 
     def _run(self) -> None:
         while True:
-            # The next look comes at once when the worker is told to stop.
-            if self._told_of_stop:
-                time.sleep(_EVERY)
+            # The next check comes at once when the worker is told to stop.
+            if self._stop_announced:
+                time.sleep(_CHECK_EVERY)
             else:
-                self._stopping.wait(_EVERY)
-            facts = self.look()
-            if reason := fault(facts):
-                self._leave(reason)
-            line = self._status.line(self._doing())
+                self._stopping.wait(_CHECK_EVERY)
+            liveness = self.check()
+            if reason := fault(liveness):
+                self._exit(reason)
+            line = self._status.line(self._activity())
             if self._stopping.is_set():
-                (tell_status if self._told_of_stop else tell_stopping)(line)
-                self._told_of_stop = True
+                (tell_status if self._stop_announced else tell_stopping)(line)
+                self._stop_announced = True
             else:
-                tell_status(line, alive=facts.silence < _FRESH)
+                tell_status(line, alive=liveness.silence < RECONNECT_AFTER)
 
     def tell_ready(self) -> None:
-        """It consumes."""
-        tell_ready(self._status.line(self._doing()))
+        """Tells systemd that the worker is consuming."""
+        tell_ready(self._status.line(self._activity()))
 
     def resume(self, note: str) -> None:
-        """It goes on after a reload; ``note`` stays in the status."""
+        """Tells systemd that a reload is over; ``note`` stays in the status."""
         self._note = note
         self.tell_ready()
 
-    def look(self) -> Facts:
+    def check(self) -> Liveness:
         now = self._clock()
         overdue = max((now - deadline for deadline in self._deadlines()), default=0.0)
         if self._stopping.is_set():
-            # It takes nothing more, and no probe: it may take as long as its sends do.
-            return Facts(overdue=overdue)
+            # A stopping worker consumes nothing, not even probes. Only its sends can be late.
+            return Liveness(overdue=overdue)
         self._send_probe(now)
         for queue in self._queues:
-            self._look_at_queue(queue, now)
-        return Facts(
+            self._check_queue(queue, now)
+        return Liveness(
             overdue=overdue,
-            silence=now - max(self._probe.returned, self._excused),
-            idle=now - min(since for _, since in self._moved.values()),
+            silence=now - max(self._probe.returned, self._excused_at),
+            idle=now - min(since for _, since in self._progress.values()),
         )
 
     def _deadlines(self) -> list[float]:
@@ -139,29 +179,33 @@ class Watchdog:
     def _send_probe(self, now: float) -> None:
         error = self._probe.send()
         if self._probe.queue != self._connection:
-            self._connection, self._excused = self._probe.queue, now
-        away = not self._probe.queue and self._depth.ready(self._queues[0].name) is None
-        if away or isinstance(error, BrokerUnavailable):
-            self._excused = now
-        self._trouble = str(error) if error else "RabbitMQ does not answer" if away else ""
+            self._connection, self._excused_at = self._probe.queue, now
+        unreachable = not self._probe.queue and self._depth.ready(self._queues[0].name) is None
+        if unreachable or isinstance(error, BrokerUnavailable):
+            self._excused_at = now
+        self._broker_error = (
+            str(error) if error else "RabbitMQ does not answer" if unreachable else ""
+        )
         if isinstance(error, Unconfirmed):
             return
         # The broker answers us, but not the consumer: that connection is half open.
-        silence = now - max(self._probe.returned, self._excused)
-        if self._probe.queue not in ("", self._given_up) and silence > _FRESH:
-            log.warning("reconnecting", extra=event(why="no probe came back", after_s=_FRESH))
-            self._given_up = self._probe.queue
+        silence = now - max(self._probe.returned, self._excused_at)
+        if self._probe.queue not in ("", self._cut_connection) and silence > RECONNECT_AFTER:
+            log.warning(
+                "reconnecting", extra=event(why="no probe came back", after_s=RECONNECT_AFTER)
+            )
+            self._cut_connection = self._probe.queue
             self._probe.reconnect()
 
-    def _look_at_queue(self, queue: WorkQueue, now: float) -> None:
+    def _check_queue(self, queue: WorkQueue, now: float) -> None:
         taken = queue.taken
         busy = queue.handling >= queue.concurrency
-        moving = taken != self._moved[queue.name][0]
-        excused = busy or moving or queue.pause.reason or self._trouble
+        moving = taken != self._progress[queue.name][0]
+        excused = busy or moving or queue.pause.reason or self._broker_error
         if excused or not self._depth.ready(queue.name):
-            self._moved[queue.name] = taken, now
+            self._progress[queue.name] = taken, now
 
-    def _doing(self) -> Doing:
+    def _activity(self) -> Activity:
         queues = self._queues
         paused = {queue.channel: queue.pause.reason for queue in queues if queue.pause.reason}
         one_channel = len({queue.channel for queue in queues}) == 1
@@ -170,23 +214,23 @@ class Watchdog:
             for channel, reason in paused.items()
         )
         everything = all(queue.pause.reason for queue in queues)
-        return Doing(
+        return Activity(
             sending=sum(len(queue.pipeline.providers.sending) for queue in queues),
             held=sum(len(queue.pipeline.holding) for queue in queues),
             paused=reasons if everything else "",
-            trouble=self._trouble,
+            broker_error=self._broker_error,
             stopping=self._stopping.is_set(),
             note="; ".join(part for part in ("" if everything else reasons, self._note) if part),
         )
 
-    def _leave(self, reason: str) -> None:
+    def _exit(self, reason: str) -> None:
         """Drains what can be drained, then ends the process: a thread cannot be killed."""
         channels = ", ".join(dict.fromkeys(queue.channel for queue in self._queues))
         log.critical("leaving", extra=event(channel=channels, why=reason))
         self.gave_up = True
         self._stopping.set()
         os.kill(os.getpid(), signal.SIGTERM)
-        give_up = self._clock() + _DRAIN
+        give_up = self._clock() + _DRAIN_TIMEOUT
         while self._clock() < give_up and any(
             deadline >= self._clock() - GRACE for deadline in self._deadlines()
         ):

@@ -1,4 +1,4 @@
-"""Puts a worker together for any number of queues, and runs it."""
+"""The worker process: checks its servers, puts its queues together, and runs Celery."""
 
 import gc
 import logging
@@ -20,29 +20,36 @@ from celery.worker import state
 from celery.worker.control import Panel
 
 from notify.broker import QueueDepth
-from notify.config import WORKERS, Settings
+from notify.config import WORKERS, AnyProvider, ChannelSettings, Settings
+from notify.core.message import TASK
 from notify.delivery.app import make_app
 from notify.delivery.assembly import PipelineFactory
-from notify.delivery.connection import tolerate_unreadable_properties
-from notify.delivery.consumer import Control, PrefetchQueue
+from notify.delivery.consumer import (
+    DeliveryStrategy,
+    PrefetchQueue,
+    RemoteControl,
+    tolerate_unreadable_properties,
+)
+from notify.delivery.pipeline import Pipeline
 from notify.delivery.probe import Probe, ProbeStep
 from notify.delivery.provision import check_services, stop_problem
 from notify.delivery.queue import WorkQueue
-from notify.delivery.reload import make_reloader
-from notify.delivery.task import register
 from notify.delivery.watchdog import EXIT_NOT_ALIVE, Watchdog
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.metrics import WorkerMetrics
+from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import supervised, tell_status
 
 log = logging.getLogger(__name__)
 
-# A probe that takes longer than this to be confirmed has not been.
+# The settings of a provider that a reload changes. All others are built into connections.
+_RELOADABLE: Final = ("limits", "breaker", "weight")
+# How long the watchdog waits for RabbitMQ to confirm a probe, or to count a queue.
 _PROBE_TIMEOUT: Final = 3.0
-# What changes a worker belongs to systemd and the configuration. A revoked notification
+# Only systemd and the configuration may change a worker. A revoked notification
 # would be acknowledged unsent; a cancelled consumer would be idle and look healthy.
-_REFUSED: Final = (
+_REFUSED_COMMANDS: Final = (
     "add_consumer",
     "autoscale",
     "cancel_consumer",
@@ -59,15 +66,15 @@ _REFUSED: Final = (
 
 
 def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "") -> int:
-    """Delivers what is ``urgent``, or what is ``normal`` and bulk, until SIGTERM or SIGINT;
-    returns the exit code.
+    """Runs a worker until SIGTERM or SIGINT, and returns its exit code.
 
-    That is for ``channel`` or, without one, for all configured channels. ``number`` tells several
-    such workers on one host apart. Raises ``UsageError`` where there is no such queue,
-    ``TopologyMismatch`` where the broker lacks what is needed, and ``Unavailable``.
+    ``kind`` is "urgent", or "normal", which includes bulk. Without a ``channel`` the worker serves
+    all that are configured. ``number`` tells several such workers on one host apart. Raises
+    ``UsageError`` if there is no such queue, ``TopologyMismatch`` if the broker lacks something,
+    and ``Unavailable``.
     """
-    own = WORKERS.get(kind, ())
-    wanted = [(c, p) for c, p in settings.queues() if p in own and channel in ("", c)]
+    priorities = WORKERS.get(kind, ())
+    wanted = [(c, p) for c, p in settings.queues() if p in priorities and channel in ("", c)]
     if not wanted:
         raise UsageError(
             f"no worker for {f'{channel} {kind}'.strip()}: name one of {', '.join(WORKERS)},"
@@ -75,19 +82,21 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
         )
     set_up_logging(settings.log.level, settings.log.format)
     if not channel:
-        # One whose file is wrong has been named, and holds up no other.
+        # A channel whose file is wrong has been reported, and must not hold up the others.
         wanted = [(c, p) for c, p in wanted if c in settings.channels]
         if not wanted:
             raise ConfigError(settings.problems)
-    leave_processor_to_others(min(getattr(settings.channel(c).queues, p).nice for c, p in wanted))
+    renice(min(getattr(settings.channel(c).queues, p).nice for c, p in wanted))
     configured, settings = settings, check(settings, wanted)
+
     stopping = threading.Event()
     factory = PipelineFactory(settings, stopping.wait)
     queues = []
     for each, priority in wanted:
         threads = getattr(settings.channel(each).queues, priority).concurrency
         pipeline = factory.pipeline(each, threads)
-        queues.append(WorkQueue(settings, each, priority, pipeline, stopping))
+        queues.append(WorkQueue(pipeline, priority, threads, stopping))
+
     probe = Probe(factory.publisher, _PROBE_TIMEOUT)
     broker = settings.broker
     depth = QueueDepth(broker.urls, timeout=_PROBE_TIMEOUT, trusted=broker.ca_file)
@@ -96,8 +105,9 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     make_reloader(configured, [queue.pipeline for queue in queues], watchdog.resume).watch()
     process = (channel, kind) if channel else (kind,)
     copy = int(number) if number.isdecimal() and number.isascii() else 1
-    show_metrics(factory.metrics, queues)
+    register_gauges(factory.metrics, queues)
     factory.metrics.serve(settings, *process, copy=copy)
+
     name = "-".join(process) + (f".{number}" if number else "")
     worker = make_celery_worker(settings, name, queues, probe, stopping, watchdog.tell_ready)
     worker.start()
@@ -106,10 +116,10 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     return EXIT_NOT_ALIVE if watchdog.gave_up else worker.exitcode or 0
 
 
-def leave_processor_to_others(nice: int) -> None:
-    """At least so nice, from 0 to 19, as nice(2) has it; for threads that are started from now on.
+def renice(nice: int) -> None:
+    """Raises the nice value (0 to 19) of this thread and those it starts, but never lowers it.
 
-    Where that is forbidden it is logged, and the worker runs as it is.
+    If the system forbids that, the worker logs it and goes on.
     """
     if os.getpriority(os.PRIO_PROCESS, 0) >= nice:
         return
@@ -120,10 +130,10 @@ def leave_processor_to_others(nice: int) -> None:
 
 
 def check(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:
-    """The settings with a broker first that answers. Raises what ``check_services`` raises.
+    """Calls ``check_services``, and adapts its errors to systemd.
 
-    Under systemd, what RabbitMQ and Redis lack is ``Unavailable``: it is mended elsewhere, and
-    the worker shall come then, where one with a wrong configuration is not started again.
+    systemd does not restart a worker whose configuration is wrong. But what RabbitMQ or Redis lacks
+    is mended elsewhere, and the worker should start then, so that is raised as ``Unavailable``.
     """
     if not supervised():
         return check_services(settings, queues)
@@ -136,8 +146,8 @@ def check(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:
         raise error if isinstance(error, Unavailable) else Unavailable(str(error)) from error
 
 
-def show_metrics(metrics: WorkerMetrics, queues: Sequence[WorkQueue]) -> None:
-    """What of each queue is looked at when Prometheus asks."""
+def register_gauges(metrics: WorkerMetrics, queues: Sequence[WorkQueue]) -> None:
+    """Connects each queue to the gauges that are read when Prometheus scrapes."""
     for queue in queues:
         labels, pipeline = (queue.channel, queue.priority), queue.pipeline
         health = pipeline.providers.health
@@ -154,6 +164,45 @@ def _is_paused(queue: WorkQueue) -> bool:
     return bool(queue.pause.reason)
 
 
+def make_reloader(
+    settings: Settings, pipelines: Sequence[Pipeline], then: Callable[[str], None]
+) -> Reloader:
+    """Returns the handler of SIGHUP for a worker with these pipelines."""
+
+    def adopt(old: Settings, new: Settings) -> Settings:
+        kept = adopt_log(old, new)
+        channels = dict(kept.channels)
+        for pipeline in pipelines:
+            if pipeline.name in new.channels:
+                channel = adoptable(old.channel(pipeline.name), new.channel(pipeline.name))
+                pipeline.adopt(channel)
+                channels[pipeline.name] = channel
+        return kept.model_copy(update={"channels": channels})
+
+    own = dict.fromkeys(f"channels.{pipeline.name}" for pipeline in pipelines)
+    sections = ("broker", "redis", "log", "metrics", *own)
+    return Reloader(settings, adopt=adopt, sections=sections, then=then)
+
+
+def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
+    """Returns ``old`` with those parts of ``new`` that a running worker can adopt.
+
+    These are the retries, the throttle, and each provider's limits, breaker, weight and position.
+    Adding or removing a provider needs a restart.
+    """
+    providers: tuple[AnyProvider, ...] = old.providers
+    known = {provider.name: provider for provider in old.providers}
+    if known.keys() == {provider.name for provider in new.providers}:
+        providers = tuple(
+            known[provider.name].model_copy(
+                update={name: getattr(provider, name) for name in _RELOADABLE}
+            )
+            for provider in new.providers
+        )
+    changes = {"retry": new.retry, "throttle": new.throttle, "providers": providers}
+    return old.model_copy(update=changes)
+
+
 class Worker(CeleryWorker):
     """Stops on SIGTERM and SIGINT: what is in flight is finished, the rest handed back."""
 
@@ -167,7 +216,7 @@ class Worker(CeleryWorker):
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, stop_soon)
         install_cry_handler()
-        for name in _REFUSED:
+        for name in _REFUSED_COMMANDS:
             Panel.data.pop(name, None)
 
 
@@ -187,11 +236,11 @@ def make_celery_worker(
 
     def ready(_: object) -> None:
         # Set here because Celery's own set-up turns them on: one asks for a choice that app.py
-        # has made, the other fears for a control queue that outlives a connection on purpose.
+        # has made, the other warns of a control queue that outlives a connection on purpose.
         warnings.filterwarnings("ignore", category=CPendingDeprecationWarning)
         warnings.filterwarnings("ignore", category=UserWarning, module="kombu.pidbox")
-        # What has been loaded stays: Python need not look through it for garbage. And by its
-        # defaults it would look seven times for each hundred messages, a thirtieth of their time.
+        # What is loaded by now stays, so the collector need not search it. With its default
+        # thresholds it would run seven times per hundred messages, a thirtieth of their time.
         gc.collect()
         gc.freeze()
         gc.set_threshold(5_000, 20, 50)
@@ -202,17 +251,18 @@ def make_celery_worker(
     # Celery warns of root because a pickled message could then do anything; ours are JSON only.
     warnings.filterwarnings("ignore", category=SecurityWarning)
     app: Celery = make_app(settings)
-    app.control_cls = Control
+    app.control_cls = RemoteControl
     app.notify_probe = probe
     app.steps["consumer"].add(ProbeStep)
-    register(app, queues)
+    by_name = {queue.name: queue for queue in queues}
+    app.task(WorkQueue.handle, name=TASK, Strategy=DeliveryStrategy, queues=by_name)
     for queue in queues:
         declared = app.amqp.queues[queue.name].as_dict()
         app.amqp.queues.add(PrefetchQueue(**declared, prefetch=queue.concurrency))
     worker = Worker(
         app=app,
         hostname=f"{name}@{socket.gethostname()}",
-        pool_cls="notify.delivery.threads:Threads",
+        pool_cls="notify.delivery.queue:ThreadPool",
         concurrency=sum(queue.concurrency for queue in queues),
         queues=[queue.name for queue in queues],
         without_mingle=True,

@@ -25,7 +25,7 @@ from notify.broker import Publisher
 from notify.providers.http_provider import HttpProvider
 from notify.ledger import Ledger
 from notify.delivery import worker
-from notify.delivery.consumer import Consumer
+from notify.delivery.consumer import WorkerConsumer
 
 STEPS = {{
     "claim": (Ledger, "claim"),
@@ -37,11 +37,11 @@ STEPS = {{
 }}
 workers = []
 
-def remember(self, *arguments, original=Consumer.__init__, **options):
+def remember(self, *arguments, original=WorkerConsumer.__init__, **options):
     original(self, *arguments, **options)
     workers.append(self)
 
-Consumer.__init__ = remember
+WorkerConsumer.__init__ = remember
 
 def harm():
     flag = pathlib.Path({flag!r})

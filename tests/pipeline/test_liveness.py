@@ -22,14 +22,14 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 # The consumer is gone, and neither Celery nor the broker says so.
 DEAF = """
 from notify.cli import main
-from notify.delivery.consumer import Consumer
+from notify.delivery.consumer import WorkerConsumer
 
-def loop_args(self, original=Consumer.loop_args):
+def loop_args(self, original=WorkerConsumer.loop_args):
     arguments = original(self)
     self.hub.call_later(6.0, lambda: self.task_consumer.cancel())
     return arguments
 
-Consumer.loop_args = loop_args
+WorkerConsumer.loop_args = loop_args
 main(["worker", "sms", "normal"])
 """
 
@@ -39,7 +39,7 @@ from notify.cli import main
 from notify.delivery import watchdog
 from notify.delivery.probe import Probe
 
-watchdog._SILENCE = 5.0
+watchdog.MAX_SILENCE = 5.0
 Probe.on_return = lambda self, message: None
 main(["worker", "sms", "normal"])
 """

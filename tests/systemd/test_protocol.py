@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from notify.delivery.status import Doing, StatusLine
+from notify.delivery.watchdog import Activity, StatusLine
 from notify.telemetry import systemd
 from notify.telemetry.systemd import Reporter
 
@@ -108,33 +108,33 @@ NOW = datetime(2027, 3, 1, 9, 0, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
-    ("doing", "line"),
+    ("activity", "line"),
     [
-        (Doing(), "consuming"),
-        (Doing(sending=3), "consuming; 3 under way"),
-        (Doing(note="restart to use the new log"), "consuming; restart to use the new log"),
-        (Doing(paused="first: breaker open"), "paused since 09:00:00 UTC; first: breaker open"),
-        (Doing(trouble="no answer"), "waiting for RabbitMQ since 09:00:00 UTC; no answer"),
+        (Activity(), "consuming"),
+        (Activity(sending=3), "consuming; 3 under way"),
+        (Activity(note="restart to use the new log"), "consuming; restart to use the new log"),
+        (Activity(paused="first: breaker open"), "paused since 09:00:00 UTC; first: breaker open"),
+        (Activity(broker_error="no answer"), "waiting for RabbitMQ since 09:00:00 UTC; no answer"),
         (
-            Doing(held=2, sending=1),
+            Activity(held=2, sending=1),
             "waiting for Redis or RabbitMQ since 09:00:00 UTC;"
             " 2 outcomes can be neither written nor published; 1 under way",
         ),
-        (Doing(stopping=True, sending=2, paused="anything"), "draining; 2 under way"),
-        (Doing(stopping=True), "draining; nothing under way"),
+        (Activity(stopping=True, sending=2, paused="anything"), "draining; 2 under way"),
+        (Activity(stopping=True), "draining; nothing under way"),
     ],
 )
-def test_what_a_worker_does_in_plain_words(doing: Doing, line: str) -> None:
-    assert StatusLine(now=lambda: NOW).line(doing) == line
+def test_what_a_worker_does_in_plain_words(activity: Activity, line: str) -> None:
+    assert StatusLine(now=lambda: NOW).line(activity) == line
 
 
 def test_since_is_when_the_waiting_began() -> None:
     now = NOW
     teller = StatusLine(now=lambda: now)
-    assert teller.line(Doing()) == "consuming"
+    assert teller.line(Activity()) == "consuming"
     now += timedelta(minutes=1)
-    assert "since 09:01:00 UTC" in teller.line(Doing(trouble="no answer"))
+    assert "since 09:01:00 UTC" in teller.line(Activity(broker_error="no answer"))
     now += timedelta(minutes=1)
-    assert "since 09:01:00 UTC" in teller.line(Doing(trouble="an alarm"))
-    assert teller.line(Doing()) == "consuming"
-    assert "since 09:02:00 UTC" in teller.line(Doing(trouble="no answer"))
+    assert "since 09:01:00 UTC" in teller.line(Activity(broker_error="an alarm"))
+    assert teller.line(Activity()) == "consuming"
+    assert "since 09:02:00 UTC" in teller.line(Activity(broker_error="no answer"))

@@ -88,7 +88,7 @@ def test_a_unit_reports_is_watched_and_does_not_loop(name: str) -> None:
     assert unit["StartLimitIntervalSec"] == "0"
     assert unit["MemoryMax"] == "50%"
     assert unit["PartOf"] == unit["WantedBy"] == "notify.target"
-    assert int(unit["WatchdogSec"]) > watchdog._SILENCE + watchdog._FRESH
+    assert int(unit["WatchdogSec"]) > watchdog.MAX_SILENCE + watchdog.RECONNECT_AFTER
     own = {"notify-worker@": "%i"}.get(name.partition(".")[0], name[len("notify-") : -8])
     files = values(SYSTEMD / name, "EnvironmentFile")
     assert files == ["-/etc/default/notify", f"-/etc/default/notify-{own}"]

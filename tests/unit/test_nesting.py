@@ -10,7 +10,7 @@ import pytest
 from notify.core import deadletter
 from notify.core.message import MAX_JSON_DEPTH, TASK, TooDeep, decode, read_json
 from notify.core.notification import Notification
-from notify.delivery.connection import read_properties
+from notify.delivery.consumer import read_properties
 from notify.errors import InvalidNotification
 from tests.unit.values import CREATED
 

@@ -6,23 +6,23 @@ from typing import Any
 
 import pytest
 
-from notify.delivery.watchdog import Facts, Watchdog, fault
+from notify.delivery.watchdog import Liveness, Watchdog, fault
 from notify.errors import BrokerBlocked, BrokerUnavailable, NotifyError, Unconfirmed, Unroutable
 
 
 @pytest.mark.parametrize(
-    ("facts", "why"),
+    ("liveness", "reason"),
     [
-        (Facts(), ""),
-        (Facts(overdue=2.9, silence=29.0, idle=14.0), ""),
-        (Facts(overdue=3.1), "send is stuck past its deadline"),
-        (Facts(silence=31.0), "no probe came back through the consuming channel"),
-        (Facts(idle=16.0), "messages are ready and none is taken"),
-        (Facts(overdue=3.1, idle=16.0), "send is stuck past its deadline"),
+        (Liveness(), ""),
+        (Liveness(overdue=2.9, silence=29.0, idle=14.0), ""),
+        (Liveness(overdue=3.1), "send is stuck past its deadline"),
+        (Liveness(silence=31.0), "no probe came back through the consuming channel"),
+        (Liveness(idle=16.0), "messages are ready and none is taken"),
+        (Liveness(overdue=3.1, idle=16.0), "send is stuck past its deadline"),
     ],
 )
-def test_fault(facts: Facts, why: str) -> None:
-    assert fault(facts) == why
+def test_fault(liveness: Liveness, reason: str) -> None:
+    assert fault(liveness) == reason
 
 
 class Scene:
@@ -61,14 +61,14 @@ class Scene:
         probe: Any = self.probe
         self.stopping = threading.Event()
         self.watch = Watchdog(queues, depth, probe, self.stopping, clock=lambda: self.now)
-        self.watch.look()
+        self.watch.check()
 
     def _reconnect(self) -> None:
         self.reconnects += 1
 
-    def after(self, seconds: float) -> Facts:
+    def after(self, seconds: float) -> Liveness:
         self.now += seconds
-        return self.watch.look()
+        return self.watch.check()
 
 
 @pytest.mark.parametrize("error", [BrokerBlocked(), BrokerUnavailable()])

@@ -20,18 +20,18 @@ class FakeConsumer:
     """Celery's consumer; what its event loop is told waits until a turn."""
 
     def __init__(self) -> None:
-        self.told: list[Callable[[], Any]] = []
+        self.callbacks: list[Callable[[], Any]] = []
         self.consuming = True
         self.fetched = 0
         self.connection = SimpleNamespace(connected=True)
         self.app = SimpleNamespace(amqp=SimpleNamespace(queues=self))
 
     def call_soon(self, act: Callable[..., Any], *arguments: Any) -> None:
-        self.told.append(partial(act, *arguments))
+        self.callbacks.append(partial(act, *arguments))
 
     def turn(self) -> None:
-        told, self.told = self.told, []
-        for act in told:
+        callbacks, self.callbacks = self.callbacks, []
+        for act in callbacks:
             act()
 
     def add_task_queue(self, _: str) -> None:
@@ -48,14 +48,14 @@ class FakeConsumer:
         self.fetched += 1
 
 
-class Stand:
+class Harness:
     """A pause, and how far the queue may be open."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(pauses, "_LOOK_EVERY", 0.01)
-        self.opening = Consuming.NOTHING
+        monkeypatch.setattr(pauses, "_CHECK_EVERY", 0.01)
+        self.allowed = Consuming.NOTHING
         self.stopping = threading.Event()
-        self.pause = QueuePause(QUEUE, lambda: (self.opening, "why"), self.stopping)
+        self.pause = QueuePause(QUEUE, lambda: (self.allowed, "why"), self.stopping)
         self.pause.consumer = self.consumer = FakeConsumer()
 
     def until(self, true: Callable[[], Any], what: str) -> None:
@@ -65,63 +65,63 @@ class Stand:
 
         eventually(turned, what)
 
-    def until_told(self) -> None:
-        eventually(lambda: self.consumer.told, "something for the loop")
+    def until_scheduled(self) -> None:
+        eventually(lambda: self.consumer.callbacks, "something for the loop")
 
 
 @pytest.fixture
-def stand(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stand]:
-    stand = Stand(monkeypatch)
-    yield stand
-    stand.stopping.set()
+def harness(monkeypatch: pytest.MonkeyPatch) -> Iterator[Harness]:
+    harness = Harness(monkeypatch)
+    yield harness
+    harness.stopping.set()
 
 
-def test_what_the_loop_loses_it_is_told_again(stand: Stand) -> None:
-    stand.pause.begin("Redis is away")
-    assert not stand.consumer.consuming
-    stand.opening = Consuming.EVERYTHING
-    stand.until_told()
-    stand.consumer.told.clear()
-    stand.until(lambda: stand.consumer.consuming, "that it consumes")
-    assert stand.pause.reason == ""
+def test_what_the_loop_loses_it_is_told_again(harness: Harness) -> None:
+    harness.pause.begin("Redis is away")
+    assert not harness.consumer.consuming
+    harness.allowed = Consuming.EVERYTHING
+    harness.until_scheduled()
+    harness.consumer.callbacks.clear()
+    harness.until(lambda: harness.consumer.consuming, "that it consumes")
+    assert harness.pause.reason == ""
 
 
-def test_an_opening_that_came_too_late_opens_nothing(stand: Stand) -> None:
-    stand.pause.begin("Redis is away")
-    stand.opening = Consuming.EVERYTHING
-    stand.until_told()
-    late = stand.consumer.told[0]
-    stand.until(lambda: stand.consumer.consuming, "that it consumes")
-    stand.opening = Consuming.NOTHING
-    stand.pause.begin("Redis is away again")
+def test_an_opening_that_came_too_late_opens_nothing(harness: Harness) -> None:
+    harness.pause.begin("Redis is away")
+    harness.allowed = Consuming.EVERYTHING
+    harness.until_scheduled()
+    late = harness.consumer.callbacks[0]
+    harness.until(lambda: harness.consumer.consuming, "that it consumes")
+    harness.allowed = Consuming.NOTHING
+    harness.pause.begin("Redis is away again")
     late()
-    assert (bool(stand.pause.reason), stand.consumer.consuming) == (True, False)
+    assert (bool(harness.pause.reason), harness.consumer.consuming) == (True, False)
 
 
-def test_one_message_at_a_time_is_fetched_for_a_trial(stand: Stand) -> None:
-    stand.pause.begin("no provider")
-    stand.opening = Consuming.ONE_ON_TRIAL
-    stand.until(lambda: stand.consumer.fetched, "a message")
-    stand.pause.on_trial = True
-    fetched = stand.consumer.fetched
+def test_one_message_at_a_time_is_fetched_for_a_trial(harness: Harness) -> None:
+    harness.pause.begin("no provider")
+    harness.allowed = Consuming.ONE_ON_TRIAL
+    harness.until(lambda: harness.consumer.fetched, "a message")
+    harness.pause.on_trial = True
+    fetched = harness.consumer.fetched
     for _ in range(3):
-        stand.until_told()
-        stand.consumer.turn()
-    assert (stand.consumer.fetched, stand.consumer.consuming) == (fetched, False)
-    stand.pause.on_trial = False
-    stand.until(lambda: stand.consumer.fetched > fetched, "the next one")
+        harness.until_scheduled()
+        harness.consumer.turn()
+    assert (harness.consumer.fetched, harness.consumer.consuming) == (fetched, False)
+    harness.pause.on_trial = False
+    harness.until(lambda: harness.consumer.fetched > fetched, "the next one")
 
 
-def test_without_a_connection_the_next_one_does_not_consume_it(stand: Stand) -> None:
-    stand.consumer.connection.connected = False
-    stand.pause.begin("Redis is away")
-    assert not stand.consumer.consuming
+def test_without_a_connection_the_next_one_does_not_consume_it(harness: Harness) -> None:
+    harness.consumer.connection.connected = False
+    harness.pause.begin("Redis is away")
+    assert not harness.consumer.consuming
 
 
-def test_a_worker_that_stops_consumes_nothing_more(stand: Stand) -> None:
-    stand.pause.begin("Redis is away")
-    stand.opening = Consuming.EVERYTHING
-    stand.until_told()
-    stand.stopping.set()
-    stand.consumer.turn()
-    assert not stand.consumer.consuming
+def test_a_worker_that_stops_consumes_nothing_more(harness: Harness) -> None:
+    harness.pause.begin("Redis is away")
+    harness.allowed = Consuming.EVERYTHING
+    harness.until_scheduled()
+    harness.stopping.set()
+    harness.consumer.turn()
+    assert not harness.consumer.consuming

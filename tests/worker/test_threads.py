@@ -9,7 +9,7 @@ import pytest
 from kombu.asynchronous import Hub
 
 from notify.core.message import TASK
-from notify.delivery.threads import Threads
+from notify.delivery.queue import ThreadPool
 from tests.waiting import eventually
 
 SMS, EMAIL = "notify.sms.normal", "notify.email.normal"
@@ -28,14 +28,14 @@ class Job:
         return threading.get_ident()
 
 
-class Stand:
+class Harness:
     """Two threads for each of two queues, and an event loop."""
 
     def __init__(self) -> None:
         self.hub = Hub()
         queues = {name: SimpleNamespace(concurrency=2) for name in (SMS, EMAIL)}
         app = SimpleNamespace(tasks={TASK: SimpleNamespace(queues=queues)})
-        self.threads = Threads(4, app=app)
+        self.threads = ThreadPool(4, app=app)
         self.threads.register_with_event_loop(self.hub)
 
     def begin(self, queue: str, count: int = 1) -> list[Job]:
@@ -56,78 +56,78 @@ class Stand:
 
 
 @pytest.fixture
-def stand() -> Iterator[Stand]:
-    stand = Stand()
-    yield stand
-    stand.threads.on_stop()
-    stand.hub.close()
+def harness() -> Iterator[Harness]:
+    harness = Harness()
+    yield harness
+    harness.threads.on_stop()
+    harness.hub.close()
 
 
-def test_a_queue_that_hangs_takes_no_thread_from_another(stand: Stand) -> None:
-    hanging = stand.begin(SMS, 3)
+def test_a_queue_that_hangs_takes_no_thread_from_another(harness: Harness) -> None:
+    hanging = harness.begin(SMS, 3)
     assert hanging[1].begun.wait(60)
-    (other,) = stand.begin(EMAIL)
+    (other,) = harness.begin(EMAIL)
     other.finish.set()
-    stand.until_ended(other)
+    harness.until_ended(other)
     assert not hanging[2].begun.is_set()
     for job in hanging:
         job.finish.set()
-    stand.until_ended(*hanging)
+    harness.until_ended(*hanging)
 
 
-def test_where_one_thread_is_enough_there_is_one(stand: Stand) -> None:
+def test_where_one_thread_is_enough_there_is_one(harness: Harness) -> None:
     """It keeps its connections."""
     found = set()
     for _ in range(3):
-        (job,) = stand.begin(SMS)
+        (job,) = harness.begin(SMS)
         job.finish.set()
-        stand.until_ended(job)
+        harness.until_ended(job)
         found.add(job.results[0])
-    assert (len(found), stand.started(SMS)) == (1, 1)
+    assert (len(found), harness.started(SMS)) == (1, 1)
 
 
-def test_work_that_ends_its_thread_does_not(stand: Stand) -> None:
+def test_work_that_ends_its_thread_does_not(harness: Harness) -> None:
     results: list[Any] = []
 
     def exits() -> None:
         raise SystemExit("of a provider's class")
 
-    stand.threads.submit(SMS, exits, results.append)
-    (job,) = stand.begin(SMS)
+    harness.threads.submit(SMS, exits, results.append)
+    (job,) = harness.begin(SMS)
     job.finish.set()
-    stand.until_ended(job)
+    harness.until_ended(job)
     assert results == [None]
 
 
 def test_a_host_without_threads_to_give_is_waited_for(
-    stand: Stand, monkeypatch: pytest.MonkeyPatch
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (first,) = stand.begin(SMS)
+    (first,) = harness.begin(SMS)
 
     def refuse(_: threading.Thread) -> None:
         raise RuntimeError("can't start new thread")
 
     with monkeypatch.context() as patch:
         patch.setattr(threading.Thread, "start", refuse)
-        (second,) = stand.begin(SMS)
-    assert stand.started(SMS) == 1
+        (second,) = harness.begin(SMS)
+    assert harness.started(SMS) == 1
     first.finish.set()
     second.finish.set()
-    stand.until_ended(first, second)
+    harness.until_ended(first, second)
     assert first.results == second.results
 
 
-def test_what_comes_when_it_has_stopped_is_not_begun(stand: Stand) -> None:
-    stand.threads.on_stop()
-    assert stand.begin(SMS)[0].results == [None]
+def test_what_comes_when_it_has_stopped_is_not_begun(harness: Harness) -> None:
+    harness.threads.on_stop()
+    assert harness.begin(SMS)[0].results == [None]
 
 
-@pytest.mark.parametrize("leave", [Threads.flush, Threads.on_stop])
+@pytest.mark.parametrize("leave", [ThreadPool.flush, ThreadPool.on_stop])
 def test_what_waits_for_a_thread_ends_at_once(
-    stand: Stand, leave: Callable[[Threads], None]
+    harness: Harness, leave: Callable[[ThreadPool], None]
 ) -> None:
     """When the connection is lost, and when the worker stops; what is under way is finished."""
-    jobs = stand.begin(SMS, 3)
+    jobs = harness.begin(SMS, 3)
     assert jobs[1].begun.wait(60)
 
     def finish() -> None:
@@ -137,8 +137,8 @@ def test_what_waits_for_a_thread_ends_at_once(
 
     thread = threading.Thread(target=finish)
     thread.start()
-    leave(stand.threads)
-    stand.until_ended(*jobs)
+    leave(harness.threads)
+    harness.until_ended(*jobs)
     thread.join()
     assert jobs[2].results == [None]
     assert None not in jobs[0].results + jobs[1].results

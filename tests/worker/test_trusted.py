@@ -7,7 +7,7 @@ import pytest
 
 from notify.config import BrokerSettings, Settings
 from notify.delivery.app import make_app
-from notify.delivery.connection import Connection, Untrusted
+from notify.delivery.connection import UntrustedServer, VerifiedConnection
 from tests.broker.fronts import Fronts
 from tests.broker.rabbit import Rabbit
 from tests.conftest import Vhost
@@ -27,7 +27,7 @@ def front(rabbit: Rabbit, tmp_path: Path) -> Iterator[Fronts]:
 
 
 def connect(url: str, trusted: str | None) -> None:
-    with Connection(url, transport_options={"trusted": trusted}) as link:
+    with VerifiedConnection(url, transport_options={"trusted": trusted}) as link:
         link.transport.establish_connection().close()
 
 
@@ -77,7 +77,7 @@ def test_a_url_cannot_ask_for_less(scheme: str, front: Fronts) -> None:
 
 def refusal(url: str, trusted: str | None) -> str:
     """What is said, without the login."""
-    with pytest.raises(Untrusted) as caught:
+    with pytest.raises(UntrustedServer) as caught:
         connect(url, trusted)
     said = str(caught.value)
     assert "@" not in said
@@ -91,7 +91,7 @@ def test_after_a_failover_the_name_is_that_of_the_other_host(first: str, front: 
     pair = [named.url("localhost"), addressed.url("127.0.0.1")]
     urls = pair if first == "localhost" else pair[::-1]
     options = {"trusted": front.trusted}
-    with Connection(";".join(urls), transport_options=options) as link:
+    with VerifiedConnection(";".join(urls), transport_options=options) as link:
         for turn in (0, 1, 0, 1):
             link.ensure_connection(max_retries=1, interval_start=0)
             assert link.as_uri(include_password=True).rpartition("/")[0] in urls[turn]
@@ -110,7 +110,7 @@ def test_a_failover_passes_over_a_host_that_is_another(front: Fronts) -> None:
     told: list[str] = []
     urls = [first_gone, wrong.url("127.0.0.1"), right.url("127.0.0.1")]
     options = {"trusted": front.trusted}
-    with Connection(";".join(urls), transport_options=options) as link:
+    with VerifiedConnection(";".join(urls), transport_options=options) as link:
         link.ensure_connection(max_retries=1)
         link.collect()
         link.maybe_switch_next()
@@ -123,7 +123,7 @@ def test_a_failover_passes_over_a_host_that_is_another(front: Fronts) -> None:
 def test_plain_and_encrypted_ones_in_a_list(rabbit: Rabbit, front: Fronts) -> None:
     place = front("IP:127.0.0.1")
     urls, options = [place.url("127.0.0.1"), rabbit.url], {"trusted": front.trusted}
-    with Connection(";".join(urls), transport_options=options) as link:
+    with VerifiedConnection(";".join(urls), transport_options=options) as link:
         for expected in ("TlsTransport", "TCPTransport", "TlsTransport"):
             link.ensure_connection(max_retries=1)
             assert type(link.connection.transport).__name__ == expected

@@ -46,8 +46,8 @@ def test_how_nice_can_be_configured(deploy: Callable[..., Deployment]) -> None:
 
 def test_it_is_never_less_nice_than_it_was_started() -> None:
     code = (
-        "import os; from notify.delivery.worker import leave_processor_to_others;"
-        "os.nice(7); leave_processor_to_others(3); print(os.getpriority(os.PRIO_PROCESS, 0))"
+        "import os; from notify.delivery.worker import renice;"
+        "os.nice(7); renice(3); print(os.getpriority(os.PRIO_PROCESS, 0))"
     )
     done = subprocess.run(
         [sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=True
@@ -63,5 +63,5 @@ def test_where_it_is_forbidden_the_worker_goes_on(
 
     monkeypatch.setattr(os, "setpriority", forbidden)
     with caplog.at_level(logging.WARNING, logger=workers.__name__):
-        workers.leave_processor_to_others(19)
+        workers.renice(19)
     assert [record.message for record in caplog.records] == ["cannot be nice"]

@@ -84,6 +84,7 @@ def test_a_leader_that_moves_costs_nothing(
     assert longest_gap(received) < WITHIN
 
 
+@pytest.mark.promise
 def test_a_node_that_dies_is_replaced_by_the_others(
     cluster: Cluster, deploy_on: Callable[..., ClusterDeployment]
 ) -> None:

@@ -276,6 +276,7 @@ def test_what_is_no_receipt_is_a_bug_and_ends_in_the_archive() -> None:
     assert dependencies.published[0][0] == "notify.dead"
 
 
+@pytest.mark.promise
 def test_a_process_that_was_stopped_after_its_claim_does_not_send(clock: Clock) -> None:
     """SIGSTOP, a frozen virtual machine: another may have the claim by now."""
     dependencies = Dependencies([FakeProvider("a")])

@@ -1,4 +1,4 @@
-"""Turns: waited for, refused, gone on to the next provider; with limits that are scripted."""
+"""Reservations: waited for, refused, or made with the next provider. The limits are scripted."""
 
 import threading
 from collections.abc import Mapping, Sequence
@@ -154,20 +154,20 @@ def limited() -> Bench:
     return Bench(LIMITED, LIMITED)
 
 
-NOTE = sms()
+TEXT = sms()
 
 
 def test_the_first_provider_has_the_turn_and_without_limits_redis_is_not_asked(
     bench: Bench,
 ) -> None:
     bench.limits.away = True
-    assert bench.providers.reserve(NOTE).name == "a"
-    assert bench.providers.reserve(NOTE, pinned="b").name == "b"
+    assert bench.providers.reserve(TEXT).name == "a"
+    assert bench.providers.reserve(TEXT, pinned="b").name == "b"
 
 
 def test_a_slot_ahead_is_waited_for(limited: Bench) -> None:
     limited.limits.answers["a"] = [granted(0.2)]
-    assert limited.providers.reserve(NOTE).granted == granted(0.2)
+    assert limited.providers.reserve(TEXT).granted == granted(0.2)
     assert limited.clock.now == 1000.2
 
 
@@ -176,32 +176,32 @@ def test_who_is_denied_asks_again_when_told(limited: Bench) -> None:
         Denied(wait=0.3, reason="rate"),
         Denied(wait=0.1, reason="slowed"),
     ]
-    assert limited.providers.reserve(NOTE).name == "a"
+    assert limited.providers.reserve(TEXT).name == "a"
     assert limited.clock.now == pytest.approx(1000.4)
 
 
 def test_a_breaker_that_opens_while_somebody_waits_sends_him_to_the_next(limited: Bench) -> None:
     limited.limits.answers["a"] = [Denied(wait=0.3, reason="rate")] * 1000
     limited.be(a=ProviderState(breaker="open"))
-    assert limited.providers.reserve(NOTE).name == "b"
+    assert limited.providers.reserve(TEXT).name == "b"
 
 
 def test_a_daily_cap_that_is_reached_takes_the_provider_out_until_the_day_ends(
     limited: Bench,
 ) -> None:
     limited.limits.answers["a"] = [Denied(wait=3600, reason="daily")]
-    assert limited.providers.reserve(NOTE).name == "b"
-    assert limited.providers.reserve(NOTE).name == "b"
+    assert limited.providers.reserve(TEXT).name == "b"
+    assert limited.providers.reserve(TEXT).name == "b"
     # Urgent ones have a share of their own.
     assert limited.providers.reserve(sms(priority="urgent")).name == "a"
     limited.clock.now += 3600
-    assert limited.providers.reserve(NOTE).name == "a"
+    assert limited.providers.reserve(TEXT).name == "a"
 
 
 def test_nobody_is_left(limited: Bench) -> None:
     limited.be(a=ProviderState(mode="disabled"), b=ProviderState(breaker="open"))
     with pytest.raises(NoProvider, match="a: disabled, b: breaker open") as raised:
-        limited.providers.reserve(NOTE)
+        limited.providers.reserve(TEXT)
     assert raised.value.everywhere
     assert limited.health.consuming(urgent=False) == (
         Consuming.NOTHING,
@@ -213,34 +213,34 @@ def test_a_stop_ends_the_wait_and_the_slot_is_given_back(limited: Bench) -> None
     limited.clock.stopping = True
     limited.limits.answers["a"] = [granted(0.2)]
     with pytest.raises(NoProvider, match="stopping"):
-        limited.providers.reserve(NOTE)
+        limited.providers.reserve(TEXT)
     assert limited.limits.released == [("a", True)]
 
 
 def test_a_wait_without_end_ends(limited: Bench) -> None:
     limited.limits.answers = {"a": [Denied(wait=60, reason="rate")] * 10_000}
     with pytest.raises(NoProvider, match="twenty minutes"):
-        limited.providers.reserve(NOTE)
+        limited.providers.reserve(TEXT)
     assert limited.clock.now >= 2200
 
 
 def test_redis_away_is_an_error_of_its_own(limited: Bench) -> None:
     limited.limits.away = True
     with pytest.raises(LedgerUnavailable):
-        limited.providers.reserve(NOTE)
+        limited.providers.reserve(TEXT)
 
 
 def test_the_next_provider_is_not_waited_for(limited: Bench) -> None:
     limited.limits.answers["b"] = [Denied(wait=0.3, reason="rate")]
-    assert limited.providers.reserve_another(NOTE, {"a"}) is None
+    assert limited.providers.reserve_another(TEXT, {"a"}) is None
     assert limited.clock.now == 1000.0
     limited.limits.answers["b"] = [granted(4.0)]
-    assert limited.providers.reserve_another(NOTE, {"a"}) is None
+    assert limited.providers.reserve_another(TEXT, {"a"}) is None
     assert limited.limits.released == [("b", True)]
-    following = limited.providers.reserve_another(NOTE, {"a"})
+    following = limited.providers.reserve_another(TEXT, {"a"})
     assert following is not None
     assert following.name == "b"
-    assert limited.providers.reserve_another(NOTE, {"a", "b"}) is None
+    assert limited.providers.reserve_another(TEXT, {"a", "b"}) is None
 
 
 @pytest.mark.parametrize(
@@ -257,8 +257,8 @@ def test_the_next_provider_is_not_waited_for(limited: Bench) -> None:
 def test_only_its_own_faults_count_against_a_provider(
     outcome: Any, failed: bool, bench: Bench
 ) -> None:
-    turn = bench.providers.reserve(NOTE)
-    bench.providers.finish(turn, outcome, 0.25)
+    reservation = bench.providers.reserve(TEXT)
+    bench.providers.finish(reservation, outcome, 0.25)
     bench.health.report()
     expected = Sample(ok=int(not failed), failed=int(failed), seconds=0.25)
     assert bench.limits.reported[-1] == {"a": expected}
@@ -267,75 +267,75 @@ def test_only_its_own_faults_count_against_a_provider(
 
 
 def test_what_could_not_be_reported_is_reported_the_next_time(bench: Bench) -> None:
-    bench.providers.finish(bench.providers.reserve(NOTE), DOWN, 1.0)
+    bench.providers.finish(bench.providers.reserve(TEXT), DOWN, 1.0)
     bench.limits.away = True
     with pytest.raises(LedgerUnavailable):
         bench.health.report()
     bench.limits.away = False
-    bench.providers.finish(bench.providers.reserve(NOTE), RECEIPT, 1.0)
+    bench.providers.finish(bench.providers.reserve(TEXT), RECEIPT, 1.0)
     bench.health.report()
     assert bench.limits.reported[-1] == {"a": Sample(ok=1, failed=1, seconds=2.0)}
 
 
 def test_what_began_before_the_breaker_changed_is_told_apart(bench: Bench) -> None:
-    turn = bench.providers.reserve(NOTE)
+    reservation = bench.providers.reserve(TEXT)
     bench.be(a=ProviderState(epoch=1))
-    bench.providers.finish(turn, RECEIPT, 0.5)
+    bench.providers.finish(reservation, RECEIPT, 0.5)
     bench.health.report()
     assert bench.limits.reported[-1] == {"a": Sample(late_ok=1, seconds=0.5)}
 
 
 def test_a_provider_that_asks_for_less_gets_less(bench: Bench) -> None:
     busy = TemporaryFailure(Reason.PROVIDER_BUSY, retry_after=9.0, slow_down=True)
-    bench.providers.finish(bench.providers.reserve(NOTE), busy, 0.1)
+    bench.providers.finish(bench.providers.reserve(TEXT), busy, 0.1)
     assert bench.limits.slowed == [("a", 9.0)]
     # Without limits of its own it is asked for turns from now on.
     bench.be(a=ProviderState(factor=0.5))
     bench.limits.answers["a"] = [Denied(wait=0.5, reason="slowed")]
-    bench.providers.reserve(NOTE)
+    bench.providers.reserve(TEXT)
     assert bench.clock.now == 1000.5
 
 
 def test_nobody_waits_for_a_provider_on_hold_while_another_is_ready(bench: Bench) -> None:
     bench.be(a=ProviderState(factor=0.5, held=300))
     bench.limits.answers["a"] = [Denied(wait=300, reason="slowed")]
-    assert bench.providers.reserve(NOTE).name == "b"
+    assert bench.providers.reserve(TEXT).name == "b"
     # Only the first can tell a repeat.
-    assert bench.providers.reserve(NOTE, pinned="a").name == "a"
+    assert bench.providers.reserve(TEXT, pinned="a").name == "a"
     assert bench.clock.now > 1000
     bench.be(a=ProviderState(factor=0.5))
-    assert bench.providers.reserve(NOTE).name == "a"
+    assert bench.providers.reserve(TEXT).name == "a"
 
 
 def test_a_half_open_breaker_lets_one_message_of_this_worker_through(bench: Bench) -> None:
     bench.be(a=ProviderState(breaker="half_open"))
-    trial = bench.providers.reserve(NOTE)
+    trial = bench.providers.reserve(TEXT)
     assert (trial.name, trial.trial) == ("a", True)
     for _ in range(3):
-        assert bench.providers.reserve(NOTE).name == "b"
+        assert bench.providers.reserve(TEXT).name == "b"
     bench.limits.states = {}
     bench.providers.finish(trial, RECEIPT, 0.1)
     assert bench.limits.reported[-1]["a"].trial == "ok"
-    assert bench.providers.reserve(NOTE) == bench.providers.reserve(NOTE)
-    assert bench.providers.reserve(NOTE).name == "a"
+    assert bench.providers.reserve(TEXT) == bench.providers.reserve(TEXT)
+    assert bench.providers.reserve(TEXT).name == "a"
 
 
 def test_a_permit_whose_message_was_not_sent_goes_to_the_next(bench: Bench) -> None:
     bench.be(a=ProviderState(breaker="half_open"))
-    bench.providers.release(bench.providers.reserve(NOTE))
-    assert bench.providers.reserve(NOTE).trial
-    assert bench.providers.reserve(NOTE).name == "b"
+    bench.providers.release(bench.providers.reserve(TEXT))
+    assert bench.providers.reserve(TEXT).trial
+    assert bench.providers.reserve(TEXT).name == "b"
 
 
 def test_who_does_not_get_the_permit_goes_elsewhere_and_asks_once_a_second(bench: Bench) -> None:
     bench.limits.probes["a"] = False
     bench.be(a=ProviderState(breaker="half_open"))
     for _ in range(5):
-        assert bench.providers.reserve(NOTE).name == "b"
+        assert bench.providers.reserve(TEXT).name == "b"
     assert bench.limits.asked == 1
     bench.clock.now += 1.5
     bench.limits.probes["a"] = True
-    assert bench.providers.reserve(NOTE).name == "a"
+    assert bench.providers.reserve(TEXT).name == "a"
 
 
 def test_the_consumer_opens_for_one_message_where_nothing_but_a_trial_is_left(
@@ -348,9 +348,9 @@ def test_the_consumer_opens_for_one_message_where_nothing_but_a_trial_is_left(
     )
     # Without a message there is nothing that needs a permit.
     assert bench.limits.asked == 0
-    assert bench.providers.reserve(NOTE).trial
+    assert bench.providers.reserve(TEXT).trial
     with pytest.raises(NoProvider):
-        bench.providers.reserve(NOTE)
+        bench.providers.reserve(TEXT)
     bench.be()
     assert bench.health.consuming(urgent=False)[0] is Consuming.EVERYTHING
 
@@ -367,7 +367,7 @@ def test_the_message_of_a_trial_waits_for_a_provider(bench: Bench) -> None:
         return plain(seconds)
 
     bench.clock.pause = pause  # type: ignore[method-assign]
-    assert bench.providers.reserve(NOTE, on_trial=True).name == "a"
+    assert bench.providers.reserve(TEXT, on_trial=True).name == "a"
     assert states == []
 
 
@@ -387,7 +387,7 @@ def test_it_does_not_wait_where_another_provider_is_on_trial_that_it_is_not_for(
 def test_it_does_not_wait_for_ever(bench: Bench) -> None:
     bench.be(a=ProviderState(breaker="open"), b=ProviderState(breaker="open"))
     with pytest.raises(NoProvider, match="twenty minutes") as raised:
-        bench.providers.reserve(NOTE, on_trial=True)
+        bench.providers.reserve(TEXT, on_trial=True)
     # It waits in a delay queue then: handed back, it would come nearer to its delivery limit.
     assert not raised.value.everywhere
 
@@ -398,7 +398,7 @@ def test_a_pinned_one_whose_provider_somebody_else_tries_is_nobodys_reason_to_st
     bench.limits.probes["a"] = False
     bench.be(a=ProviderState(breaker="half_open"))
     with pytest.raises(NoProvider) as raised:
-        bench.providers.reserve(NOTE, pinned="a")
+        bench.providers.reserve(TEXT, pinned="a")
     assert not raised.value.everywhere
 
 
@@ -420,7 +420,7 @@ def test_one_thread_at_a_time_asks_for_the_next_slot(limited: Bench) -> None:
 
     limited.limits.answers["a"] = [granted(0.01)] * 20
     limited.limits.reserve = reserve  # type: ignore[method-assign]
-    threads = [threading.Thread(target=limited.providers.reserve, args=(NOTE,)) for _ in range(20)]
+    threads = [threading.Thread(target=limited.providers.reserve, args=(TEXT,)) for _ in range(20)]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -430,7 +430,7 @@ def test_one_thread_at_a_time_asks_for_the_next_slot(limited: Bench) -> None:
 
 def test_while_there_are_slots_to_spare_nobody_waits_for_another_to_ask(limited: Bench) -> None:
     asking = threading.Barrier(8, timeout=20)
-    limited.providers.reserve(NOTE)
+    limited.providers.reserve(TEXT)
 
     def reserve(*_: Any, **__: Any) -> Granted:
         asking.wait()
@@ -438,41 +438,43 @@ def test_while_there_are_slots_to_spare_nobody_waits_for_another_to_ask(limited:
 
     limited.limits.reserve = reserve  # type: ignore[method-assign]
     with ThreadPoolExecutor(8) as pool:
-        assert [turn.name for turn in pool.map(limited.providers.reserve, [NOTE] * 8)] == ["a"] * 8
+        assert [
+            reservation.name for reservation in pool.map(limited.providers.reserve, [TEXT] * 8)
+        ] == ["a"] * 8
 
 
 def test_what_was_denied_once_is_asked_for_by_one_at_a_time_again(limited: Bench) -> None:
-    limited.providers.reserve(NOTE)
+    limited.providers.reserve(TEXT)
     limited.limits.answers["a"] = [Denied(wait=0.3, reason="concurrency")]
-    limited.providers.reserve_another(NOTE, ())
+    limited.providers.reserve_another(TEXT, ())
 
     def reserve(*_: Any, **__: Any) -> Granted:
         # While Redis is being asked, a second caller does not get to ask.
-        assert limited.providers.reserve_another(NOTE, {"b"}) is None
+        assert limited.providers.reserve_another(TEXT, {"b"}) is None
         return granted()
 
     limited.limits.reserve = reserve  # type: ignore[method-assign]
-    assert limited.providers.reserve(NOTE).name == "a"
+    assert limited.providers.reserve(TEXT).name == "a"
 
 
 def test_a_reload_can_give_a_provider_its_first_limit_and_take_it_away(
     bench: Bench, limited: Bench
 ) -> None:
     bench.providers.adopt(limited.settings)
-    assert bench.providers.reserve(NOTE).granted is not None
+    assert bench.providers.reserve(TEXT).granted is not None
     bench.providers.adopt(bench.settings)
-    assert bench.providers.reserve(NOTE).granted is None
+    assert bench.providers.reserve(TEXT).granted is None
 
 
-def test_the_end_of_a_turn_is_told_with_the_next_step(limited: Bench) -> None:
+def test_the_end_of_a_reservation_is_told_with_the_next_step(limited: Bench) -> None:
     """A refusal of that alone is nobody's concern: it ends by itself."""
-    (over,) = limited.providers.finish(limited.providers.reserve(NOTE), RECEIPT, 0.1)
+    (over,) = limited.providers.finish(limited.providers.reserve(TEXT), RECEIPT, 0.1)
     assert over.args == ("release", "a", False, True)
     assert limited.limits.released == []
 
 
-def test_a_turn_without_limits_has_no_end_to_tell(bench: Bench) -> None:
-    assert bench.providers.finish(bench.providers.reserve(NOTE), RECEIPT, 0.1) == ()
+def test_a_reservation_without_limits_has_no_end_to_tell(bench: Bench) -> None:
+    assert bench.providers.finish(bench.providers.reserve(TEXT), RECEIPT, 0.1) == ()
 
 
 def test_what_must_not_be_sent_takes_nothing_and_keeps_no_trial(limited: Bench) -> None:
@@ -480,20 +482,20 @@ def test_what_must_not_be_sent_takes_nothing_and_keeps_no_trial(limited: Bench) 
     limited.be(a=ProviderState(breaker="half_open"), b=ProviderState(mode="disabled"))
     limited.limits.answers["a"] = [Denied(wait=0.001, reason="suppressed")]
     with pytest.raises(Suppressed):
-        limited.providers.reserve(NOTE)
-    turn = limited.providers.reserve(NOTE)
-    assert (turn.name, turn.trial) == ("a", True)
+        limited.providers.reserve(TEXT)
+    reservation = limited.providers.reserve(TEXT)
+    assert (reservation.name, reservation.trial) == ("a", True)
 
 
 def test_what_must_not_be_sent_has_no_next_provider(limited: Bench) -> None:
     limited.limits.answers["b"] = [Denied(wait=0.001, reason="suppressed")]
-    assert limited.providers.reserve_another(NOTE, ["a"]) is None
+    assert limited.providers.reserve_another(TEXT, ["a"]) is None
 
 
 def test_throttles_are_asked_where_there_are_any(bench: Bench) -> None:
-    assert bench.providers.throttled(NOTE) == 0.0
+    assert bench.providers.throttled(TEXT) == 0.0
     window = {"messages": 1, "per": "1h"}
-    assert Bench(LIMITED, LIMITED, per_recipient=[window]).providers.throttled(NOTE) == 7.0
+    assert Bench(LIMITED, LIMITED, per_recipient=[window]).providers.throttled(TEXT) == 7.0
 
 
 @pytest.mark.parametrize(

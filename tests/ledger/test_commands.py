@@ -9,7 +9,7 @@ import pytest
 import redis
 
 from notify.errors import LedgerUnavailable
-from notify.ledger import Claimed, ClaimTerms, Command, Ledger, SharedRedis
+from notify.ledger import Busy, Claimed, ClaimTerms, Command, Ledger, SharedRedis
 from notify.ledger.connection import Script
 from notify.testing.local import Servers
 from tests.ledger.driver import DEAD, ID, RETENTION, LedgerDriver, attempt_record
@@ -190,3 +190,19 @@ def test_many_replays_are_one_round_trip(relayed: LedgerDriver, relay: Relay) ->
     # No more than goes in one piece: Redis answers the first one at once.
     assert relayed.ledger.summaries([ID] * 50)[0][ID].generation == 2
     assert relay.trips - before == 2
+
+
+def test_a_claim_that_was_written_and_raised_is_given_back_later(driver: LedgerDriver) -> None:
+    with pytest.raises(LedgerUnavailable):
+        claim(driver, refused(driver.prefix, driver.raw))
+    assert isinstance(driver.claim(owner="next"), Busy)
+    driver.ledger.release_unanswered()
+    assert driver.claimed(owner="next").attempt == 1
+
+
+def test_it_is_not_given_back_once_its_owner_has_repeated_it(driver: LedgerDriver) -> None:
+    with pytest.raises(LedgerUnavailable):
+        claim(driver, refused(driver.prefix, driver.raw))
+    assert isinstance(claim(driver), Claimed)
+    driver.ledger.release_unanswered()
+    assert isinstance(driver.claim(owner="next"), Busy)

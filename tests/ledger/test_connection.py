@@ -127,6 +127,7 @@ def frozen(own: PrivateServers) -> Iterator[None]:
         os.kill(own.redis_pid, signal.SIGCONT)
 
 
+@pytest.mark.promise
 def test_a_frozen_server_holds_nobody_and_nothing_is_repeated(
     restartable: PrivateServers, servers: Servers, key: str, pool: ThreadPoolExecutor
 ) -> None:

@@ -199,3 +199,23 @@ def test_progress_is_kept_for_a_while(driver: LedgerDriver) -> None:
     }
     assert driver.raw.ttl(f"{driver.prefix}:q:notify.sms.normal") > 86400
     assert DEAD.to_json() == '{"do": "dead", "reason": "refused", "detail": "HTTP 400"}'
+
+
+def test_the_letters_in_redis_stay_as_older_workers_know_them(driver: LedgerDriver) -> None:
+    driver.arrange("expired", 2, 3)
+    driver.claim(2, 3, resend=True)
+    stored = driver.dump()
+    assert stored.keys() == {*"sgadpkqctun", "h1", "hn", "wd"}
+    assert [stored[letter] for letter in "sgapku"] == [
+        "waiting",
+        "2",
+        "3",
+        "first",
+        "sms.normal",
+        "1",
+    ]
+    driver.ledger.release(ID, driver.claimed(2, 4))
+    assert [driver.dump()[letter] for letter in "olx"] == ["me", "0", "1"]
+    assert driver.replay(3, body="Edited") == "ok"
+    assert driver.dump()["e"] == f"{driver.notification.digest},"
+    assert driver.raw.hgetall(f"{driver.prefix}:marker").keys() == {"n", "born"}

@@ -118,6 +118,7 @@ def test_a_claim_is_on_the_replica_when_it_is_granted(
 
 
 @pytest.mark.parametrize("replicas", [1, None])
+@pytest.mark.promise
 def test_a_claim_that_no_replica_has_is_given_back(
     replicas: int | None, primary: Server, start: Start
 ) -> None:

@@ -174,11 +174,11 @@ def test_what_is_bulk_gives_way_to_whoever_was_denied(driver: LimitsDriver) -> N
 
 def test_a_place_is_kept_for_whoever_was_denied(driver: LimitsDriver) -> None:
     driver.settings = limited(concurrency=5)
-    places = [driver.ask(bulk=True) for _ in range(4)]
+    tokens = [driver.ask(bulk=True) for _ in range(4)]
     assert driver.denied().reason == "concurrency"
-    for place in places[:2]:
-        assert isinstance(place, Granted)
-        driver.release(place)
+    for token in tokens[:2]:
+        assert isinstance(token, Granted)
+        driver.release(token)
     assert isinstance(driver.ask(bulk=True), Granted)
     assert driver.ask(bulk=True) == Denied(reason="concurrency", wait=0.175)
     driver.granted()

@@ -144,7 +144,7 @@ def test_a_limit_that_nobody_has_told_us_is_found_and_kept_to(
     driver.settings = limited(rate=configured) if configured else limited()
     started = driver.clock.now
     taken: deque[float] = deque(maxlen=20)
-    refused, total, told, ok = [], 0, started, 0
+    refused, total, reported_at, ok = [], 0, started, 0
     answers: deque[tuple[float, bool]] = deque()
     while driver.clock.now < started + 180:
         now = driver.clock.now
@@ -154,9 +154,9 @@ def test_a_limit_that_nobody_has_told_us_is_found_and_kept_to(
             if not good:
                 refused.append(now - started)
                 driver.slow_down()
-        if now >= told + 1:
+        if now >= reported_at + 1:
             driver.took(Sample(ok=ok))
-            told, ok = now, 0
+            reported_at, ok = now, 0
         free = len(answers) < 16
         answer = driver.ask() if free else Denied(wait=1 / 64, reason="concurrency")
         if isinstance(answer, Granted):

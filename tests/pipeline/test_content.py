@@ -114,8 +114,10 @@ def test_a_file_is_attached_and_one_that_has_changed_is_not_sent(
     (folder / "draft.txt").write_text("first")
     deployment = deploy(providers={"email": email_with(folder)})
     mail = ("send", "email", "ada@example.com", "--subject", "Hello", "--body", "See the paper")
-    place = "papers/Rechnung Nr. 7 – März.pdf"
-    sent = deployment.cli(*mail, "--attach", place, "--unsubscribe", "https://example.com/u?7")
+    relative_path = "papers/Rechnung Nr. 7 – März.pdf"
+    sent = deployment.cli(
+        *mail, "--attach", relative_path, "--unsubscribe", "https://example.com/u?7"
+    )
     changed = deployment.cli(*mail, "--attach", "papers/draft.txt")
     assert (sent.returncode, changed.returncode) == (0, 0), sent.stderr + changed.stderr
     (folder / "draft.txt").write_text("other")
@@ -175,7 +177,7 @@ allow = "${NOTIFY_WEBHOOK_ALLOW}"
 """
 
 
-def said(code: int, text: str) -> Answer:
+def robot_answer(code: int, text: str) -> Answer:
     return Answer(status=200, body=json.dumps({"errcode": code, "errmsg": text}))
 
 
@@ -184,9 +186,9 @@ def test_an_error_in_a_200_is_a_failure_and_a_robot_has_its_own_provider(
 ) -> None:
     deployment = deploy(providers={"webhook": ROBOT})
     answers: dict[str, list[Any]] = {
-        "works": [said(0, "ok")],
-        "keyword": [said(310000, "keywords not in content")],
-        "busy": [said(-1, "system busy"), said(0, "ok")],
+        "works": [robot_answer(0, "ok")],
+        "keyword": [robot_answer(310000, "keywords not in content")],
+        "busy": [robot_answer(-1, "system busy"), robot_answer(0, "ok")],
     }
     for name, script in answers.items():
         deployment.sandbox.script(f"/hook/robot/{name}", *script, then=script[-1])

@@ -165,13 +165,13 @@ def test_a_retry_whose_queue_is_gone_is_archived(deployment: Deployment) -> None
     for notification in gone:
         message = encode(Envelope(notification=notification, attempt=2), now=datetime.now(UTC))
         publisher.publish(delay_queue("normal", 1), message)
-    still = sms()
+    later = sms()
     publisher.publish(
         delay_queue("normal", 1),
-        encode(Envelope(notification=still, attempt=2), now=datetime.now(UTC)),
+        encode(Envelope(notification=later, attempt=2), now=datetime.now(UTC)),
     )
     publisher.close()
-    deployment.sandbox.wait_for(1, 20, still.recipient)
+    deployment.sandbox.wait_for(1, 20, later.recipient)
     eventually(lambda: deployment.store.count(Filter()) == 40, "40 dead letters")
     rows = deployment.store.find(Filter())
     assert {row.letter.reason for row in rows} == {Reason.UNROUTABLE}

@@ -112,6 +112,7 @@ def test_both_fail_and_both_are_in_the_history_and_the_retry_begins_with_the_fir
 
 
 @pytest.mark.parametrize("unknown", ["archive", "resend"])
+@pytest.mark.promise
 def test_what_one_provider_may_have_had_is_offered_to_no_other(
     unknown: str, two: Callable[..., Deployment], sandbox: Sandbox, second: Sandbox
 ) -> None:

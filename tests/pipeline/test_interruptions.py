@@ -70,6 +70,7 @@ def test_a_gateway_slower_than_the_consumer_timeout_stops_nothing(
     assert worker.popen.poll() is None
 
 
+@pytest.mark.promise
 def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
     deployment: Deployment, restartable: PrivateServers
 ) -> None:
@@ -105,6 +106,7 @@ def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
     assert worker.popen.poll() is None
 
 
+@pytest.mark.promise
 def test_a_queue_that_is_made_anew_is_consumed(deployment: Deployment) -> None:
     """Deleted and declared within milliseconds, when some of its messages were delivered."""
     worker = deployment.worker()

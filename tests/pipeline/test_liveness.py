@@ -137,6 +137,6 @@ def test_systemd_is_told_ready_status_and_that_it_is_alive(
         supervisor.settimeout(20)
         deployment.environ["NOTIFY_SOCKET"] = str(address)
         deployment.worker()
-        said: set[bytes] = set()
-        while not {b"READY=1", b"WATCHDOG=1", b"STATUS=consuming"} <= said:
-            said |= set(supervisor.recv(4096).splitlines())
+        messages: set[bytes] = set()
+        while not {b"READY=1", b"WATCHDOG=1", b"STATUS=consuming"} <= messages:
+            messages |= set(supervisor.recv(4096).splitlines())

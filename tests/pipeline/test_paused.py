@@ -1,4 +1,4 @@
-"""A worker whose gate is closed: stopped, cut off, and opened again."""
+"""A worker whose queue is paused: stopped, cut off, and resumed."""
 
 import time
 from urllib.parse import urlsplit
@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 QUEUE = work_queue("sms", "normal")
 
 
-def closed(deployment: Deployment) -> Process:
+def paused(deployment: Deployment) -> Process:
     """A worker that has nobody to send with, and a backlog."""
     worker = deployment.worker()
     deployment.cli("providers", "disable", "sms", "texts")
@@ -28,17 +28,17 @@ def closed(deployment: Deployment) -> Process:
 
 
 def test_it_stops_within_seconds(deployment: Deployment) -> None:
-    worker = closed(deployment)
+    worker = paused(deployment)
     stopped = time.monotonic()
     assert worker.stop() == 0
     assert time.monotonic() - stopped < 8
     assert deployment.ready() == 20
 
 
-def test_after_a_lost_connection_it_stays_closed_and_then_takes_as_many_as_before(
+def test_after_a_lost_connection_it_stays_paused_and_then_takes_as_many_as_before(
     deployment: Deployment,
 ) -> None:
-    worker = closed(deployment)
+    worker = paused(deployment)
     cut(deployment)
     deployment.until_logged(worker, "Connection to broker lost")
     eventually(lambda: connections(deployment), "a new connection")

@@ -31,11 +31,11 @@ def test_it_consumes_its_queues_each_with_a_window_of_its_own(
     deployment.worker()
     api = f"{servers.management_url}/api"
 
-    def told(what: str) -> Any:
-        return requests.get(f"{api}/{what}/{quote(vhost.name)}", timeout=10).json()
+    def listing(resource: str) -> Any:
+        return requests.get(f"{api}/{resource}/{quote(vhost.name)}", timeout=10).json()
 
     def consumers() -> dict[str, Any]:
-        return {c["queue"]["name"]: c for c in told("consumers")}
+        return {c["queue"]["name"]: c for c in listing("consumers")}
 
     def work() -> dict[str, Any]:
         found = consumers().items()
@@ -51,7 +51,7 @@ def test_it_consumes_its_queues_each_with_a_window_of_its_own(
     deployment.send(*[sms(recipient=f"+4917000{n:05}") for n in range(8)])
     deployment.sandbox.wait_for(4, 20)
     assert deployment.ready() == 4
-    names = [item["name"] for kind in ("queues", "exchanges") for item in told(kind)]
+    names = [item["name"] for kind in ("queues", "exchanges") for item in listing(kind)]
     assert QUEUE in names
     assert not [name for name in names if name.startswith("celery_delayed")]
 

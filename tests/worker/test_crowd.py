@@ -134,6 +134,7 @@ def test_events_tell_of_what_is_refused_and_a_foreign_header_spoils_none(
     }
 
 
+@pytest.mark.promise
 def test_it_acknowledges_while_it_stops_after_it_was_cut_off(
     deployment: Deployment, restartable: PrivateServers, vhost: Vhost
 ) -> None:

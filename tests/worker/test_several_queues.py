@@ -120,11 +120,11 @@ def test_it_is_seen_as_one_process_with_several_queues(
         process = worker(deployment, "urgent")
         urgent = [mail(1).evolve(priority="urgent"), hook(deployment, "x", priority="urgent")]
         deployment.send(*urgent, sms(priority="urgent"))
-        said = ""
-        while "email paused" not in said:
-            said = supervisor.recv(4096).decode()
-    assert "STATUS=consuming; " in said
-    assert "WATCHDOG=1" in said
+        message = ""
+        while "email paused" not in message:
+            message = supervisor.recv(4096).decode()
+    assert "STATUS=consuming; " in message
+    assert "WATCHDOG=1" in message
     deployment.until_sent(urgent[1].id)
     text = requests.get(f"http://127.0.0.1:{port}/metrics", timeout=10).text
     for channel, paused in (("sms", "0.0"), ("email", "1.0"), ("webhook", "0.0")):

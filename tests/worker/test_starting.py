@@ -48,12 +48,12 @@ def test_without_its_topology_it_lists_what_is_missing(deployment: Deployment) -
     channel.queue_unbind(DEAD, DEAD, "#")
     channel.exchange_delete("notify.return")
     drop(connection)
-    said = refused(deployment, 3)
-    assert "exchange notify.return: is missing" in said
-    assert "binding notify.dead -> notify.dead (#): is missing" in said
-    assert re.search(r"notify\.return -> notify\.sms\.normal .*: is missing", said)
-    assert "run: notify queues declare" in said
-    assert "email" not in said
+    output = refused(deployment, 3)
+    assert "exchange notify.return: is missing" in output
+    assert "binding notify.dead -> notify.dead (#): is missing" in output
+    assert re.search(r"notify\.return -> notify\.sms\.normal .*: is missing", output)
+    assert "run: notify queues declare" in output
+    assert "email" not in output
 
 
 def test_without_its_virtual_host(deployment: Deployment) -> None:
@@ -87,8 +87,8 @@ def test_with_a_mistake_in_the_file_of_its_channel(deployment: Deployment) -> No
     """Which holds up no other channel."""
     path = deployment.directory / "config" / "channels" / "email.toml"
     path.write_text(f"colour = 1\n{path.read_text()}")
-    said = refused(deployment, 3, "email", "normal")
-    assert f"notify: {path}: colour: unknown key" in said
+    output = refused(deployment, 3, "email", "normal")
+    assert f"notify: {path}: colour: unknown key" in output
     process = deployment.start("worker", "normal")
     deployment.until_logged(process, '"event":"ready"')
     assert f"notify: warning: {path}: colour: unknown key" in process.text()
@@ -118,22 +118,22 @@ def trust(deployment: Deployment, certificates: str) -> None:
 
 def test_with_a_rabbitmq_that_is_another(deployment: Deployment, tmp_path: Path) -> None:
     with Fronts(tmp_path, deployment.vhost_url) as front:
-        place = front("DNS:other.test")
+        proxy = front("DNS:other.test")
         trust(deployment, front.trusted)
-        deployment.environ["NOTIFY_BROKER_URLS"] = place.url("127.0.0.1")
-        said = refused(deployment, 4)
-        assert f"the certificate of 127.0.0.1:{place.port} is for another name" in said
-        assert place.heard == []
+        deployment.environ["NOTIFY_BROKER_URLS"] = proxy.url("127.0.0.1")
+        output = refused(deployment, 4)
+        assert f"the certificate of 127.0.0.1:{proxy.port} is for another name" in output
+        assert proxy.heard == []
 
 
 def test_with_a_rabbitmq_that_is_the_right_one(deployment: Deployment, tmp_path: Path) -> None:
     """It is told whom to trust by the configuration, and everything of a worker goes there."""
     with Fronts(tmp_path, deployment.vhost_url) as front:
-        place = front("DNS:localhost")
+        proxy = front("DNS:localhost")
         trust(deployment, front.trusted)
-        deployment.environ["NOTIFY_BROKER_URLS"] = place.url("localhost")
+        deployment.environ["NOTIFY_BROKER_URLS"] = proxy.url("localhost")
         worker = deployment.worker()
-        assert place.heard
+        assert proxy.heard
         assert worker.stop() == 0
         assert "certificate" not in worker.text()
 

@@ -13,6 +13,7 @@ from tests.worker.strangers import BODY, CASES, RECIPIENT, publish
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
 
 
+@pytest.mark.promise
 def test_every_message_ends_somewhere_and_the_worker_lives(deployment: Deployment) -> None:
     worker = deployment.worker()
     deployment.archiver()
@@ -49,6 +50,7 @@ def test_every_message_ends_somewhere_and_the_worker_lives(deployment: Deploymen
 
 
 @pytest.mark.parametrize("broken", [{"message_id": b"\xff\xfe"}, {"timestamp": 2**63}])
+@pytest.mark.promise
 def test_properties_that_the_client_library_cannot_read(
     broken: dict[str, object], deployment: Deployment
 ) -> None:

@@ -92,11 +92,12 @@ def publish(deployment: Deployment, message: Any) -> None:
     publisher.close()
 
 
+@pytest.mark.promise
 def test_nothing_that_can_be_said_to_a_worker_stops_it(deployment: Deployment) -> None:
     worker = deployment.worker()
     message = encode(Envelope(notification=sms(BODY, RECIPIENT)), now=datetime.now(UTC))
     task_id, queue = message.headers["id"], work_queue("sms", "normal")
-    said: dict[str, dict[str, Any]] = {
+    broadcasts: dict[str, dict[str, Any]] = {
         "add_consumer": {"queue": "notify.sms.urgent"},
         "revoke": {"task_id": task_id, "terminate": True, "signal": "KILL"},
         "revoke_by_stamped_headers": {"headers": {"id": task_id}},
@@ -110,7 +111,7 @@ def test_nothing_that_can_be_said_to_a_worker_stops_it(deployment: Deployment) -
     }
     app = make_app(deployment.settings)
     with app.connection_for_write() as connection:
-        for command, arguments in said.items():
+        for command, arguments in broadcasts.items():
             app.control.broadcast(command, arguments, connection=connection)
     commands = [["control", "cancel_consumer", queue], ["control", "shutdown"]]
     for _, output in celery(deployment, *commands):

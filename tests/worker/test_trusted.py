@@ -34,9 +34,9 @@ def connect(url: str, trusted: str | None) -> None:
 @pytest.mark.parametrize(("host", "names"), [("127.0.0.1", "IP:127.0.0.1"), ("localhost",) * 2])
 def test_a_certificate_for_the_host_of_the_url(host: str, names: str, front: Fronts) -> None:
     """An address among the addresses; a name among the names, though kombu looks it up first."""
-    place = front(names if ":" in names else f"DNS:{names}")
-    connect(place.url(host), front.trusted)
-    assert place.heard
+    proxy = front(names if ":" in names else f"DNS:{names}")
+    connect(proxy.url(host), front.trusted)
+    assert proxy.heard
 
 
 @pytest.mark.parametrize(
@@ -49,39 +49,40 @@ def test_a_certificate_for_the_host_of_the_url(host: str, names: str, front: Fro
         ("127.0.0.1", "IP:127.0.0.1", -1, "has expired"),
     ],
 )
+@pytest.mark.promise
 def test_a_certificate_that_does_not_fit(
     host: str, names: str, days: int, words: str, front: Fronts
 ) -> None:
-    place = front(names, days)
-    said = refusal(place.url(host), front.trusted)
-    assert f"the certificate of {host}:{place.port} {words}" in said
-    assert place.heard == []
+    proxy = front(names, days)
+    message = refusal(proxy.url(host), front.trusted)
+    assert f"the certificate of {host}:{proxy.port} {words}" in message
+    assert proxy.heard == []
 
 
 @pytest.mark.parametrize("own", [False, True])
 def test_a_certificate_of_a_stranger(own: bool, front: Fronts) -> None:
-    place = front("IP:127.0.0.1")
-    said = refusal(place.url("127.0.0.1"), front.stranger() if own else None)
-    assert f"nobody whom we trust has signed the certificate of 127.0.0.1:{place.port}" in said
-    assert place.heard == []
+    proxy = front("IP:127.0.0.1")
+    message = refusal(proxy.url("127.0.0.1"), front.stranger() if own else None)
+    assert f"nobody whom we trust has signed the certificate of 127.0.0.1:{proxy.port}" in message
+    assert proxy.heard == []
 
 
 @pytest.mark.parametrize("scheme", ["amqps", "amqp"])
 def test_a_url_cannot_ask_for_less(scheme: str, front: Fronts) -> None:
-    place = front("DNS:other.test")
+    proxy = front("DNS:other.test")
     query = "ssl_cert_reqs=none&ssl_check_hostname=false"
-    said = refusal(place.url("127.0.0.1", scheme, query), front.trusted)
-    assert "is for another name" in said
-    assert place.heard == []
+    message = refusal(proxy.url("127.0.0.1", scheme, query), front.trusted)
+    assert "is for another name" in message
+    assert proxy.heard == []
 
 
 def refusal(url: str, trusted: str | None) -> str:
     """What is said, without the login."""
     with pytest.raises(UntrustedServer) as caught:
         connect(url, trusted)
-    said = str(caught.value)
-    assert "@" not in said
-    return said
+    message = str(caught.value)
+    assert "@" not in message
+    return message
 
 
 @pytest.mark.parametrize("first", ["localhost", "127.0.0.1"])
@@ -107,22 +108,22 @@ def test_a_failover_passes_over_a_host_that_is_another(front: Fronts) -> None:
     first = front("DNS:localhost")
     first_gone = first.url("localhost")
     wrong, right = front("DNS:localhost"), front("IP:127.0.0.1")
-    told: list[str] = []
+    errors: list[str] = []
     urls = [first_gone, wrong.url("127.0.0.1"), right.url("127.0.0.1")]
     options = {"trusted": front.trusted}
     with VerifiedConnection(";".join(urls), transport_options=options) as link:
         link.ensure_connection(max_retries=1)
         link.collect()
         link.maybe_switch_next()
-        link.ensure_connection(telling(told), max_retries=3)
+        link.ensure_connection(collect_into(errors), max_retries=3)
         assert link.port == right.port
-    assert told == [f"the certificate of 127.0.0.1:{wrong.port} is for another name"]
+    assert errors == [f"the certificate of 127.0.0.1:{wrong.port} is for another name"]
     assert wrong.heard == []
 
 
 def test_plain_and_encrypted_ones_in_a_list(rabbit: Rabbit, front: Fronts) -> None:
-    place = front("IP:127.0.0.1")
-    urls, options = [place.url("127.0.0.1"), rabbit.url], {"trusted": front.trusted}
+    proxy = front("IP:127.0.0.1")
+    urls, options = [proxy.url("127.0.0.1"), rabbit.url], {"trusted": front.trusted}
     with VerifiedConnection(";".join(urls), transport_options=options) as link:
         for expected in ("TlsTransport", "TCPTransport", "TlsTransport"):
             link.ensure_connection(max_retries=1)
@@ -137,13 +138,13 @@ def test_celery_connects_so_wherever_it_does(front: Fronts) -> None:
     broker = BrokerSettings(urls=urls).model_copy(update={"ca_file": front.trusted})
     app = make_app(Settings(broker=broker))
     for opened in (app.connection_for_read(), app.connection_for_write()):
-        told: list[str] = []
+        errors: list[str] = []
         with opened as link:
-            link.ensure_connection(telling(told), max_retries=3)
+            link.ensure_connection(collect_into(errors), max_retries=3)
             assert link.port == right.port
-        assert told == [f"the certificate of 127.0.0.1:{wrong.port} is for another name"]
+        assert errors == [f"the certificate of 127.0.0.1:{wrong.port} is for another name"]
     assert wrong.heard == []
 
 
-def telling(told: list[str]) -> Callable[[Exception, float], None]:
-    return lambda error, _: told.append(str(error))
+def collect_into(errors: list[str]) -> Callable[[Exception, float], None]:
+    return lambda error, _: errors.append(str(error))

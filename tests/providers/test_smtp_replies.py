@@ -266,7 +266,7 @@ def test_nonsense(code: int) -> None:
 
 
 @pytest.mark.parametrize("stage", [*SmtpStage])
-@pytest.mark.parametrize("passed", [True, False])
+@pytest.mark.parametrize("timed_out", [True, False])
 def test_a_lost_connection_is_unknown_only_after_the_dot(stage: SmtpStage, timed_out: bool) -> None:
     failure = connection_failure(stage, timed_out=timed_out, error="ECONNRESET")
     if stage is SmtpStage.DOT:

@@ -479,7 +479,7 @@ def connection_failure(
     if stage is SmtpStage.DOT:
         reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
         return UnknownOutcome(reason, "no reply to the final dot")
-    detail = f"{'deadline timed_out' if timed_out else error} at {stage}"
+    detail = f"{'deadline passed' if timed_out else error} at {stage}"
     handshake = stage is SmtpStage.TLS and not timed_out
     return TemporaryFailure(tls if handshake else Reason.CONNECTION_FAILED, detail)
 

@@ -170,7 +170,9 @@ class HttpClient:
         try:
             url = _encode_url(request.url)
             # libcurl writes these itself: the length, and the login if the URL contains one.
-            own = {"content-length", "authorization" if "@" in urlsplit(url).netloc else ""}
+            own = {"content-length"}
+            if "@" in urlsplit(url).netloc:
+                own.add("authorization")
             lines = [
                 f"{name}: {value}" if value else f"{name};"
                 for name, value in request.all_headers.items()

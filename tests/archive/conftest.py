@@ -19,7 +19,7 @@ def rabbit(servers: Servers, vhost: Any) -> Rabbit:
     return declared
 
 
-# For what PostgreSQL does in other ways.
+# For what differs between the databases, and for what does not depend on the database at all.
 on_sqlite = pytest.mark.parametrize("archive_url", ["sqlite"], indirect=True)
 on_postgresql = pytest.mark.parametrize("archive_url", ["postgresql"], indirect=True)
 

@@ -15,6 +15,7 @@ import pytest
 from notify.archive import Filter, Store
 from notify.core.deadletter import encode
 from notify.core.message import Message
+from tests.archive.conftest import on_sqlite
 from tests.archive.letters import NOW, dead, sms, work_message
 from tests.archive.rabbit import Rabbit
 from tests.archive.running import FaultyStore, archiving
@@ -160,12 +161,14 @@ def test_deep_headers_do_not_stop_the_archive(
     assert rabbit.ready() == 0
 
 
+@on_sqlite
 def test_the_next_url_is_tried(rabbit: Rabbit, store: Store) -> None:
     rabbit.kill(letters(1))
     with archiving("amqp://127.0.0.1:1/", rabbit.url, store=store):
         until_archived(store, 1)
 
 
+@on_sqlite
 def test_a_missing_queue_is_said_and_waited_for(
     rabbit: Rabbit, store: Store, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -180,6 +183,7 @@ def test_a_missing_queue_is_said_and_waited_for(
 
 @pytest.mark.parametrize("at_once", [True, False])
 @pytest.mark.promise
+@on_sqlite
 def test_a_queue_deleted_and_declared_again_is_consumed_again(
     rabbit: Rabbit, store: Store, at_once: bool
 ) -> None:
@@ -196,6 +200,7 @@ def test_a_queue_deleted_and_declared_again_is_consumed_again(
     assert rabbit.ready() == 0
 
 
+@on_sqlite
 def test_a_renewed_consumer_loses_nothing(rabbit: Rabbit, store: Store) -> None:
     with archiving(rabbit.url, store=store, renew_after=0.001, batch_wait=0.001) as running:
         for n in range(50):
@@ -240,6 +245,7 @@ def test_a_store_that_hangs_cannot_hold_the_stop(rabbit: Rabbit, store: Store) -
     until_archived(store, 10)  # by the thread that hung, while the store is still open
 
 
+@on_sqlite
 def test_an_unexpected_error_is_not_swallowed(rabbit: Rabbit, store: Store) -> None:
     def bug() -> None:
         raise ZeroDivisionError

@@ -10,6 +10,7 @@ import pytest
 
 from notify.archive import Filter, Store
 from notify.testing.local import PrivateServers
+from tests.archive.conftest import on_sqlite
 from tests.archive.rabbit import Rabbit
 from tests.archive.running import FaultyStore, Outage, archiving
 from tests.archive.test_archiver import ALL, letters, until_archived, until_empty
@@ -36,6 +37,7 @@ def test_killed_between_commit_and_acknowledgement(
     assert {row.count for row in rows} == {1}
 
 
+@on_sqlite
 def test_a_store_slower_than_the_heartbeat(rabbit: Rabbit, store: Store) -> None:
     slow = FaultyStore(store, lambda: threading.Event().wait(4.5))
     rabbit.kill(letters(10))
@@ -83,6 +85,7 @@ def test_a_store_that_is_away_at_the_start(rabbit: Rabbit, tmp_path: Path) -> No
     late.close()
 
 
+@on_sqlite
 def test_a_broker_that_is_killed_and_restarts(
     rabbit: Rabbit, store: Store, restartable: PrivateServers
 ) -> None:

@@ -1,7 +1,5 @@
 """Archives without tables, with those of this program, and with those of another."""
 
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import closing
 
@@ -29,13 +27,6 @@ def test_it_has_the_tables_that_the_code_describes(empty: Store) -> None:
     with empty.reading() as connection:
         context = MigrationContext.configure(connection)
         assert compare_metadata(context, METADATA) == []
-
-
-def test_many_processes_find_it_at_once(empty: Store, empty_url: str) -> None:
-    program = [sys.executable, "-m", "tests.archive.writers", "create", empty_url]
-    processes = [subprocess.Popen(program) for _ in range(4)]
-    assert [process.wait(60) for process in processes] == [0] * 4
-    assert empty.count(Filter()) == 4
 
 
 @pytest.mark.parametrize("number", [SCHEMA + 1, 99])

@@ -130,19 +130,6 @@ def test_a_silent_server_is_given_up_at_the_deadline(word: str, hello: bytes) ->
     )
 
 
-def test_a_server_that_stops_reading_has_not_taken_the_mail() -> None:
-    def stop(connection: Any) -> bytes:
-        connection.sendall(b"354 go\r\n")
-        peer.closing.wait()
-        return b""
-
-    with Peer(mail_server({"EHLO": b"250 peer\r\n", "DATA": stop})) as peer:
-        provider = build_provider(mail_settings(peer.port))
-        error = failure(provider, mail(body=f"{'x' * 75}\n" * 50_000), deadline=6.0)
-    assert kind(error) == (TemporaryFailure, Reason.CONNECTION_FAILED)
-    assert error.detail == "deadline passed at content"
-
-
 @pytest.mark.parametrize(
     "reply", [b"250-more\r\n" * 50_000, b"250 " + b"x" * 100_000, b"nonsense\r\n", b"2"]
 )

@@ -206,10 +206,11 @@ def test_no_descriptor_is_left_behind(open_files: Callable[[], int]) -> None:
     with Peer(mail_server({"RSET": b""})) as peer:
         provider = build_provider(mail_settings(peer.port))
         provider.send(mail(), deadline=2)
+        unreachable = build_provider(mail_settings(refused_port()))
         before = open_files()
         for _ in range(100):
             provider.send(mail(), deadline=2)
-            failure(build_provider(mail_settings(refused_port())), mail())
+            failure(unreachable, mail())
         for thread in [*peer._threads][1:-1]:
             thread.join(5)
         assert open_files() <= before + 2

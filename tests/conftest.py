@@ -1,5 +1,6 @@
 """Real servers for all tests, started once; a deployment of its own for each test."""
 
+import gc
 import logging
 import os
 import signal
@@ -32,6 +33,16 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # How long an example takes says how busy the machine is.
 settings.register_profile("notify", deadline=None)
 settings.load_profile("notify")
+
+
+def pytest_collection() -> None:
+    gc.disable()
+
+
+def pytest_collection_finish() -> None:
+    """Thousands of collected tests stay to the end: the garbage collector need not search them."""
+    gc.freeze()
+    gc.enable()
 
 
 @dataclass(frozen=True, kw_only=True)

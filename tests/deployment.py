@@ -32,6 +32,7 @@ from notify.ledger import Ledger, Record, SharedRedis
 from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
 from tests.amqpclient import connect, drop
+from tests.forking import Fork, run_python
 from tests.waiting import eventually
 
 ROOT = Path(__file__).parents[1]
@@ -86,17 +87,20 @@ PROVIDERS = {
 
 
 class Process:
-    """A ``notify`` process whose log is kept."""
+    """A ``notify`` process whose log is kept: a fork (``tests.forking``), or a new interpreter."""
 
-    def __init__(self, arguments: Iterable[str], environ: Mapping[str, str], log: Path) -> None:
+    def __init__(
+        self, arguments: Iterable[str], environ: Mapping[str, str], log: Path, *, fork: bool = True
+    ) -> None:
         self.log = log
+        self.popen: Fork | subprocess.Popen[bytes]
+        program = ["-m", "notify", *arguments]
+        if fork:
+            self.popen = Fork(program, environ, log, log)
+            return
         with log.open("ab") as output:
             self.popen = subprocess.Popen(
-                [sys.executable, "-m", "notify", *arguments],
-                env=dict(environ),
-                stdout=output,
-                stderr=output,
-                cwd=ROOT,
+                [sys.executable, *program], env=environ, stdout=output, stderr=output, cwd=ROOT
             )
 
     def text(self) -> str:
@@ -123,6 +127,8 @@ class Deployment:
     prefix: str
     options: dict[str, Any] = field(default_factory=dict)
     processes: list[Process] = field(default_factory=list)
+    fork: bool = True
+    """False makes each process a new interpreter, for tests of its imports or its memory."""
 
     def __post_init__(self) -> None:
         values: dict[str, Any] = {
@@ -165,7 +171,7 @@ class Deployment:
 
     def start(self, *arguments: str) -> Process:
         log = self.directory / f"{'-'.join(arguments)}-{len(self.processes)}.log"
-        process = Process(arguments, self.environ, log)
+        process = Process(arguments, self.environ, log, fork=self.fork)
         self.processes.append(process)
         return process
 
@@ -208,15 +214,7 @@ class Deployment:
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """A process of its own until its end: for what takes over the process that it runs in."""
-        return subprocess.run(
-            [sys.executable, "-m", "notify", *arguments],
-            env=self.environ,
-            cwd=ROOT,
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
+        return run_python("-m", "notify", *arguments, environ=self.environ)
 
     def send(self, *notifications: Notification) -> None:
         with Client(self.settings) as client:

@@ -228,7 +228,7 @@ def a_stranger_joins(stage: Stage) -> list[str]:
         "NOTIFY_REDIS_PREFIX": "stranger",
         "NOTIFY_ARCHIVE_URL": f"sqlite:///{stage.deployment.directory}/stranger.sqlite3",
     }
-    process = Process(["beat"], environ, stage.deployment.directory / "stranger.log")
+    process = Process(["beat"], environ, stage.deployment.directory / "stranger.log", fork=False)
     stage.deployment.processes.append(process)
     stage.processes["stranger"] = process
     return ["NotifyTwoLeaders", "NotifyClockSkew"]

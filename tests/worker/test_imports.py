@@ -57,6 +57,7 @@ def telling(deployment: Deployment, tmp_path: Path) -> Deployment:
     """Its processes say at the end what they have loaded."""
     (tmp_path / "sitecustomize.py").write_text(TELL)
     deployment.environ["PYTHONPATH"] = str(tmp_path)
+    deployment.fork = False
     return deployment
 
 

@@ -36,6 +36,7 @@ def megabytes(pid: int) -> float:
 def test_a_small_host_is_enough(deploy: Callable[..., Deployment]) -> None:
     first = first_of(len(PROCESSES))
     deployment = deploy(metrics=f'{first}\nlook_every = "0.5s"')
+    deployment.fork = False
     for unit, text in UNITS.items():
         deployment.until_logged(deployment.start(*unit.split()), text, 60)
     exporter = port_of(first, "exporter")

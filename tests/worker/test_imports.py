@@ -18,9 +18,8 @@ UNNEEDED = {
     *("celery.beat", "celery.bin", "flower"),
     *("rich", "aiosmtpd"),
     *("dkim", "dns", "nacl"),
-    *(f"notify.{part}" for part in ("archiver", "batches", "store")),
-    *(f"notify.{part}" for part in ("demo", "doctor", "drill", "exporter", "local", "sandbox")),
-    *(f"notify.{part}" for part in ("phones", "publish", "schedules", "templates")),
+    *(f"notify.{room}" for room in ("archive", "batches", "client", "operations")),
+    *(f"notify.{room}" for room in ("schedules", "templates", "testing")),
 }
 HTTP = {"notify.providers.http_provider", "notify.providers.http", "pycurl"}
 MAIL = {"notify.providers.mail_message", "notify.providers.smtp"}

@@ -49,6 +49,7 @@ def memory_at_most(pid: int) -> int:
 
 def test_no_message_of_a_publisher_holds_up_an_urgent_text(deployment: Deployment) -> None:
     """Celery's own tasks, a bomb, and what is nested deep enough to end Python 3.13."""
+    deployment.fork = False  # its memory is measured
     url = deployment.publisher_url()
     worker = deployment.worker("sms", "urgent")
     deployment.archiver()

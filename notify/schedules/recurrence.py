@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from functools import lru_cache
+from itertools import islice
 from typing import Annotated, Any, Final, Literal, Self
 
 from cronsim import CronSim
@@ -27,6 +28,7 @@ _UNITS: Final = ((86400, "day"), (3600, "hour"), (60, "minute"), (1, "second"))
 # Blackouts may follow one another. A rule that meets this many in a row counts as ended.
 _MAX_BLACKOUTS: Final = 2000
 _MAX_DATES: Final = 1000
+_MAX_PER_SPAN: Final = 16
 
 _TIME: Final = r"([01]?[0-9]|2[0-4]):([0-5][0-9])"
 _SPAN: Final = re.compile(rf"(?:([A-Z, -]+?) +)?{_TIME} ?[-–] ?{_TIME}")
@@ -153,12 +155,19 @@ class Recurrence(Strict):
 
     def backwards(self, before: datetime, after: datetime = _EARLIEST) -> Iterator[datetime]:
         """Yields the planned instants strictly between ``after`` and ``before``, newest first."""
-        # Rules can only be searched forwards, so step back in spans that double in length.
+        # Rules can only be searched forwards, so step back span by span. A span grows while it
+        # finds little, and is halved if it reaches far into a busy period.
         span, until = timedelta(seconds=self.smallest_gap or 1), before - TICK
         while until > after:
             since = until - span if until - after > span else after
-            yield from reversed([*self.between(since, until)])
-            until, span = since, 2 * span
+            planned = list(islice(self.between(since, until), _MAX_PER_SPAN + 1))
+            if len(planned) > _MAX_PER_SPAN:
+                span = (until - since) / 2
+                continue
+            yield from reversed(planned)
+            until = since
+            if len(planned) <= _MAX_PER_SPAN // 2:
+                span *= 2
 
     def last_before(self, instant: datetime) -> datetime | None:
         """The last planned instant before this one, in UTC; None where nothing precedes."""

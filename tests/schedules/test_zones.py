@@ -1,7 +1,9 @@
 """Every zone whose clock is changed from 2024 to 2030: the same instants as minute by minute."""
 
+import time
 from bisect import bisect_left, bisect_right
 from datetime import UTC, datetime, timedelta
+from itertools import islice
 from zoneinfo import ZoneInfo, available_timezones
 
 import pytest
@@ -168,6 +170,14 @@ def test_days_of_twelve_years(text: str) -> None:
     mornings = [start + timedelta(days=n) for n in range(12 * 366)]
     expected = [each for each in mornings if fields.on(each.date())]
     assert [*Recurrence(cron=text).between(start - MINUTE, mornings[-1])] == expected
+
+
+def test_looking_back_over_a_long_gap_does_not_list_the_months_before_it() -> None:
+    began = time.process_time()
+    newest = Recurrence(cron="* * * JAN-JUN *").backwards(datetime(2027, 12, 31, tzinfo=UTC))
+    july = datetime(2027, 7, 1, tzinfo=UTC)
+    assert list(islice(newest, 100)) == [july - n * MINUTE for n in range(1, 101)]
+    assert time.process_time() - began < 2
 
 
 @settings(max_examples=200, deadline=None)

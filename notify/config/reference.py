@@ -4,6 +4,7 @@ import ast
 import inspect
 import json
 from collections.abc import Iterator
+from functools import cache
 from itertools import pairwise
 from textwrap import dedent
 from typing import Any, NamedTuple, get_args
@@ -74,6 +75,7 @@ def _models(annotation: Any) -> Iterator[type[BaseModel]]:
         yield from _models(each)
 
 
+@cache
 def _meanings(model: type[BaseModel]) -> dict[str, str]:
     """The docstring below each field. pydantic could collect them, but would at every start."""
     found: dict[str, str] = {}

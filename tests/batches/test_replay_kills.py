@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+import redis
 
 from notify.archive import Filter
 from notify.batches import engine
@@ -136,7 +137,8 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
     doubtful = {each.id for each in replays.batches.open_letters("run-1")}
     held = len(doubtful)
     assert 0 < held < COUNT
-    deployment.ledger._redis.client.flushdb()
+    with redis.Redis.from_url(deployment.settings.redis.url) as server:
+        server.flushdb()
     deployment.ledger.mark()
     if ending == "cancelled":
         cancel_batch(replays, "run-1")
@@ -157,9 +159,9 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
 def test_what_the_ledger_has_never_known_is_sent(deployment: Deployment, replays: Replays) -> None:
     """It was taken, and was forgotten before that: nothing of its generation was published."""
     ids = dead_letter_some(deployment, 1)
-    server, prefix = deployment.ledger._redis.client, deployment.prefix
-    server.delete(*(f"{prefix}:n:{id}" for id in ids))
-    server.hset(f"{prefix}:marker", "born", 1)
+    with redis.Redis.from_url(deployment.settings.redis.url) as server:
+        server.delete(*(f"{deployment.prefix}:n:{id}" for id in ids))
+        server.hset(f"{deployment.prefix}:marker", "born", 1)
     kill(replays, 1, "replay", 1)
     assert replays.batches.open_letters("run-1")
     assert dict(replays.resume("run-1", options=OPTIONS).results) == {"sent": COUNT}

@@ -4,6 +4,7 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 import pytest
+import redis
 
 from notify.archive import Filter, Purge
 from notify.batches import Batch
@@ -126,7 +127,8 @@ def test_what_was_replayed_and_is_forgotten_needs_consent(
     everything = Filter(state="replayed")
     order = ReplayRequest(wanted=everything, actor="ann")
     assert replays.run(ReplayRequest(wanted=Filter(), actor="ann")).sent == 1
-    deployment.ledger._redis.client.flushdb()
+    with redis.Redis.from_url(deployment.settings.redis.url) as server:
+        server.flushdb()
     deployment.ledger.mark()
     assert replays.plan(order).left_out == {LeftOutReason.FORGOTTEN: 1}
     again = ReplayRequest(wanted=everything, actor="ann", unknown=True)

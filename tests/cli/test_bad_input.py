@@ -207,7 +207,7 @@ def test_every_problem_of_the_configuration_is_exit_code_3(
 def test_a_mistake_in_one_channel_is_a_warning_for_whoever_does_not_need_it(
     offline: Callable[..., Ran], tmp_path: Path
 ) -> None:
-    write(tmp_path, {"channels/email.toml": f"colour = 1\n{EMAIL}"})
+    (tmp_path / "channels/email.toml").write_text(f"colour = 1\n{EMAIL}")
     problem = f"{tmp_path}/channels/email.toml: colour: unknown key"
     looked = offline(*SMS_TO, "--preview")
     assert (looked.code, looked.err) == (0, f"notify: warning: {problem}\n")

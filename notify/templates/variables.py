@@ -70,7 +70,7 @@ class NotGiven(jinja2.Undefined):
     __str__ = jinja2.Undefined._fail_with_undefined_error
 
 
-class ValueSpec(Strict):
+class VariableType(Strict):
     """The type and the constraints of a variable, or of an item or field of a list."""
 
     type: Literal[
@@ -81,8 +81,8 @@ class ValueSpec(Strict):
     max_length: Whole | None = Field(default=None, ge=1)
     links: bool = False
     hosts: tuple[str, ...] = ()
-    of: "ValueSpec | None" = None
-    fields: "Mapping[str, ValueSpec]" = Field(default_factory=dict)
+    of: "VariableType | None" = None
+    fields: "Mapping[str, VariableType]" = Field(default_factory=dict)
 
     @model_validator(mode="before")
     @classmethod
@@ -165,13 +165,13 @@ class ValueSpec(Strict):
         return CheckedUrl(text)
 
 
-class Variable(ValueSpec):
+class Variable(VariableType):
     """A variable of a template, with a value to try the template with."""
 
     sample: Any
 
 
-def values_type(items: Mapping[str, ValueSpec]) -> Any:
+def values_type(items: Mapping[str, VariableType]) -> Any:
     """Return a type that validates a mapping of values into an object with attributes.
 
     Templates must not get the mapping itself, because a name such as ``items`` would find its

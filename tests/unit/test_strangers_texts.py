@@ -11,7 +11,7 @@ from notify.errors import InvalidNotification
 from notify.providers.redaction import excerpt, private_to
 from notify.providers.smtp_replies import SmtpStage, readable, refusal
 from notify.recipients import normalise_phone
-from notify.templates.variables import ValueSpec
+from notify.templates.variables import VariableType
 
 # So long that a search that begins anew at each character takes seconds.
 SHORT = 20_000
@@ -35,7 +35,7 @@ def _quote_data(text: str) -> None:
 
 
 def _fill_in(text: str) -> None:
-    of_text = ValueSpec(type="text", max_length=len(text)).value_type
+    of_text = VariableType(type="text", max_length=len(text)).value_type
     try:
         TypeAdapter(of_text).validate_python(text)
     except ValidationError as error:

@@ -174,15 +174,22 @@ class _DrillRun:
         """Wait until nothing changes any more; ``settled`` says whether the queues are empty."""
         timer = QuietTimer(clock=time.monotonic)
         while True:
-            progress = self._poll()
+            progress, occupied = self._poll(), []
             with suppress(ManagementUnavailable):
                 queues = self._api.queues().values()
-                left = sum(q.ready + q.unacknowledged + q.held_back for q in queues)
+                occupied = [q for q in queues if q.ready or q.unacknowledged or q.held_back]
+                left = sum(q.ready + q.unacknowledged + q.held_back for q in occupied)
                 progress = replace(progress, left=left)
             if timer.over(progress):
-                self.settled = progress.left == 0
-                return
+                break
             time.sleep(_POLL_SECONDS)
+        self.settled = progress.left == 0
+        # The queues are deleted with the site, so this is the only trace of where messages stuck.
+        for queue in occupied:
+            self._screen.announce(
+                f"{queue.name}: {queue.ready} ready, {queue.unacknowledged} unacknowledged, "
+                f"{queue.held_back} cannot leave this queue"
+            )
 
     def replay_dead_letters(self) -> None:
         """Bring the provider back, and replay what died while urgent texts flow."""

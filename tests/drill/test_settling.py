@@ -25,6 +25,7 @@ def test_it_waits_longer_for_what_is_missing() -> None:
 
 
 def test_it_is_patient_while_messages_are_left_or_nobody_knows() -> None:
+    """Longer than the 180 s after which RabbitMQ tries again to forward an expired message."""
     for left in (1, None):
         assert (
             quiet_needed(
@@ -32,7 +33,7 @@ def test_it_is_patient_while_messages_are_left_or_nobody_knows() -> None:
                     count=10, published=10, delivered=9, archived=1, arrivals=11, left=left
                 )
             )
-            == 120
+            == 200
         )
 
 

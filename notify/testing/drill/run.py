@@ -38,7 +38,9 @@ _FAULTS_UNTIL: Final = 0.9
 # management API reports a message some seconds late.
 _QUIET_IF_COMPLETE: Final = 6.0
 _QUIET_IF_EMPTY: Final = 20.0
-_QUIET_IF_STUCK: Final = 120.0
+# A retry can fall due while RabbitMQ starts, before the node has recovered its exchanges. RabbitMQ
+# keeps such a message and forwards it 180 seconds later: it is late, not lost.
+_QUIET_IF_STUCK: Final = 200.0
 
 
 def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:

@@ -47,6 +47,7 @@ class Supervisor:
         self._running: dict[str, GuardedProcess] = {}
         self._starts = dict.fromkeys(commands, 0)
         self._due: dict[str, float] = {}
+        self._paused = False
         self._stopping = threading.Event()
         self._watcher = threading.Thread(target=self._watch, name="supervisor", daemon=True)
         self.ended_by_themselves: list[str] = []
@@ -78,6 +79,15 @@ class Supervisor:
             self._start(name)
         return gone
 
+    @contextmanager
+    def restarts_paused(self) -> Iterator[None]:
+        """A process that ends by itself within this block is started again only after it."""
+        self._paused = True
+        try:
+            yield
+        finally:
+            self._paused = False
+
     def _start(self, name: str) -> None:
         self._starts[name] += 1
         self._due.pop(name, None)
@@ -99,7 +109,7 @@ class Supervisor:
             self._due[name] = time.monotonic() + _RESTART_AFTER
             self.ended_by_themselves.append(process.log.name)
             self._announce(f"{name}: ended by itself; see {process.log.name}")
-        elif time.monotonic() >= due:
+        elif time.monotonic() >= due and not self._paused:
             process.abandon()
             self._start(name)
 

@@ -1,6 +1,7 @@
 """Processes that are killed on purpose, and those that end by themselves."""
 
 import os
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -62,6 +63,15 @@ def test_what_ends_by_itself_is_told_and_started_again(supervisor: Make, events:
         eventually(lambda: len(pids("brief")) >= 2, "a second start")
     assert events[0] == "brief: ended by itself; see brief.0001.log"
     assert running.ended_by_themselves[0] == "brief.0001.log"
+
+
+def test_paused_restarts_are_made_up_for(supervisor: Make, events: list[str]) -> None:
+    with supervisor(brief=BRIEF) as running:
+        with running.restarts_paused():
+            eventually(lambda: events, "the first end")
+            time.sleep(1.5)  # a restart is due after one second
+            assert len(pids("brief")) == 1
+        eventually(lambda: len(pids("brief")) >= 2, "a second start")
 
 
 def test_all_are_stopped_when_one_cannot_be_started(supervisor: Make) -> None:

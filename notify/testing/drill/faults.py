@@ -94,9 +94,14 @@ class FaultInjector:
             # The provider accepts nothing for a while before it goes, so no outcome is unknown.
             time.sleep(_DRAIN_SECONDS)
             self._gateways.drain()
-        if kind not in NEEDS_PRIVATE_SERVERS:  # servers are restarted at once
+        if kind in NEEDS_PRIVATE_SERVERS:
+            # A server is started again at once. Workers that cannot start without it would
+            # restart in a loop meanwhile, and take the processor away from it.
+            with self._processes.restarts_paused():
+                repair()
+        else:
             time.sleep(max(0.0, struck + planned.lasts - time.time()))
-        repair()
+            repair()
         return Fault(kind=kind, at=at, struck=struck, until=time.time())
 
 

@@ -1,6 +1,7 @@
 """The gateways of a drill, from outside: busy, cutting connections, closed, open again."""
 
 from collections.abc import Iterator
+from itertools import repeat
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,11 @@ def item(number: int, fate: Fate = "accepted", channel: str = "webhook") -> Traf
 
 ITEMS = (item(0), item(1, "refused"), item(2, "fails first"), item(3, "refused", "sms"))
 SPARE_RECORD = "received-spare.jsonl"
+
+
+@pytest.fixture(autouse=True)
+def answers_without_delay(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("notify.testing.drill.faults.delays", lambda _seed: repeat(0.0))
 
 
 @pytest.fixture

@@ -98,7 +98,7 @@ def test_secrets_are_for_the_owner_only(directory: Path, servers: Servers) -> No
 def test_nobody_uses_them_without_the_password(servers: Servers) -> None:
     address = urlsplit(servers.redis_url)
     with (
-        closing(redis.Redis(host=str(address.hostname), port=address.port or 0)) as stranger,
+        closing(redis.Redis.from_url(f"redis://{address.hostname}:{address.port}")) as stranger,
         pytest.raises(redis.AuthenticationError),
     ):
         stranger.ping()

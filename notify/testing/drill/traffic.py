@@ -49,7 +49,7 @@ _LONGEST_REPLAY: Final = 1000.0
 
 _TICK: Final = 0.2
 # Longer than any server is away in a drill.
-_PUBLISH_TIMEOUT: Final = 120.0
+_PUBLISH_TIMEOUT: Final = 180.0
 _SCHEDULE_AHEAD: Final = timedelta(seconds=2)
 
 

@@ -14,7 +14,8 @@ from pathlib import Path
 from notify.errors import Unavailable
 from notify.testing.local import guard
 
-START_SECONDS = 60.0
+# On a busy machine RabbitMQ can take over a minute. A server that ends is noticed at once.
+START_SECONDS = 150.0
 STOP_SECONDS = 15.0
 POLL_SECONDS = 0.05
 

@@ -30,7 +30,7 @@ _MAX_EXPIRES_IN: Final = 366 * 86_400.0
 _MAY_HAVE_ARRIVED: Final = (Reason.UNKNOWN_OUTCOME, Reason.POISON)
 _CLOCK_TOLERANCE: Final = timedelta(seconds=5)
 # These fields of a filter select a page, not letters.
-_PAGING_FIELDS: Final = ("begin", "limit", "offset", "after", "oldest")
+_PAGING_FIELDS: Final = ("index", "limit", "offset", "after", "oldest")
 
 
 class LeftOutReason(StrEnum):
@@ -192,7 +192,11 @@ class ReplayRequest:
         if (self.name or self.times) and isinstance(self.wanted, Filter):
             wanted = replace(self.wanted, since=None, until=None)
             timeless = replace(self, wanted=wanted, times=() if self.name else self.times)
-        text = json.dumps(asdict(timeless), sort_keys=True, default=str)
+        values = asdict(timeless)
+        if isinstance(self.wanted, Filter):
+            # Stored fingerprints have this field of the filter under the name "begin".
+            values["wanted"]["begin"] = values["wanted"].pop("index")
+        text = json.dumps(values, sort_keys=True, default=str)
         return hashlib.sha256(text.encode()).hexdigest()
 
     @property

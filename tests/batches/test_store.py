@@ -1,4 +1,4 @@
-"""Batches of schedules, in the archive's database."""
+"""What the archive's database keeps of batches."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -6,8 +6,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from notify.archive import Filter
 from notify.batches import Batch
 from notify.batches.batch import PUBLISHED
+from notify.batches.replay_rules import ReplayRequest
 from notify.batches.store import BatchStore, StoredRow
 
 
@@ -16,6 +18,12 @@ def batches(archive_url: str) -> Iterator[BatchStore]:
     with closing(BatchStore(archive_url)) as opened:
         opened.create()
         yield opened
+
+
+def test_the_stored_fingerprint_of_a_replay_is_the_same_in_every_version() -> None:
+    """Otherwise the same command would not resume a replay that an update interrupted."""
+    request = ReplayRequest(wanted=Filter(reason="x"), actor="a", times=("s",))
+    assert request.fingerprint == "5e08ddfb5447799f48935828a32f60ff0cd386d2e37399b58371d80c9d7631bd"
 
 
 def test_what_a_schedule_began_is_forgotten_once_it_is_over(batches: BatchStore) -> None:

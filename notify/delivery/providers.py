@@ -348,9 +348,7 @@ class Providers:
         tried: Collection[str],
         timeout: float,
     ) -> tuple[Reservation | None, float | None]:
-        """Returns a reservation, or the seconds until the next try, or neither if no provider is
-        left.
-        """
+        """Returns a reservation or the seconds to wait; neither if no provider is left."""
         statuses = self.health.statuses(urgent=notification.priority == "urgent")
         usable = [each for each in statuses if each.name in eligible]
         best = in_order(usable, pinned=pinned, tried=tried, draw=self._draw())

@@ -142,8 +142,7 @@ class Limits:
     def slow_down(
         self, account: ProviderAccount, limits: LimitSettings, *, retry_after: float | None
     ) -> None:
-        """Lowers the rate, because the provider has answered that it gets too much (HTTP 429, SMTP
-        421).
+        """Lowers the rate, because the provider says it gets too much (HTTP 429, SMTP 421).
 
         Nothing is granted for ``retry_after`` seconds, 300 at most. Then the rate starts at half of
         what it was and is back after 2 s; after 8 s the slow-down is over. Another refusal in that
@@ -171,8 +170,7 @@ class Limits:
         *,
         unless: str | None = None,
     ) -> float:
-        """Counts a notification for its recipient and returns 0, or the seconds until there is
-        room.
+        """Counts a notification for its recipient and returns 0, or the seconds to wait.
 
         If any window is full, nothing is counted. An ``id`` is counted only once, so retries and
         duplicates take no more room.

@@ -42,12 +42,13 @@ def test_four_workers_keep_one_limit_and_urgent_ones_do_not_wait(
 ) -> None:
     deployment = deploy(providers={"sms": PROVIDER}, concurrency=50, deadline="10s")
     with Client(deployment.settings) as client:
-        backlog = (sms(recipient="+491700000000") for _ in range(int(RATE * (SECONDS + 20))))
-        assert all(sent.error is None for sent in client.send_many(backlog))
         workers = [deployment.start("worker", "sms", "normal") for _ in range(4)]
         deployment.worker("sms", "urgent")
         for worker in workers:
             deployment.until_logged(worker, '"event":"ready"')
+        # Only now, or the first worker could use it up while the others start.
+        backlog = (sms(recipient="+491700000000") for _ in range(int(RATE * (SECONDS + 20))))
+        assert all(sent.error is None for sent in client.send_many(backlog))
         started = time.time()
         urgent = {}
         while time.time() < started + SECONDS:

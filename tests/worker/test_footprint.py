@@ -35,7 +35,7 @@ def megabytes(pid: int) -> float:
 
 def test_a_small_host_is_enough(deploy: Callable[..., Deployment]) -> None:
     first = first_of(len(PROCESSES))
-    deployment = deploy(metrics=f'{first}\nlook_every = "0.5s"')
+    deployment = deploy(metrics=f'{first}\nlook_every = "0.5s"\nheartbeat_every = "2s"')
     deployment.fork = False
     for unit, text in UNITS.items():
         deployment.until_logged(deployment.start(*unit.split()), text, 60)

@@ -83,7 +83,8 @@ def test_when_it_stops_it_finishes_what_is_under_way_and_hands_back_the_rest_at_
     deployment = deploy(concurrency=1, heartbeat=2, deadline="90s")
     slow, waiting = sms(recipient="+491700000001"), sms(recipient="+491700000002")
     process = worker(deployment)
-    deployment.sandbox.script(slow.recipient, then=Answer(delay=75))
+    # The stop outlasts many heartbeats, and the 30 s for which the watchdog does without a probe.
+    deployment.sandbox.script(slow.recipient, then=Answer(delay=45))
     deployment.send(slow)
     deployment.sandbox.wait_for(1, 20, slow.recipient, accepted_only=False)
     cut(deployment)

@@ -125,7 +125,7 @@ def test_plain_and_encrypted_ones_in_a_list(rabbit: Rabbit, front: Fronts) -> No
     proxy = front("IP:127.0.0.1")
     urls, options = [proxy.url("127.0.0.1"), rabbit.url], {"trusted": front.trusted}
     with VerifiedConnection(";".join(urls), transport_options=options) as link:
-        for expected in ("TlsTransport", "TCPTransport", "TlsTransport"):
+        for expected in ("TlsSocket", "TCPTransport", "TlsSocket"):
             link.ensure_connection(max_retries=1)
             assert type(link.connection.transport).__name__ == expected
             link.maybe_switch_next()

@@ -108,7 +108,7 @@ class Match(Strict):
         )
 
 
-class ValueSpec(Strict):
+class ProfileValue(Strict):
     """Declares a public value that a provider's configuration supplies, such as a sender."""
 
     about: str
@@ -116,7 +116,7 @@ class ValueSpec(Strict):
     optional: bool = False
 
 
-class SecretSpec(Strict):
+class ProfileSecret(Strict):
     """Declares a secret that a provider's configuration supplies as a file, such as a token."""
 
     about: str
@@ -312,8 +312,8 @@ class Profile(Strict):
     takes_idempotency_key: bool = False
     # The recipient URLs that this profile handles, if a channel has several kinds.
     match: tuple[Match, ...] = ()
-    values: dict[Named, ValueSpec] = Field(default_factory=dict)
-    secrets: dict[Named, SecretSpec] = Field(default_factory=dict)
+    values: dict[Named, ProfileValue] = Field(default_factory=dict)
+    secrets: dict[Named, ProfileSecret] = Field(default_factory=dict)
     # What {priority} and {encoding} stand for.
     priorities: dict[Literal["urgent", "normal", "bulk"], str | Whole] = Field(default_factory=dict)
     encodings: dict[Literal["gsm-7", "ucs-2"], str | Whole] = Field(default_factory=dict)

@@ -96,6 +96,9 @@ class Proxy:
         except OSError:
             client.close()
             return
+        # Nagle's algorithm would add 40 ms to each publish.
+        for end in (client, server):
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._pairs.append((client, server))
         for source, target, gate in (
             (client, server, self._requests),

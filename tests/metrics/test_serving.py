@@ -2,6 +2,7 @@
 
 import socket
 import threading
+import time
 from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import urlopen
@@ -27,6 +28,7 @@ def test_many_who_say_nothing_hold_neither_threads_nor_prometheus(port: int) -> 
     with ExitStack() as strangers:
         for _ in range(200):
             strangers.enter_context(socket.create_connection(("127.0.0.1", port), 10))
+            time.sleep(0.005)  # or the listen queue overflows, and TCP waits a second each time
         eventually(
             lambda: threading.active_count() - before <= MAX_SCRAPES + 1,
             "few threads",

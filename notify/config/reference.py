@@ -89,7 +89,8 @@ def _meanings(model: type[BaseModel]) -> dict[str, str]:
 
 
 def _toml(value: Any, item: FieldInfo) -> str:
-    if value is None:
+    # The defaults of a table are listed with its own keys.
+    if value is None or isinstance(value, BaseModel):
         return ""
     if any(getattr(each, "func", None) is parse_duration for each in item.metadata):
         units = {"d": 86400, "h": 3600, "m": 60, "s": 1}

@@ -60,6 +60,12 @@ def test_the_reference_has_every_key_with_meaning_and_default() -> None:
     assert [key for (key, _), row in rows.items() if not row["meaning"]] == []
 
 
+def test_the_reference_shows_the_defaults_of_a_table_with_its_keys() -> None:
+    defaults = {row["key"]: row["default"] for row in reference()}
+    assert defaults["providers.answers"] == ""
+    assert defaults["providers.answers.format"] == '"json"'
+
+
 def test_a_mistake_in_one_file_leaves_the_other_channels_alone(tmp_path: Path) -> None:
     """Commands that look go on; whoever needs that channel is told which key is wrong."""
     files = {

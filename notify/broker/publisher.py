@@ -470,7 +470,8 @@ class _Window:
             return self._lost(error, deadline)
         self._send(connection)
         waits = self._is_full(0 if self._to_repeat else limit)
-        connection.run(deadline - time.monotonic() if waits else 0)
+        # The background thread may have read the last confirms already: then no more will come.
+        connection.run(deadline - time.monotonic() if waits and not connection.answers else 0)
         results = self._collect(connection)
         if connection.lost is not None:
             results += self._lost(connection.lost, deadline)

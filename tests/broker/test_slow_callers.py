@@ -104,3 +104,24 @@ def test_runs_one_after_another_take_turns_with_a_connection(
         count += 2
     assert rabbit.depth() == count
     assert proxy.accepted == 1
+
+
+def test_confirms_that_came_while_the_source_was_slow_are_not_awaited_again(
+    rabbit: Rabbit, proxy: Proxy, publishing: Publishing
+) -> None:
+    """The background thread may read the last confirms; then nothing more will arrive."""
+    publisher = publishing(proxy.url)
+    ended = 0.0
+
+    def items() -> Iterator[Outgoing]:
+        nonlocal ended
+        # The first is sent at once, and the others as one full batch.
+        yield from [outgoing(sms()) for _ in range(65)]
+        time.sleep(0.6)
+        ended = time.monotonic()
+
+    with pytest.MonkeyPatch.context() as patch:
+        # The thread wakes up after all confirms have come, also on a busy machine.
+        patch.setattr("notify.broker.publisher._LINGER", 0.4)
+        assert errors(publisher.publish_many(items())) == [None] * 65
+    assert time.monotonic() - ended < 1

@@ -1,57 +1,57 @@
-"""The private RabbitMQ node under an operator's hands."""
+"""Reaches into a private RabbitMQ node: alarms, a crash, and Erlang expressions."""
 
 import json
-import os
+import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 from notify.testing.local import PrivateServers, programs
 from tests.waiting import eventually
 
-Kind = Literal["memory", "disk"]
+Resource = Literal["memory", "disk"]
 
-# What sets off each alarm, and what the node had before.
-_LIMITS: Final[dict[Kind, tuple[str, str, str]]] = {
-    "memory": ("set_vm_memory_high_watermark", "0.0000001", "0.4"),
-    "disk": ("set_disk_free_limit", "1000000GB", "50MB"),
+# The function that sets each limit, a value that sets off the alarm, and the usual value.
+_LIMITS: Final[dict[Resource, tuple[str, str, str]]] = {
+    "memory": ("vm_memory_monitor:set_vm_memory_high_watermark", "0.0000001", "0.4"),
+    "disk": ("rabbit_disk_monitor:set_disk_free_limit", '"1000000GB"', '"50MB"'),
 }
-
 _DEAD_LETTERING: Final = "length(supervisor:which_children(rabbit_fifo_dlx_sup))."
+_SYNC_DIRECTORY: Final = "[dets:sync(Table) || Table <- dets:all()], catch mnesia:sync_log(), ok."
 _ELECT: Final = (
     "[ra:trigger_election({N, node()}) || {N, State} <- ets:tab2list(ra_state), State =/= leader]."
 )
 
 
-def control(servers: PrivateServers, *arguments: str) -> str:
-    """Runs ``rabbitmqctl`` against the private node; what it prints."""
-    identity = _identity(servers)
-    home = servers.directory / "rabbitmq" / "home"
-    return run_control(home, identity["ports"]["epmd"], identity["node"], *arguments)
+class ErlangError(Exception):
+    """The node could not be reached, or the expression failed."""
 
 
-def run_control(home: Path, epmd_port: int, node: str, *arguments: str) -> str:
-    """The same for any node of ours, by the directory with its cookie and its epmd's port."""
-    script = programs.find_executables(rabbitmq=True, redis=False).rabbitmq
-    assert script
-    environment = {
-        "PATH": programs.search_path(),
-        "HOME": str(home),
-        "LANG": "C.UTF-8",
-        "ERL_EPMD_PORT": str(epmd_port),
-        "RABBITMQ_CONF_ENV_FILE": os.devnull,
-    }
+def evaluate(servers: PrivateServers, expression: str) -> str:
+    """Returns the value of an Erlang expression in the private node, as Erlang writes it."""
+    ports = json.loads((servers.directory / programs.IDENTITY_FILE).read_text())["ports"]
+    return evaluate_in(servers.directory / "rabbitmq", ports["distribution"], expression)
+
+
+def evaluate_in(directory: Path, distribution_port: int, expression: str) -> str:
+    """The same in any node of ours. ``rabbitmqctl eval`` takes a second to do what this does."""
+    epmd = programs.find_executables(rabbitmq=True, redis=False).epmd
+    assert epmd
+    cookie = (directory / "home" / ".erlang.cookie").read_text()
+    node = ["-address", f"127.0.0.1:{distribution_port}", "-c", cookie]
     done = subprocess.run(
-        [str(script.with_name("rabbitmqctl")), "-n", node, *arguments],
-        env=environment,
-        check=True,
+        [epmd.with_name("erl_call"), *node, "-r", "-e"],
+        input=f"{expression}\n",
         capture_output=True,
-        timeout=60,
         text=True,
+        timeout=60,
     )
-    return done.stdout
+    value = re.fullmatch(r"\{ok, (.*)\}\s*", done.stdout, re.DOTALL)
+    if value is None:
+        raise ErlangError(done.stdout + done.stderr)
+    return value[1]
 
 
 def restart(servers: PrivateServers) -> None:
@@ -61,35 +61,32 @@ def restart(servers: PrivateServers) -> None:
     for the whole node: that is what the end of a test would do. And a queue whose node dies
     within a second of its declaration waits for somebody to call the election.
     """
-    queues = int(control(servers, "eval", _DEAD_LETTERING))
-    # In order first: RabbitMQ writes its directory of queues late, and would not know the newest.
-    servers.restart_broker()
+    queues = int(evaluate(servers, _DEAD_LETTERING))
+    # RabbitMQ writes its directory of queues late, and would forget those that the test has just
+    # declared. Messages are not in these tables.
+    evaluate(servers, _SYNC_DIRECTORY)
     servers.restart_broker(kill=True)
 
     def led() -> bool:
         # A member may come up late, and then waits for an election too.
-        elected = control(servers, "eval", _ELECT).strip() == "[]"
-        return elected and int(control(servers, "eval", _DEAD_LETTERING)) >= queues
+        elected = evaluate(servers, _ELECT) == "[]"
+        return elected and int(evaluate(servers, _DEAD_LETTERING)) >= queues
 
     eventually(led, "a leader and dead lettering for every queue", 60)
 
 
 @contextmanager
-def alarm(servers: PrivateServers, kind: Kind = "memory") -> Iterator[None]:
-    """A real resource alarm: while it lasts, RabbitMQ does not read from who publishes."""
-    command, low, usual = _LIMITS[kind]
+def alarm(servers: PrivateServers, resource: Resource = "memory") -> Iterator[None]:
+    """A real resource alarm: while it lasts, RabbitMQ does not read from publishers."""
+    set_limit, low, usual = _LIMITS[resource]
+
+    def raised() -> bool:
+        return f", {resource}," in evaluate(servers, "rabbit_alarm:get_alarms().")
+
     try:
-        control(servers, command, low)
-        eventually(lambda: _rings(servers, kind), f"a {kind} alarm")
+        evaluate(servers, f"{set_limit}({low}).")
+        eventually(raised, f"a {resource} alarm")
         yield
     finally:
-        control(servers, command, usual)
-        eventually(lambda: not _rings(servers, kind), f"the end of the {kind} alarm")
-
-
-def _rings(servers: PrivateServers, kind: Kind) -> bool:
-    return f",{kind}," in control(servers, "eval", "rabbit_alarm:get_alarms().")
-
-
-def _identity(servers: PrivateServers) -> Any:
-    return json.loads((servers.directory / "servers.json").read_text())
+        evaluate(servers, f"{set_limit}({usual}).")
+        eventually(lambda: not raised(), f"the end of the {resource} alarm")

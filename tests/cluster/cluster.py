@@ -4,7 +4,6 @@ import secrets
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
-from subprocess import CalledProcessError
 from typing import Self
 
 from notify.errors import Unavailable
@@ -12,7 +11,7 @@ from notify.testing.local import ports, programs
 from notify.testing.local.process import ServerProcess
 from notify.testing.local.programs import PORTS, Identity, epmd_program, rabbitmq_program
 from notify.testing.local.servers import lock_directory
-from tests.broker.node import run_control
+from tests.broker.node import ErlangError, evaluate_in
 from tests.waiting import eventually
 
 SIZE = 3
@@ -43,12 +42,8 @@ class Node:
         except Unavailable:
             return False
 
-    def control(self, *arguments: str) -> str:
-        home, epmd = self.directory / "home", self.identity.ports["epmd"]
-        return run_control(home, epmd, self.identity.node, *arguments).strip()
-
     def evaluate(self, expression: str) -> str:
-        return self.control("eval", expression)
+        return evaluate_in(self.directory, self.identity.ports["distribution"], expression)
 
     def url(self, vhost: str) -> str:
         return self.identity.broker_url + vhost
@@ -106,7 +101,7 @@ class Cluster:
         """The name of the node that leads a queue; empty while there is none."""
         try:
             return self._first().evaluate(_LEADER.format(vhost=vhost, queue=queue)).strip("'")
-        except CalledProcessError:
+        except ErlangError:
             return ""
 
     def members(self, vhost: str, queue: str) -> int:

@@ -15,7 +15,7 @@ from notify.delivery import provision
 from notify.testing.local import PrivateServers
 from notify.testing.sandbox import Answer
 from tests.amqpclient import connect, drop
-from tests.broker.node import control
+from tests.broker.node import evaluate
 from tests.deployment import Deployment, Process, sms
 from tests.waiting import eventually
 
@@ -34,11 +34,11 @@ _SET = (
 @contextmanager
 def impatient(servers: PrivateServers, seconds: float) -> Iterator[None]:
     """RabbitMQ waits for so long for an acknowledgement, and looks often."""
-    control(servers, "eval", _SET.format(int(seconds * 1000), 500))
+    evaluate(servers, _SET.format(int(seconds * 1000), 500))
     try:
         yield
     finally:
-        control(servers, "eval", _SET.format(1_800_000, 60_000))
+        evaluate(servers, _SET.format(1_800_000, 60_000))
 
 
 def test_a_gateway_slower_than_the_consumer_timeout_stops_nothing(

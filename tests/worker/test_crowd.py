@@ -15,7 +15,7 @@ from notify.broker.topology import work_queue
 from notify.delivery.app import make_app
 from notify.testing.local import PrivateServers
 from notify.testing.sandbox import Answer
-from tests.broker.node import control
+from tests.broker.node import evaluate
 from tests.conftest import Vhost
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
@@ -140,7 +140,9 @@ def test_it_acknowledges_while_it_stops_after_it_was_cut_off(
 ) -> None:
     """The connection that it stops with is not the one that it began with."""
     worker = deployment.worker()
-    control(restartable, "close_all_connections", "-p", vhost.name, "for a test")
+    connections = f'rabbit_connection_tracking:list(<<"{vhost.name}">>)'
+    close = "rabbit_connection_tracking:close_connections"
+    evaluate(restartable, f'{close}({connections}, "for a test", 0).')
     before, slow = sms(recipient="+491700000001"), sms(recipient="+491700000002")
     deployment.send(before)
     deployment.until_sent(before.id)

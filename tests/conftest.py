@@ -19,7 +19,7 @@ from hypothesis import settings
 
 from notify.broker import declare, topology
 from notify.errors import BrokerUnavailable
-from notify.testing.local import PrivateServers, Servers, servers_from_environment
+from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
 from notify.testing.sandbox import Sandbox
 from tests.deployment import Deployment
 from tests.postgres import PostgresServer
@@ -30,9 +30,18 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # Containers often forbid bytecode: then every process of every test compiles all of Notify anew.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+# Several nodes share the machine: each gets one scheduler, which is not bound to a processor.
+programs.ERLANG_FLAGS += " +S 1:1 +stbt u"
 # How long an example takes says how busy the machine is.
 settings.register_profile("notify", deadline=None)
 settings.load_profile("notify")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Linux shares the processors among sessions (autogroup), and each server has one. In a single
+    session, all of xdist's processes together would get no more than one server."""
+    if hasattr(config, "workerinput"):
+        os.setsid()
 
 
 def pytest_collection() -> None:
@@ -103,9 +112,7 @@ def restartable(own_servers: PrivateServers | None, servers: Servers) -> Private
 
 
 @pytest.fixture
-def vhost(
-    request: pytest.FixtureRequest, servers: Servers, own_servers: PrivateServers | None
-) -> Iterator[Vhost]:
+def vhost(servers: Servers, own_servers: PrivateServers | None) -> Iterator[Vhost]:
     name = f"test-{uuid4().hex[:12]}"
     api = f"{servers.management_url}/api"
     user = quote(urlsplit(servers.broker_urls[0]).username or "guest")
@@ -116,9 +123,10 @@ def vhost(
     made = Vhost(url=parts._replace(path=f"/{name}").geturl(), name=name)
     if own_servers is not None:
         heal(own_servers, made.url)
+    node = own_servers and own_servers.broker_pid
     yield made
     # Soon after a restart, queues that are deleted can end the node's dead lettering.
-    if "restartable" not in request.fixturenames:
+    if own_servers is None or own_servers.broker_pid == node:
         requests.delete(f"{api}/vhosts/{name}", timeout=10).raise_for_status()
 
 

@@ -32,7 +32,7 @@ from tests.metrics.scrapes import until_shown
 from tests.ports import first_of
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.drill, pytest.mark.timeout(1200)]
 
 SMS = (
     '[[providers]]\nname = "texts"\ntype = "profile"\n'

@@ -40,7 +40,7 @@ def test_each_scenario_is_tried() -> None:
     assert sorted(tried) == sorted(scenario.name for scenario in SCENARIOS)
 
 
-@pytest.mark.slow
+@pytest.mark.drill
 @pytest.mark.timeout(630)
 @pytest.mark.parametrize("group", GROUPS)
 def test_the_short_form_measures_tells_and_draws(group: str, tmp_path: Path) -> None:

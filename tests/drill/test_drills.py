@@ -25,7 +25,7 @@ def run(name: str, directory: Path, *options: str) -> dict[str, Any]:
     return facts
 
 
-@pytest.mark.slow
+@pytest.mark.drill
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
@@ -40,7 +40,7 @@ def test_nothing_is_lost_when_workers_are_killed(tmp_path: Path) -> None:
     assert json.loads(saved.read_text()) == facts
 
 
-@pytest.mark.slow
+@pytest.mark.drill
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
@@ -59,7 +59,7 @@ def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None
     }
 
 
-@pytest.mark.slow
+@pytest.mark.drill
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis
@@ -76,7 +76,7 @@ def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> N
     assert fault["lasted"] >= 8
 
 
-@pytest.mark.slow
+@pytest.mark.drill
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis

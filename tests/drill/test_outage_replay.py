@@ -78,7 +78,7 @@ def test_urgent_ones_are_not_held_up() -> None:
     assert replace(result, replay=replace(GOOD, sent=10)).problems
 
 
-@pytest.mark.slow
+@pytest.mark.drill
 @pytest.mark.timeout(900)
 @pytest.mark.broker
 @pytest.mark.redis

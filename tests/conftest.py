@@ -57,6 +57,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish() -> None:
     """Thousands of collected tests stay to the end: the garbage collector need not search them."""
     gc.freeze()
+    gc.set_threshold(20_000)
     gc.enable()
 
 

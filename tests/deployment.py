@@ -96,7 +96,7 @@ class Process:
         self.popen: Fork | subprocess.Popen[bytes]
         program = ["-m", "notify", *arguments]
         if fork:
-            self.popen = Fork(program, environ, log, log)
+            self.popen = Fork(program, environ, stdout=log, stderr=log)
             return
         with log.open("ab") as output:
             self.popen = subprocess.Popen(

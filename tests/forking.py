@@ -29,17 +29,24 @@ _FORK_SERVER.set_forkserver_preload(["tests.preloaded"])
 class Fork:
     """Runs ``python -m MODULE …`` or ``python -c CODE …``, with the methods of a ``Popen``.
 
-    ``arguments`` are those after ``python``. The output is appended to the two files.
+    ``arguments`` are those after ``python``. Output is appended to its files, or else goes where
+    the tests' own goes.
     """
 
     def __init__(
-        self, arguments: Sequence[str], environ: Mapping[str, str], stdout: Path, stderr: Path
+        self,
+        arguments: Sequence[str],
+        environ: Mapping[str, str] = os.environ,
+        *,
+        stdin: Path | None = None,
+        stdout: Path | None = None,
+        stderr: Path | None = None,
     ) -> None:
-        stdout.touch()
-        stderr.touch()
+        for path in filter(None, (stdout, stderr)):
+            path.touch()
         self.args = list(arguments)
         self._process = _FORK_SERVER.Process(
-            target=_become, args=(self.args, dict(environ), stdout, stderr), daemon=True
+            target=_become, args=(self.args, dict(environ), (stdin, stdout, stderr)), daemon=True
         )
         self._process.start()
         assert self._process.pid
@@ -68,25 +75,27 @@ class Fork:
 
 
 def run_python(
-    *arguments: str, environ: Mapping[str, str] = os.environ, timeout: float = 60
+    *arguments: str, environ: Mapping[str, str] = os.environ, input: bytes = b""
 ) -> subprocess.CompletedProcess[str]:
     """Runs a ``Fork`` to its end, and returns its exit code and its output."""
     with tempfile.TemporaryDirectory() as directory:
-        files = Path(directory, "stdout"), Path(directory, "stderr")
-        fork = Fork(arguments, environ, *files)
+        stdin, stdout, stderr = (Path(directory, name) for name in ("in", "out", "err"))
+        stdin.write_bytes(input)
+        fork = Fork(arguments, environ, stdin=stdin, stdout=stdout, stderr=stderr)
         try:
-            code = fork.wait(timeout)
+            code = fork.wait(60)
         finally:
             fork.kill()
-        output = (file.read_text(encoding="utf-8") for file in files)
+        output = (file.read_text(encoding="utf-8") for file in (stdout, stderr))
         return subprocess.CompletedProcess(arguments, code, *output)
 
 
-def _become(arguments: list[str], environ: dict[str, str], stdout: Path, stderr: Path) -> None:
+def _become(arguments: list[str], environ: dict[str, str], files: Sequence[Path | None]) -> None:
     """Does in the fork what an interpreter does at its start and at its end."""
-    for descriptor, path in ((1, stdout), (2, stderr)):
-        with path.open("ab") as file:
-            os.dup2(file.fileno(), descriptor)
+    for stream, path in zip((sys.stdin, sys.stdout, sys.stderr), files, strict=True):
+        if path is not None:
+            with path.open("rb" if stream is sys.stdin else "ab") as file:
+                os.dup2(file.fileno(), stream.fileno())
     os.chdir(ROOT)
     os.environ.clear()
     os.environ.update(environ)

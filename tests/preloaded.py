@@ -8,6 +8,7 @@ import notify
 
 # The libraries import these only when a program first uses them.
 LATE_IMPORTS = (
+    "alembic.command",
     "celery.app.control",
     "celery.app.log",
     "celery.apps.worker",

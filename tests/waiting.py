@@ -16,8 +16,10 @@ def eventually(probe: Callable[[], _T | None], what: str, seconds: float = 20.0)
     """
     deadline = time.monotonic() + seconds * _PATIENCE
     while True:
+        before = time.thread_time()
         value = probe()
         if value:
             return value
         assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        time.sleep(0.02)
+        # A costly probe is made less often: it takes the processor from what it waits for.
+        time.sleep(min(0.02 + 20 * (time.thread_time() - before), 0.25))

@@ -1,6 +1,7 @@
 """Prometheus's own programs, and what they say about the rules that are shipped."""
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -23,7 +24,10 @@ def program(name: str) -> str:
 
 def promtool(*arguments: str) -> subprocess.CompletedProcess[str]:
     command = [program("promtool"), *arguments]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    environ = os.environ | {"GOGC": "800"}  # or it mostly collects garbage
+    return subprocess.run(
+        command, env=environ, capture_output=True, text=True, timeout=60, check=False
+    )
 
 
 def alerts_of(text: str) -> dict[str, list[str]]:

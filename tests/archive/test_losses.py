@@ -1,8 +1,6 @@
 """Nothing is lost and nothing is doubled, whatever goes away at whatever moment."""
 
 import signal
-import subprocess
-import sys
 import threading
 from pathlib import Path
 
@@ -14,6 +12,7 @@ from tests.archive.conftest import on_sqlite
 from tests.archive.rabbit import Rabbit
 from tests.archive.running import FaultyStore, Outage, archiving
 from tests.archive.test_archiver import ALL, letters, until_archived, until_empty
+from tests.forking import run_python
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.broker
@@ -24,9 +23,9 @@ def test_killed_between_commit_and_acknowledgement(
     rabbit: Rabbit, store: Store, archive_url: str
 ) -> None:
     rabbit.kill(letters(300))
-    command = [sys.executable, "-m", "tests.archive.killed", rabbit.url]
+    command = ["-m", "tests.archive.killed", rabbit.url]
     for _ in range(4):
-        killed = subprocess.run([*command, archive_url], timeout=30)
+        killed = run_python(*command, archive_url)
         assert killed.returncode == -signal.SIGKILL
     assert 60 <= store.count(ALL) < 300
     with archiving(rabbit.url, store=store):

@@ -2,8 +2,6 @@
 
 import random
 import signal
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import timedelta
@@ -20,6 +18,7 @@ from notify.errors import NotFound, StoreUnavailable
 from tests.archive.conftest import on_sqlite
 from tests.archive.letters import NOW, dead, raw
 from tests.archive.strangers import bodies, headers
+from tests.forking import Fork
 
 ALL = Filter()
 
@@ -30,8 +29,8 @@ def execute(store: Store, statement: str) -> list[Any]:
         return list(found) if found.returns_rows else []
 
 
-def writer(what: str, url: str) -> "subprocess.Popen[bytes]":
-    return subprocess.Popen([sys.executable, "-m", "tests.archive.writers", what, url])
+def writer(what: str, url: str) -> Fork:
+    return Fork(["-m", "tests.archive.writers", what, url])
 
 
 @pytest.mark.parametrize("letter", [dead(), raw(), dead(first_queued=None, notification=None)])

@@ -127,7 +127,8 @@ def run_through(deployment: Deployment, notification: Notification, flag: Path) 
 def test_it_ends_where_it_belongs(
     deploy: Callable[..., Deployment], outcome: str, step: str, after: bool, harm: str
 ) -> None:
-    deployment = deploy(unknown="resend", deadline="1s", concurrency=1)
+    only_sms = {"email": None, "webhook": None}
+    deployment = deploy(unknown="resend", deadline="1s", concurrency=1, providers=only_sms)
     flag = prepare(deployment, outcome, step, after, harm)
     if outcome == "dead":
         deployment.archiver()

@@ -11,6 +11,7 @@ from urllib.parse import quote, urlsplit
 import requests
 
 from tests.deployment import ROOT, Deployment
+from tests.forking import run_python
 from tests.waiting import eventually
 
 WORKER = f"sms-normal@{socket.gethostname()}"
@@ -19,20 +20,14 @@ TO_WORKER = ["--timeout=20", f"--destination={WORKER}"]
 
 
 def celery(deployment: Deployment, *commands: Sequence[str]) -> list[tuple[int, str]]:
-    """Runs commands side by side; each one's exit code and all that it printed."""
-    running = [
-        subprocess.Popen(
-            [sys.executable, "-m", "celery", "-A", "notify.delivery.app", *command],
-            cwd=ROOT,
-            env=deployment.environ,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-        )
-        for command in commands
-    ]
-    outputs = [process.communicate(timeout=60)[0] for process in running]
-    return [(p.returncode, output) for p, output in zip(running, outputs, strict=True)]
+    """Runs commands of Celery's; each one's exit code and all that it printed."""
+
+    def run(command: Sequence[str]) -> tuple[int, str]:
+        program = ("-m", "celery", "-A", "notify.delivery.app")
+        done = run_python(*program, *command, environ=deployment.environ)
+        return done.returncode, done.stdout + done.stderr
+
+    return [run(command) for command in commands]
 
 
 def cut(deployment: Deployment) -> None:

@@ -64,6 +64,7 @@ def check_each_once(deployment: Deployment, count: int) -> None:
 
 
 @pytest.mark.parametrize("named", [("--name", "mine"), ()])
+@pytest.mark.promise
 def test_killed_twice_and_started_again_with_the_same_command(
     archived: Deployment,
     monkeypatch: pytest.MonkeyPatch,

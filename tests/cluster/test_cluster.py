@@ -169,6 +169,7 @@ def test_a_first_url_that_leads_nowhere_is_passed_over(
     assert delivered - published < WITHIN
 
 
+@pytest.mark.promise
 def test_without_a_majority_nothing_is_confirmed(
     cluster: Cluster, deploy_on: Callable[..., ClusterDeployment]
 ) -> None:

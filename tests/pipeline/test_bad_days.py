@@ -41,6 +41,7 @@ def test_a_worker_killed_in_mid_send_loses_nothing(deploy: Callable[..., Deploym
     assert deployment.ready() == 0
 
 
+@pytest.mark.promise
 def test_an_interrupted_send_is_archived_where_nobody_may_guess(
     deploy: Callable[..., Deployment],
 ) -> None:
@@ -83,6 +84,7 @@ def test_sigterm_finishes_what_is_in_flight_and_hands_back_the_rest(
     assert "connection lost" not in worker.text()
 
 
+@pytest.mark.promise
 def test_a_confirmed_publish_survives_a_killed_broker(
     deployment: Deployment, restartable: PrivateServers
 ) -> None:
@@ -115,6 +117,7 @@ def test_a_worker_consumes_again_after_a_broker_restart(
     assert '"level":"CRITICAL"' not in worker.text()
 
 
+@pytest.mark.promise
 def test_nothing_is_sent_while_redis_is_away_and_all_of_it_after(
     deployment: Deployment, restartable: PrivateServers
 ) -> None:

@@ -108,6 +108,7 @@ def test_retries_that_never_succeed_end_in_the_archive(deploy: Callable[..., Dep
     assert [a["attempt"] for a in row.letter.attempts] == [1, 2, 3]
 
 
+@pytest.mark.promise
 def test_the_same_id_is_delivered_once_and_other_content_is_a_conflict(
     deployment: Deployment,
 ) -> None:
@@ -136,6 +137,7 @@ def test_an_expired_notification_is_archived_unsent(deployment: Deployment) -> N
     assert deployment.sandbox.received() == []
 
 
+@pytest.mark.promise
 def test_urgent_does_not_wait_behind_normal(deployment: Deployment) -> None:
     deployment.sandbox.script("*", then=Answer(delay=0.3))
     deployment.worker("sms", "normal")

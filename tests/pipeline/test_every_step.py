@@ -124,6 +124,7 @@ def run_through(deployment: Deployment, notification: Notification, flag: Path) 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("outcome", "step", "after", "harm"), CASES)
+@pytest.mark.promise
 def test_it_ends_where_it_belongs(
     deploy: Callable[..., Deployment], outcome: str, step: str, after: bool, harm: str
 ) -> None:

@@ -80,6 +80,7 @@ def consumed(deployment: Deployment) -> bool:
     return bool(consumers([deployment.vhost_url], [QUEUE], timeout=5)[QUEUE])
 
 
+@pytest.mark.promise
 def test_a_worker_whose_probes_do_not_come_back_ends(deployment: Deployment) -> None:
     done = run_script(deployment, DUMB)
     assert done.returncode == 70

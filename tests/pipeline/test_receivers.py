@@ -117,6 +117,7 @@ def test_silence_keeps_a_few_threads_busy_and_not_all(
     assert len(silent.received()) <= 2
 
 
+@pytest.mark.promise
 def test_ten_silent_receivers_leave_a_thread_for_whoever_answers(
     deploy: Callable[..., Deployment], start: Start
 ) -> None:

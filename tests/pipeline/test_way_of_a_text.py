@@ -44,4 +44,5 @@ def test_the_map_shows_the_way_of_a_text(deployment: Deployment) -> None:
     said = f"{MAP.relative_to(ROOT)}, {SECTION!r}"
     assert not missing, f"{said} lacks what a text goes through: {', '.join(missing)}"
     assert not too_many, f"{said} has what no text goes through: {', '.join(too_many)}"
+    assert len(found) <= 20, "more modules than a newcomer can follow"
     assert on_map == found, f"{said}: the order is {', '.join(found)}"

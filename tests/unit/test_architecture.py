@@ -2,6 +2,7 @@
 
 import ast
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
@@ -179,6 +180,22 @@ def test_nothing_is_printed() -> None:
 
 def test_every_module_says_what_it_is() -> None:
     assert [module for module in MODULES if not ast.get_docstring(tree(module))] == []
+
+
+def test_every_room_says_who_calls_it_and_what_it_touches() -> None:
+    for name in set(ROOMS) - {"__main__"}:
+        docstring = ast.get_docstring(tree(f"notify.{name}")) or ""
+        assert "\nCalled by" in docstring and "\nTouches" in docstring, name
+
+
+def test_a_public_class_name_has_one_meaning() -> None:
+    names = Counter(
+        node.name
+        for module in MODULES
+        for node in tree(module).body
+        if isinstance(node, ast.ClassDef) and not node.name.startswith("_")
+    )
+    assert [name for name, count in names.items() if count > 1] == []
 
 
 def test_one_module_makes_contexts_for_tls() -> None:

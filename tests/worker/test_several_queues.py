@@ -38,6 +38,7 @@ def mail(number: int) -> Notification:
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 def test_a_channel_that_hangs_or_is_paused_holds_up_no_other(
     deploy: Callable[..., Deployment],
 ) -> None:

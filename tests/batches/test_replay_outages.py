@@ -101,7 +101,7 @@ def flaky(replays: Replays, part: str, method: str, error: type[NotifyError], at
 
 PARTS: Sequence[tuple[str, str, type[NotifyError]]] = (
     ("ledger", "replay", LedgerUnavailable),
-    ("ledger", "known", LedgerUnavailable),
+    ("ledger", "summaries", LedgerUnavailable),
     ("batches", "take_letters", StoreUnavailable),
     ("batches", "archived", StoreUnavailable),
     ("batches", "record_results", StoreUnavailable),
@@ -115,13 +115,14 @@ def test_it_waits_until_it_is_over(deployment: Deployment, replays: Replays) -> 
         away = flaky(replays, part, method, error, range(2, 4))
         done = away.run(replace(ORDER, name=f"{part}-{method}"), options=OPTIONS)
         assert dict(done.results) == {"sent": len(ids)}, (part, method)
+        assert getattr(away, part).calls >= 4, f"{part}.{method} never failed"
     check(deployment, len(PARTS) * COUNT)
 
 
 def test_redis_is_away_from_the_beginning(deployment: Deployment, replays: Replays) -> None:
     """Whoever started it is told at once, and nothing has happened."""
     dead_letter(deployment, *(text(n) for n in range(COUNT)))
-    away = flaky(replays, "ledger", "known", LedgerUnavailable, range(1, 100))
+    away = flaky(replays, "ledger", "summaries", LedgerUnavailable, range(1, 100))
     with pytest.raises(LedgerUnavailable):
         away.run(ORDER, options=OPTIONS)
     assert replays.batches.results("run") == {"": COUNT}

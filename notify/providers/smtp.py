@@ -103,11 +103,15 @@ class SmtpPool:
         self._settings = settings
         hostname = socket.gethostname()
         self._helo_name = hostname if "." in hostname and hostname.isascii() else sender_domain
-        self._tls = verifying_context(settings.ca_file)
-        # Some mail servers have their name only in the certificate's common name.
-        self._tls.hostname_checks_common_name = True
-        if settings.ca_file is None:
-            self._tls.load_verify_locations(certifi.where())
+        if settings.security == "none":
+            # Loading the authorities takes time and memory. This context trusts nobody.
+            self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        else:
+            self._tls = verifying_context(settings.ca_file)
+            # Some mail servers have their name only in the certificate's common name.
+            self._tls.hostname_checks_common_name = True
+            if settings.ca_file is None:
+                self._tls.load_verify_locations(certifi.where())
         self._tokens: TokenCache | None = None
         if settings.oauth2 is not None:
             # The import is lazy, because it loads libcurl, which mail does not otherwise need.

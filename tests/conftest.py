@@ -82,7 +82,8 @@ def logging_as_before() -> Iterator[None]:
     yield
     root.handlers[:] = [each for each in root.handlers if each in handlers]
     for logger, level in levels.items():
-        logger.setLevel(level)
+        if logger.level != level:  # setting one level visits every logger
+            logger.setLevel(level)
 
 
 @pytest.fixture(scope="session")

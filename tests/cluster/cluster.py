@@ -20,7 +20,8 @@ SIZE = 3
 DISCOVERY = "cluster_formation.peer_discovery_backend = classic_config\n"
 PEER = "cluster_formation.classic_config.nodes.{number} = {node}\n"
 
-_OTHERS = "length(nodes())."
+# A node accepts connections a moment before it has booted, and misses a virtual host made then.
+_OTHERS = "rabbit:is_running() andalso length(nodes())."
 _QUEUE = '{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>)), '
 _LEADER = _QUEUE + "{{ok, _, {{_, Leader}}}} = ra:members(amqqueue:get_pid(Q)), Leader."
 _MEMBERS = _QUEUE + "{{ok, Members, _}} = ra:members(amqqueue:get_pid(Q)), length(Members)."

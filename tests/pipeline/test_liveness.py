@@ -17,7 +17,7 @@ from tests.deployment import Deployment, sms
 from tests.waiting import eventually
 
 QUEUE = "notify.sms.normal"
-pytestmark = [pytest.mark.broker, pytest.mark.redis]
+pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis]
 
 # The consumer is gone, and neither Celery nor the broker says so.
 DEAF = """

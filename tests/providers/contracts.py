@@ -5,6 +5,7 @@ import socket
 import tomllib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -23,6 +24,7 @@ FOLDER: Final = Path(__file__).parent / "profiles"
 NAMES: Final = sorted(path.stem for path in FOLDER.glob("*.toml"))
 
 
+@cache
 def contract(name: str) -> dict[str, Any]:
     return tomllib.loads((FOLDER / f"{name}.toml").read_text(encoding="utf-8"))
 

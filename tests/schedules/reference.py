@@ -122,7 +122,7 @@ def firings(text: str, shown: Clock) -> list[datetime]:
     before = shown[0][1]
     for instant, local in shown[1:]:
         fits = fields.at(local) and (both or not local.fold)
-        if not hourly:
+        if not hourly and local - before > MINUTE:
             fits = fits or any(fields.at(each) for each in _between(before, local))
         if fits:
             found.append(instant)

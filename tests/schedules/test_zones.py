@@ -74,6 +74,7 @@ def check_from(text: str, zone: str, shown: Clock, step: int) -> None:
         assert [found] == preceding if preceding else found is None or found < start, text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", zones())
 def test_around_each_change(name: str) -> None:
     where = ZoneInfo(name)

@@ -331,9 +331,10 @@ def test_memory_does_not_grow_with_the_rows(deployment: Deployment, tmp_path: Pa
     """A hundred thousand wrong and good rows are checked, and the good ones published."""
     measured = tmp_path / "measured.py"
     measured.write_text(
-        "import resource, sys\nfrom notify import cli\n"
+        "import sys\nfrom notify import cli\n"
         "try:\n    cli.main(sys.argv[1:])\n"
-        "finally:\n    sys.stderr.write(str(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss))\n"
+        # Not getrusage, whose peak begins at that of the parent.
+        "finally:\n    sys.stderr.write(open('/proc/self/status').read())\n"
     )
 
     def peak(count: int) -> int:
@@ -351,7 +352,7 @@ def test_memory_does_not_grow_with_the_rows(deployment: Deployment, tmp_path: Pa
             check=False,
         )
         assert ran.stdout.startswith(f"{count // 20} of {count} published"), ran.stderr
-        return int(ran.stderr.splitlines()[-1])
+        return int(ran.stderr.partition("VmHWM:")[2].split()[0])
 
     small, large = peak(2000), peak(100_000)
     assert large - small < 20_000  # KiB

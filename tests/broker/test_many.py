@@ -197,8 +197,8 @@ def test_a_broker_that_falls_silent_holds_the_source_back(
 
 @pytest.mark.slow
 def test_any_number_takes_the_same_memory(rabbit: Rabbit, publisher: Publisher) -> None:
-    # A single object left of each would be three megabytes.
-    total, warm = 80_000, 10_000
+    # A single object left of each would be 750 kilobytes.
+    total, warm = 20_000, 2_500
 
     def items() -> Iterator[Outgoing]:
         for number in range(total):
@@ -208,7 +208,7 @@ def test_any_number_takes_the_same_memory(rabbit: Rabbit, publisher: Publisher) 
 
     tracemalloc.start()
     try:
-        for count, result in enumerate(publisher.publish_many(items()), 1):
+        for count, result in enumerate(publisher.publish_many(items(), window=125), 1):
             assert result.error is None
             if count == warm:
                 tracemalloc.reset_peak()
@@ -218,4 +218,4 @@ def test_any_number_takes_the_same_memory(rabbit: Rabbit, publisher: Publisher) 
         tracemalloc.stop()
     assert count == total == rabbit.depth()
     # A window of these takes less.
-    assert most - before < 2_000_000
+    assert most - before < 500_000

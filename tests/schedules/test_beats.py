@@ -136,7 +136,8 @@ def test_another_beat_takes_over_and_no_occurrence_is_lost(
         deployment.until_logged(first, '"leading"')
         other = beat(deployment)
         wanted = many(schedules, 400, 5, soon(4), 4)
-        eventually(lambda: queue.drain() > 500, "some occurrences", 30)
+        # Draining could take until the leader has fired them all.
+        eventually(lambda: deployment.ready() > 500, "some occurrences", 30)
         lost = datetime.now(UTC)
         if harm == "kill":
             first.kill()
@@ -349,7 +350,7 @@ def test_a_beat_is_killed_in_the_middle_and_each_of_two_thousand_gets_it_once(
     path, at = table(tmp_path / "people.csv", 2000), soon(2)
     batch = named("bills", at)
     add_many(shell, "bills", "--file", str(path), "--spread", "10s", "--at", at.isoformat())
-    deployment.sandbox.wait_for(400, 40)
+    eventually(lambda: shown(shell, batch).get("published", 0) >= 400, "some rows", 40)
     running = shown(shell, batch)["running"]
     # systemd ends what a beat has begun with it.
     os.kill(int(running.rpartition(" ")[2]), signal.SIGKILL)

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -28,7 +29,7 @@ from tests.alerts.promtool import RULES, alerts_of
 from tests.amqpclient import connect, drop
 from tests.broker.node import alarm
 from tests.deployment import Deployment, Process, sms
-from tests.metrics.scrapes import until_shown
+from tests.metrics.scrapes import samples, until_shown, value
 from tests.ports import first_of
 from tests.waiting import eventually
 
@@ -58,7 +59,7 @@ QUICK = """
 look_every = "0.5s"
 heartbeat_every = "2s"
 """
-SCRAPED = 'up{process="beat"} == 1'
+STARTED = "process_start_time_seconds"
 # The port of a second beat on this host.
 STRANGER = 23
 AHEAD = """import time
@@ -330,7 +331,9 @@ def the_beat_comes_back(stage: Stage, planned: datetime) -> None:
         stage.kill("beat")
         stage.start("beat")
         until_shown(stage.first + OFFSETS["beat"])
-        eventually(lambda: stage.witness.query(SCRAPED), "a scrape of the beat")
+        started = value(samples(stage.first + OFFSETS["beat"]), STARTED)
+        this_beat = f'{STARTED}{{process="beat"}} == {started}'
+        eventually(partial(stage.witness.query, this_beat), "a scrape of this beat")
     names = ("NotifyScheduleLate", "NotifyScheduleMisfired", "NotifyProcessRestarts")
     # The last one leads only when the locks of those that were killed have ended.
     stage.witness.until(*names, seconds=150)

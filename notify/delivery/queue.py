@@ -124,10 +124,20 @@ class WorkQueue:
             pipeline.ledger.note_progress(self.name, published)
 
     def _consuming(self) -> tuple[Consuming, str]:
-        """What may be taken from a paused queue again. Raises ``LedgerUnavailable``."""
-        self.pipeline.ledger.probe()
-        self.pipeline.ledger.release_unanswered()
-        return self.pipeline.providers.health.consuming(urgent=self.priority == "urgent")
+        """Returns what may be taken from a paused queue, and notes the reason for operators.
+
+        Raises ``LedgerUnavailable``.
+        """
+        ledger, health = self.pipeline.ledger, self.pipeline.providers.health
+        try:
+            ledger.probe()
+        except LedgerUnavailable as error:
+            ledger.note_pause(self.name, str(error))  # succeeds if only the replicas are missing
+            raise
+        ledger.release_unanswered()
+        consuming, reason = health.consuming(urgent=self.priority == "urgent")
+        ledger.note_pause(self.name, "" if consuming is Consuming.EVERYTHING else reason)
+        return consuming, reason
 
 
 def _read_body(body: str | bytes) -> Any:

@@ -37,6 +37,8 @@ from notify.ledger.records import (
 )
 
 _PROGRESS_KEPT: Final = 7 * 86400
+# A paused worker renews its note every second; that of a dead worker ends after so many.
+_PAUSE_KEPT: Final = 10
 # A script blocks the server while it runs: about a millisecond for so many records.
 _RECORDS_PER_SCRIPT: Final = 200
 
@@ -418,6 +420,17 @@ class Ledger:
         with translated(self._redis.client):
             values = self._redis.client.mget([f"{self._prefix}:q:{queue}" for queue in queues])
         return {q: int(v) for q, v in zip(queues, values, strict=True) if v is not None}
+
+    def note_pause(self, queue: str, reason: str) -> None:
+        """Notes for some seconds why a worker has paused ``queue``; "" when it resumes."""
+        with translated(self._redis.client):
+            self._redis.client.set(f"{self._prefix}:paused:{queue}", reason, ex=_PAUSE_KEPT)
+
+    def pauses(self, queues: Sequence[str]) -> dict[str, str]:
+        """Returns the reason for each of the queues that a worker has paused."""
+        with translated(self._redis.client):
+            reasons = self._redis.client.mget([f"{self._prefix}:paused:{q}" for q in queues])
+        return {q: str(reason) for q, reason in zip(queues, reasons, strict=True) if reason}
 
     def now(self) -> datetime:
         """The Redis server's clock."""

@@ -69,6 +69,15 @@ def queue_reports(settings: Settings, api: Management, ledger: Ledger | None) ->
     return reports
 
 
+def paused_queues(settings: Settings, ledger: Ledger) -> dict[str, str]:
+    """Returns why workers have paused, such as ``{"notify.sms.normal": "twilio: breaker open"}``.
+
+    Workers on all hosts note this in Redis, a second after they pause. A worker that has paused
+    because it cannot write to Redis is therefore missing. Raises ``LedgerUnavailable``.
+    """
+    return ledger.pauses([topology.work_queue(*pair) for pair in settings.queues()])
+
+
 def ledger_alarms(health: LedgerHealth) -> list[str]:
     """What is wrong with the ledger, one line each."""
     alarms = []

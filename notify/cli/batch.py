@@ -27,12 +27,12 @@ from notify.cli.context import (
     FAILED,
     PARTLY,
     Context,
+    by_option,
     echo,
     json_option,
     limit_option,
     pass_context,
     show,
-    user,
     utc,
 )
 from notify.cli.dead import plan_or_run, resume_replay
@@ -184,6 +184,7 @@ def _reopen_file(context: Context, batch: Batch, path: str | None) -> Iterator[R
 
 @batch.command()
 @click.argument("name")
+@by_option
 @pass_context
 def pause(context: Context, name: str) -> None:
     """Pauses a batch; whatever runs it stops within a second or two."""
@@ -195,6 +196,7 @@ def pause(context: Context, name: str) -> None:
 
 @batch.command()
 @click.argument("name")
+@by_option
 @pass_context
 def cancel(context: Context, name: str) -> None:
     """Ends a batch for good: what waits in a queue is archived as cancelled, and not sent.
@@ -212,6 +214,7 @@ def cancel(context: Context, name: str) -> None:
 @click.argument("name")
 @click.option("--file", "path", help="Where the file is now, - for a pipe.")
 @json_option
+@by_option
 @pass_context
 @click.pass_context
 def resume(
@@ -243,6 +246,7 @@ def resume(
 @click.option("--unknown", is_flag=True, help="Also what may have arrived: it may come twice.")
 @click.option("--yes", is_flag=True, help="Do it; without this only count what would be done.")
 @json_option
+@by_option
 @pass_context
 @click.pass_context
 def retry_failed(
@@ -270,7 +274,7 @@ def retry_failed(
             show(facts, f"{name} has no open dead letters", as_json=as_json)
             return
         request = ReplayRequest(
-            wanted=wanted, actor=user(), priority=OWN, rate=rate or 0.0, unknown=unknown
+            wanted=wanted, actor=context.by, priority=OWN, rate=rate or 0.0, unknown=unknown
         )
         command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
 
@@ -325,7 +329,7 @@ def send_file(
                 fingerprint=file.fingerprint,
                 rate=rate,
                 total=summary.rows,
-                actor=user(),
+                actor=context.by,
             )
             batches.add(batch)
         elif batch.fingerprint != file.fingerprint:

@@ -1,16 +1,19 @@
-"""What all commands share: the configuration, output, and exit codes."""
+"""What all commands share: the configuration, who runs them, output, and exit codes."""
 
-import getpass
 import json
+import os
+import pwd
 import sys
+import syslog
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cached_property, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
+from click.core import ParameterSource
 
 from notify.config import Settings, load_settings, settings_directory
 from notify.config.types import parse_duration
@@ -36,6 +39,14 @@ if TYPE_CHECKING:
 FAILED: Final = 1
 PARTLY: Final = 5
 _PIPED: Final = "notify.piped"
+# The longest name that Redis stores with a provider's mode or a suppression.
+_MAX_BY: Final = 64
+# Options and arguments whose values hold neither personal data nor secrets.
+_PUBLIC: Final = {
+    *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template", "cancel"),
+    *("channel", "provider", "with-provider", "code", "file", "output"),
+    *("for", "since", "until", "older-than", "at", "cron", "every", "zone", "planned"),
+}
 _CODES: Final = (
     (UsageError, 2),
     (ConfigError, 3),
@@ -54,6 +65,8 @@ class Context:
 
     def __init__(self, directory: Path | None) -> None:
         self.directory = directory
+        self.by = login_name()
+        """Who runs the command, for the records; ``by_option`` lets the user add to it."""
 
     @cached_property
     def settings(self) -> Settings:
@@ -154,12 +167,69 @@ def options(*decorators: Decorator) -> Decorator:
     return add
 
 
-def user() -> str:
-    """The name of the user who runs the command; empty if the account has none."""
-    try:
-        return getpass.getuser()
-    except (OSError, KeyError):
-        return ""
+def by_option(function: Callable[..., None]) -> Callable[..., None]:
+    """Adds ``--by`` to a command that changes or reveals something, and records who runs it.
+
+    The command line goes to the system log before the command starts, so it is recorded even if
+    every server is down or the command is killed. A command with ``--reveal`` is recorded only
+    when that is given. A command that stores the name, too, reads it from ``Context.by``.
+    """
+
+    @click.option("--by", help="Record this as who did it, and why (default: your login name).")
+    @wraps(function)
+    def recorded(*arguments: Any, by: str | None, **values: Any) -> None:
+        command = click.get_current_context()
+        context: Context = command.obj
+        user = context.by
+        if by and by != user:
+            # Behind sudo nobody can pass for somebody else.
+            suffix = f" ({user})" if os.environ.get("SUDO_USER") else ""
+            room = _MAX_BY - len(suffix)
+            if not by.isprintable() or len(by) > room:
+                raise UsageError(f"--by: must be printable, and at most {room} characters")
+            context.by = by + suffix
+        if values.get("reveal", True):
+            entry = {"user": user, "by": context.by, "command": _redacted_command_line(command)}
+            syslog.openlog("notify-audit", syslog.LOG_PID, syslog.LOG_AUTHPRIV)
+            syslog.syslog(syslog.LOG_NOTICE, json.dumps(entry))
+        function(*arguments, **values)
+
+    return recorded
+
+
+def _redacted_command_line(command: click.Context) -> str:
+    """The command with all that was given to it; asterisks replace what may be personal."""
+    words = [command.command_path]
+    for parameter in given_parameters(command):
+        name, value = parameter.opts[0], command.params[parameter.name]
+        if name == "--by" or value is False:
+            continue
+        for each in value if isinstance(value, tuple) else [value]:
+            if isinstance(parameter, click.Option):
+                words.append(name)
+            public = name.lstrip("-") in _PUBLIC or isinstance(parameter.type, click.Choice)
+            if each is not True:
+                words.append(str(each) if public or isinstance(each, int | float) else "***")
+    return " ".join(words)
+
+
+def given_parameters(command: click.Context) -> list[click.Parameter]:
+    """The options and arguments that were set on the command line or in the environment."""
+    sources = (ParameterSource.COMMANDLINE, ParameterSource.ENVIRONMENT)
+    parameters = command.command.params
+    return [each for each in parameters if command.get_parameter_source(each.name) in sources]
+
+
+def login_name() -> str:
+    """The person who runs the command: who called sudo, else who logged in, else the account."""
+    if name := os.environ.get("SUDO_USER"):
+        return name
+    # The login uid survives su. In a service or a container it is that of no account.
+    with suppress(OSError, ValueError, KeyError):
+        return pwd.getpwuid(int(Path("/proc/self/loginuid").read_text())).pw_name
+    with suppress(KeyError):
+        return pwd.getpwuid(os.getuid()).pw_name
+    return f"uid {os.getuid()}"
 
 
 def echo(text: str, *, err: bool = False, nl: bool = True) -> None:

@@ -27,6 +27,7 @@ from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.cli.context import (
     PARTLY,
     Context,
+    by_option,
     echo,
     json_option,
     limit_option,
@@ -36,7 +37,6 @@ from notify.cli.context import (
     print_json,
     seconds,
     show,
-    user,
     utc,
     yes_option,
 )
@@ -173,6 +173,7 @@ def dead() -> None:
 @click.option("--after", type=click.IntRange(1), metavar="NO.", help="What follows this one.")
 @reveal_option
 @json_option
+@by_option
 @pass_context
 def list_(
     context: Context,
@@ -196,7 +197,7 @@ def list_(
         found, total = store.find(selection), store.count(selection, _MAX_COUNTED + 1)
         rows = found[:limit]
         if reveal:
-            _note_reveal(store, "dead list", rows)
+            _note_reveal(store, context.by, "dead list", rows)
     facts = [list_facts(row, reveal) for row in rows]
     if as_json:
         capped = {"total_is_a_minimum": True} if total > _MAX_COUNTED else {}
@@ -210,11 +211,11 @@ def list_(
         echo(f"more: --after {rows[-1].seq}")
 
 
-def _note_reveal(store: Store, command: str, rows: Sequence[ArchivedLetter]) -> None:
+def _note_reveal(store: Store, by: str, command: str, rows: Sequence[ArchivedLetter]) -> None:
     """Records in the audit log which letters are about to be shown with personal data."""
     numbers = ", ".join(str(row.seq) for row in rows[:10])
     more = f" and {len(rows) - 10} more" if len(rows) > 10 else ""
-    store.note_reveal(user(), f"{command} {numbers}{more}".strip(), len(rows))
+    store.note_reveal(by, f"{command} {numbers}{more}".strip(), len(rows))
 
 
 @dead.command()
@@ -246,13 +247,14 @@ def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> Non
 @click.argument("key", metavar="ID|NO.")
 @click.option("--reveal", is_flag=True, help="Show recipient and content. Who did so is noted.")
 @json_option
+@by_option
 @pass_context
 def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
     """Tells the story of a dead letter, by notification id or number."""
     with open_replays(context.settings) as opened:
         rows = _find_letters(opened.archive, key)
         if reveal:
-            _note_reveal(opened.archive, "dead show", rows)
+            _note_reveal(opened.archive, context.by, "dead show", rows)
         facts = [letter_history(row, opened, reveal) for row in rows]
     show(facts, "\n\n".join(map(format_history, facts)), as_json=as_json)
 
@@ -276,6 +278,7 @@ def reveals(context: Context, limit: int, as_json: bool) -> None:
 @click.option("--format", "style", type=click.Choice(["jsonl", "csv"]), default="jsonl")
 @click.option("--output", type=click.Path(path_type=Path, dir_okay=False), required=True)
 @reveal_option
+@by_option
 @pass_context
 def export(context: Context, /, style: str, output: Path, reveal: bool, **filters: Any) -> None:
     """Writes dead letters into a file, newest first: one JSON object a line, or CSV.
@@ -286,7 +289,7 @@ def export(context: Context, /, style: str, output: Path, reveal: bool, **filter
     selection = _to_filter(filters, limit=None)
     with context.store() as store:
         if reveal:
-            store.note_reveal(user(), f"dead export --format {style}", store.count(selection))
+            store.note_reveal(context.by, f"dead export --format {style}", store.count(selection))
         written = 0
         with _atomic_file(output) as file:
             table = csv.writer(file) if style == "csv" else None
@@ -326,6 +329,7 @@ def _atomic_file(output: Path) -> Iterator[TextIO]:
 @click.option("--open", "open_too", is_flag=True, help=f"Open ones under {_OPEN_DAYS} days too.")
 @yes_option
 @json_option
+@by_option
 @pass_context
 def purge(
     context: Context,
@@ -384,6 +388,7 @@ def purge(
 )
 @yes_option
 @json_option
+@by_option
 @pass_context
 def copy(
     context: Context, /, to: str, password_file: Path | None, yes: bool, as_json: bool
@@ -457,6 +462,7 @@ def _copy_with_progress(source: Store, target: Store, total: int) -> dict[str, i
 @click.option("--name", default="", help="Of this replay (default: one is made up).")
 @yes_option
 @json_option
+@by_option
 @pass_context
 @click.pass_context
 def replay(
@@ -522,7 +528,7 @@ def replay(
             letters = tuple(dict.fromkeys(row.seq for row in found))
         request = ReplayRequest(
             wanted=letters,
-            actor=user(),
+            actor=context.by,
             edits=edits,
             unknown=unknown,
             priority=priority,

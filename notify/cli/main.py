@@ -23,54 +23,38 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 configuration or topology,
 4 RabbitMQ, Redis or the archive unavailable, 5 partly done.
 """
 
-# Each command's module below ``notify.cli`` and its line of help, in the order of ``notify
-# --help``. The module has a function with the command's name.
-_COMMANDS: Final = {
-    # Daily use.
-    "send": ("send", "Publishes a notification; returns when RabbitMQ has confirmed it."),
-    "status": ("status", "Tells what happened to a notification, or when it is to be sent."),
-    "queues": ("queues", "Shows ready, unacknowledged and waiting messages, consumers, and ages."),
-    "dead": ("dead", "Notifications that could not be delivered: find, understand, send again."),
-    "batch": (
-        "batch",
-        "Batches: files that are sent, how far they are, and what became of each row.",
-    ),
-    "schedule": ("schedule", "Notifications that are sent at certain times."),
-    "providers": (
-        "providers",
-        "Shows each provider's state, rate, errors and latency of the last half minute.",
-    ),
-    "doctor": (
-        "doctor",
-        "Looks at configuration, RabbitMQ, Redis, archive and this machine; changes nothing.",
-    ),
-    # Occasional use.
-    "template": ("template", "Content from files below the configuration's templates/."),
-    "suppression": (
-        "suppression",
-        "Recipients that get nothing: opt-outs, addresses that do not exist, URLs that only fail.",
-    ),
-    "privacy": (
-        "privacy",
-        "One person in the archive, the ledger and the suppressions: show, export, erase.",
-    ),
-    "config": ("config", "The configuration."),
-    # Processes.
-    "worker": ("programs", "Delivers what is urgent, or all else; for all channels, or for one."),
-    "archiver": ("programs", "Moves dead letters from RabbitMQ into the archive."),
-    "beat": ("programs", "Fires the schedules; run two or more, one leads."),
-    "exporter": (
-        "programs",
-        "Shows Prometheus the queues and Redis, and publishes the heartbeats.",
-    ),
-    "up": (
-        "programs",
-        "Runs everything in the foreground: brokers, sandbox, workers, archiver, beat.",
-    ),
-    "drill": (
-        "drill",
-        "Breaks things while notifications flow to a sandbox; exit code 0 when none is lost.",
-    ),
+# The sections of ``notify --help``. Each command has its module below ``notify.cli``, in which a
+# function has the command's name, and a summary of at most 63 characters, which fits one line.
+_SECTIONS: Final = {
+    "Daily": {
+        "send": ("send", "Send one notification, or a file of them."),
+        "status": ("status", "Show what happened to a notification."),
+        "queues": ("queues", "Show what is waiting, for how long, and for which workers."),
+        "providers": ("providers", "Show the providers' health; disable, enable or test one."),
+        "doctor": ("doctor", "Check the whole installation and say what is wrong."),
+        "dead": ("dead", "Find and replay notifications that were not delivered."),
+        "batch": ("batch", "Follow, pause and resume batches."),
+        "suppression": ("suppression", "Manage the recipients who must get nothing."),
+        "privacy": ("privacy", "Show or erase what is stored about one person."),
+    },
+    "Setting up": {
+        "config": ("config", "Check the configuration, or look up its keys."),
+        "template": ("template", "List and preview templates."),
+        "schedule": ("schedule", "Manage notifications that are sent at set times."),
+    },
+    "Services (systemd runs these)": {
+        "worker": ("programs", "Deliver notifications from the queues."),
+        "archiver": ("programs", "Move dead letters from RabbitMQ into the archive."),
+        "beat": ("programs", "Fire the schedules."),
+        "exporter": ("programs", "Serve metrics to Prometheus, and publish heartbeats."),
+    },
+    "Developing": {
+        "up": ("programs", "Run everything in the foreground, with sandbox gateways."),
+        "drill": ("drill", "Break things on purpose, and check that nothing is lost."),
+    },
+}
+_MODULES: Final = {
+    name: module for section in _SECTIONS.values() for name, (module, _) in section.items()
 }
 
 
@@ -79,13 +63,12 @@ class LazyCommands(UserDict[str, click.Command]):
     drills, and ``notify send`` starts at once."""
 
     def __init__(self) -> None:
-        super().__init__({name: _placeholder(name) for name in _COMMANDS})
+        super().__init__({name: click.Command(name) for name in _MODULES})
         self._loaded: set[str] = set()
 
     def __getitem__(self, name: str) -> click.Command:
         if name in self.data and name not in self._loaded:
-            module, _ = _COMMANDS[name]
-            self.data[name] = getattr(import_module(f"notify.cli.{module}"), name)
+            self.data[name] = getattr(import_module(f"notify.cli.{_MODULES[name]}"), name)
             _set_envvars(self.data[name], f"NOTIFY_{name}")
             self._loaded.add(name)
         return self.data[name]
@@ -103,12 +86,13 @@ class RootGroup(click.Group):
             return super().invoke(context)
 
     def format_commands(self, context: click.Context, formatter: click.HelpFormatter) -> None:
-        """Lists the commands as click does, but without importing them."""
-        limit = formatter.width - 6 - max(len(name) for name in _COMMANDS)
-        with formatter.section("Commands"):
-            formatter.write_dl(
-                [(name, _placeholder(name).get_short_help_str(limit)) for name in _COMMANDS]
-            )
+        """Lists the commands by section, without importing them."""
+        width = max(map(len, _MODULES))
+        for title, section in _SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl(
+                    [(name.ljust(width), summary) for name, (_, summary) in section.items()]
+                )
 
 
 @contextmanager
@@ -119,12 +103,6 @@ def _escaped_errors() -> Iterator[None]:
     except click.ClickException as error:
         vars(error)["message"] = legible(error.message)
         raise
-
-
-def _placeholder(name: str) -> click.Command:
-    """A command with nothing but the help of one that is not loaded yet."""
-    _, text = _COMMANDS[name]
-    return click.Command(name, help=text)
 
 
 def _set_envvars(command: click.Command, prefix: str) -> None:
@@ -149,7 +127,8 @@ def _set_envvars(command: click.Command, prefix: str) -> None:
     "directory",
     envvar="NOTIFY_CONFIG",
     type=click.Path(path_type=Path),
-    help="The configuration directory (default: config).",
+    help="Read the configuration from this directory (default: /etc/notify on an installed host,"
+    " else ./config).",
 )
 @click.version_option(package_name="notify-pipeline")
 @click.pass_context

@@ -10,13 +10,13 @@ from notify.cli.context import (
     FAILED,
     PARTLY,
     Context,
+    by_option,
     json_option,
     limit_option,
     options,
     pass_context,
     print_json,
     show,
-    user,
     utc,
     yes_option,
 )
@@ -58,6 +58,7 @@ def privacy() -> None:
 @_person_arguments
 @click.option("--reveal", is_flag=True, help="Everything with its content, as JSON. It is noted.")
 @json_option
+@by_option
 @pass_context
 def show_person(
     context: Context, recipient: str, channel: str | None, reveal: bool, as_json: bool
@@ -70,7 +71,7 @@ def show_person(
         report = data.find(_person(context, recipient, channel))
         if reveal:
             with context.store() as store:
-                store.note_reveal(user(), "privacy show", report.facts["letters"])
+                store.note_reveal(context.by, "privacy show", report.facts["letters"])
             print_json(data.export(report))
             return
     show(report.facts, "\n".join(_report_lines(report)), as_json=as_json)
@@ -81,6 +82,7 @@ def show_person(
 @click.option("--mentions", is_flag=True, help="Letters to others that name them as well.")
 @yes_option
 @json_option
+@by_option
 @pass_context
 @click.pass_context
 def erase(
@@ -102,7 +104,7 @@ def erase(
     """
     with PersonalData(context.settings) as data:
         report = data.find(_person(context, recipient, channel))
-        result = data.erase(report, actor=user(), mentions=mentions) if yes else None
+        result = data.erase(report, actor=context.by, mentions=mentions) if yes else None
     counts = result and {**result.counts, "left": result.left}
     facts = {"done": yes, "found": report.facts, "erased": counts}
     lines = [*_report_lines(report), ""]

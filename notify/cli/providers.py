@@ -10,12 +10,12 @@ from notify.cli.context import (
     FAILED,
     Context,
     PipedText,
+    by_option,
     echo,
     json_option,
     pass_context,
     read_data,
     seconds,
-    user,
 )
 from notify.cli.tables import show_rows
 from notify.client import normalise_recipient
@@ -103,13 +103,13 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     @click.argument("channel")
     @click.argument("provider")
     @click.option("--for", "span", help='Only for so long, such as "30m".')
-    @click.option("--by", default=user, help="Who and why, to be shown.")
+    @by_option
     @pass_context
-    def switch(context: Context, /, channel: str, provider: str, span: str | None, by: str) -> None:
+    def switch(context: Context, /, channel: str, provider: str, span: str | None) -> None:
         _find_provider(context, provider, channel)
         account = ProviderAccount(channel=channel, provider=provider)
         with context.limits() as limits:
-            limits.set_mode(account, mode, by=by, until_seconds=seconds("--for", span))
+            limits.set_mode(account, mode, by=context.by, until_seconds=seconds("--for", span))
         echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
 
 
@@ -175,6 +175,7 @@ def profiles(context: Context, name: str | None, as_json: bool) -> None:
 @click.option("--body", type=PipedText(), default="This is a test of Notify.", show_default=True)
 @click.option("--data", type=PipedText(), help="JSON that a webhook posts instead of a body.")
 @click.option("--yes", is_flag=True, help="Send it; without this the request is only shown.")
+@by_option
 @pass_context
 @click.pass_context
 def test(

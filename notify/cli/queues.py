@@ -4,7 +4,16 @@ from dataclasses import asdict
 
 import click
 
-from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, show
+from notify.cli.context import (
+    FAILED,
+    Context,
+    by_option,
+    echo,
+    json_option,
+    pass_context,
+    print_json,
+    show,
+)
 from notify.cli.tables import print_table
 from notify.delivery import provision
 from notify.operations.queues import ledger_alarms, queue_reports
@@ -56,6 +65,7 @@ def diff(command: click.Context, context: Context, as_json: bool) -> None:
 
 
 @queues.command()
+@by_option
 @pass_context
 def declare(context: Context) -> None:
     """Declares what is missing and sets the policies; never changes a living queue."""

@@ -14,6 +14,7 @@ from notify.cli.context import (
     PARTLY,
     Context,
     PipedText,
+    by_option,
     echo,
     json_option,
     options,
@@ -21,7 +22,6 @@ from notify.cli.context import (
     pass_context,
     print_json,
     read_data,
-    user,
     utc,
     yes_option,
 )
@@ -150,6 +150,7 @@ def _local(instant: datetime, schedule: Schedule) -> str:
 @click.argument("name")
 @reveal_option
 @json_option
+@by_option
 @pass_context
 def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
     """Shows a schedule: what it says, what is next, and what became of the last twenty firings."""
@@ -157,7 +158,7 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
         entry = schedules.get(name)
     if reveal:
         with context.store() as store:
-            store.note_reveal(user(), f"schedule show {name}", 1)
+            store.note_reveal(context.by, f"schedule show {name}", 1)
     facts, schedule = _facts(entry), entry.schedule
     following = [] if schedule is None else _preview_rows(schedule, entry.position.watermark, 3)
     history = [
@@ -262,6 +263,7 @@ def _instant(option: str, text: str) -> datetime:
 @when_options
 @click.option("--paused", is_flag=True, help="It rests until it is resumed.")
 @json_option
+@by_option
 @pass_context
 def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
     """Stores a schedule: CHANNEL and RECIPIENT, --file or --python; and --cron, --every or --at.
@@ -285,6 +287,7 @@ def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
 @when_options
 @click.option("--clear", multiple=True, metavar="KEY", help="Takes something away, like quiet.")
 @json_option
+@by_option
 @pass_context
 def edit(
     context: Context, /, name: str, clear: tuple[str, ...], as_json: bool, **given: Any
@@ -317,6 +320,7 @@ def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict
 
 @schedule.command()
 @click.argument("names", nargs=-1, required=True, metavar="NAME ...")
+@by_option
 @pass_context
 def pause(context: Context, names: tuple[str, ...]) -> None:
     """It fires nothing until it is resumed, and makes up for nothing then."""
@@ -328,6 +332,7 @@ def pause(context: Context, names: tuple[str, ...]) -> None:
 
 @schedule.command()
 @click.argument("names", nargs=-1, required=True, metavar="NAME ...")
+@by_option
 @pass_context
 def resume(context: Context, names: tuple[str, ...]) -> None:
     """It fires from its next planned instant on; also what was set aside, once it is mended."""
@@ -340,6 +345,7 @@ def resume(context: Context, names: tuple[str, ...]) -> None:
 @schedule.command()
 @click.argument("names", nargs=-1, required=True, metavar="NAME ...")
 @yes_option
+@by_option
 @pass_context
 def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
     """Removes schedules; what they have published already is delivered."""
@@ -364,6 +370,7 @@ def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
 )
 @yes_option
 @json_option
+@by_option
 @pass_context
 @click.pass_context
 def apply_(
@@ -407,6 +414,7 @@ def apply_(
 @schedule.command()
 @click.argument("path", required=False, type=click.Path(path_type=Path), metavar="[FILE]")
 @click.option("--force", is_flag=True, help="Although Redis has lost what the copy there has.")
+@by_option
 @pass_context
 @click.pass_context
 def export(command: click.Context, context: Context, path: Path | None, force: bool) -> None:
@@ -439,6 +447,7 @@ def export(command: click.Context, context: Context, path: Path | None, force: b
 @click.option("--early", is_flag=True, help="Although that instant is yet to come.")
 @click.option("--yes", is_flag=True, help="Once more, without --planned: do it.")
 @json_option
+@by_option
 @pass_context
 @click.pass_context
 def fire(

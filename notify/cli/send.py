@@ -7,12 +7,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
-from click.core import ParameterSource
 
 from notify.cli.context import (
     Context,
     PipedText,
+    by_option,
     echo,
+    given_parameters,
     json_option,
     pairs,
     pass_context,
@@ -44,10 +45,9 @@ from notify.errors import (
     UsageError,
 )
 
-_GIVEN: Final = (ParameterSource.COMMANDLINE, ParameterSource.ENVIRONMENT)
 _FOR_FILES: Final = {
     *("path", "name", "rate", "on_error", "rejects", "encoding", "yes"),
-    *("template", "variables", "as_json"),
+    *("template", "variables", "as_json", "by"),
 }
 _STDOUT: Final = "-"
 
@@ -103,6 +103,7 @@ def _read_rate(_context: click.Context, _option: click.Parameter, value: str | N
 )
 @click.option("--label", "labels", multiple=True, metavar="NAME=VALUE")
 @json_option
+@by_option
 @pass_context
 @click.pass_context
 def send(
@@ -156,9 +157,8 @@ def send(
         if path == "-" and takes_piped_text(command):
             raise UsageError("--file -: standard input is the file, and no other text")
         # Options that do not apply to a file are refused, not ignored: above all --preview.
-        given = {key for key in command.params if command.get_parameter_source(key) in _GIVEN}
-        for parameter in command.command.params:
-            if parameter.name in given - _FOR_FILES:
+        for parameter in given_parameters(command):
+            if parameter.name not in _FOR_FILES:
                 shown = parameter.opts[0] if isinstance(parameter, click.Option) else parameter.name
                 raise UsageError(f"--file: the columns of the file say all, not {shown}")
         cells = {"template": template} if template else {}

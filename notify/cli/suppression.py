@@ -6,11 +6,11 @@ import click
 
 from notify.cli.context import (
     Context,
+    by_option,
     echo,
     json_option,
     limit_option,
     pass_context,
-    user,
     utc,
 )
 from notify.cli.tables import show_rows
@@ -37,6 +37,7 @@ def suppression() -> None:
 @limit_option
 @click.option("--reveal", is_flag=True, help="Show recipients in full.")
 @json_option
+@by_option
 @pass_context
 def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_json: bool) -> None:
     """Lists suppressions, newest first."""
@@ -45,6 +46,9 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
         found = [each for name in channels for each in stored.page(name, limit=limit)]
         total = sum(map(stored.count, channels))
     newest = sorted(found, key=lambda each: each.since, reverse=True)[:limit]
+    if reveal:
+        with context.store() as store:
+            store.note_reveal(context.by, "suppression list", len(newest))
     rows = [
         {
             "channel": each.channel,
@@ -66,19 +70,20 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
 @click.argument("channel", type=click.Choice(CHANNELS))
 @click.argument("recipient")
 @click.option("--reason", default="requested", show_default=True, help="A word, to be shown.")
-@click.option("--by", default=user, help="Who and why, to be shown.")
+@by_option
 @pass_context
-def add(context: Context, channel: str, recipient: str, reason: str, by: str) -> None:
+def add(context: Context, channel: str, recipient: str, reason: str) -> None:
     """Sends nothing more to a recipient through this channel."""
     recipient = normalise_recipient(channel, recipient, context.settings)
     with context.suppressions() as stored:
-        new = stored.add(channel, recipient, reason=reason, source="operator", by=by)
+        new = stored.add(channel, recipient, reason=reason, source="operator", by=context.by)
     echo(f"{channel} {mask(recipient)}: {'suppressed' if new else 'was suppressed before'}")
 
 
 @suppression.command()
 @click.argument("channel", type=click.Choice(CHANNELS))
 @click.argument("recipient")
+@by_option
 @pass_context
 def remove(context: Context, channel: str, recipient: str) -> None:
     """Sends to a recipient again. Gateways keep lists of their own.
@@ -98,6 +103,7 @@ def remove(context: Context, channel: str, recipient: str) -> None:
 @limit_option
 @click.option("--reveal", is_flag=True, help="Show URLs in full.")
 @json_option
+@by_option
 @pass_context
 def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
     """Lists URLs of webhooks that only fail, before they are given up.
@@ -106,6 +112,9 @@ def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
     """
     with context.suppressions() as stored:
         found = stored.failing("webhook", limit=limit)
+    if reveal:
+        with context.store() as store:
+            store.note_reveal(context.by, "suppression failing", len(found))
     with context.limits() as limits:
         held = limits.held_receivers([canonical("webhook", each.recipient) for each in found])
     rows = [

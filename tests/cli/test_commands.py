@@ -4,43 +4,20 @@ import subprocess
 import sys
 
 import click
-import pytest
 
 from notify.cli.main import cli
 from tests.deployment import ROOT
 
-WIDE = 1000
 
-
-def helped(width: int) -> str:
-    context = click.Context(cli, info_name="notify", terminal_width=width, max_content_width=width)
-    return cli.get_help(context)
-
-
-@pytest.mark.parametrize("name", sorted(cli.commands))
-def test_the_table_has_the_command_and_its_help(name: str) -> None:
-    command = cli.commands[name]
-    assert command.name == name
-    (line,) = (line for line in helped(WIDE).splitlines() if line.split()[:1] == [name])
-    assert line.split(maxsplit=1)[1] == command.get_short_help_str(WIDE)
-
-
-class InOrder(click.Group):
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        return list(self.commands)
-
-
-def test_the_help_is_what_click_would_print() -> None:
-    """Shortened, too, where the terminal is narrow."""
-    plain = InOrder(
-        "notify", dict(cli.commands), params=cli.params, help=cli.help, epilog=cli.epilog
-    )
-    context = click.Context(
-        plain, info_name="notify", terminal_width=60, help_option_names=["-h", "--help"]
-    )
-    listed = plain.get_help(context).partition("Commands:")[2]
-    assert listed
-    assert helped(60).partition("Commands:")[2] == listed
+def test_the_help_lists_each_command_in_a_section_and_on_one_line() -> None:
+    lines = cli.get_help(click.Context(cli, info_name="notify", terminal_width=78)).splitlines()
+    titles = [line.split()[0] for line in lines if line.endswith(":") and line[0] != " "]
+    assert titles == ["Options:", "Daily:", "Setting", "Services", "Developing:"]
+    for name, command in cli.commands.items():
+        assert command.name == name
+        (line,) = (line for line in lines if line.startswith(f"  {name}  "))
+        assert line.endswith(".")
+        assert not line.endswith("...")
 
 
 def test_what_is_no_command_is_none() -> None:

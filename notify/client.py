@@ -15,8 +15,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, Self, cast
 
-from notify.broker import Outgoing
-from notify.broker.publisher import open_publisher
+from notify.broker import Outgoing, Publisher
 from notify.broker.topology import EXCHANGE, direct_to_queue
 from notify.config import Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
@@ -49,7 +48,7 @@ class Client:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._publisher = open_publisher(settings)
+        self._publisher = Publisher(settings.broker)
         self._templates = Templates(settings.templates)
         # Not in the first send: a fork during an import in another thread can hang the child.
         load_numbering_plans()

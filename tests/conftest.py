@@ -18,6 +18,7 @@ import requests
 from hypothesis import settings
 
 from notify.broker import declare, topology
+from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable
 from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
 from notify.testing.sandbox import Sandbox
@@ -139,12 +140,12 @@ def heal(own: PrivateServers, url: str) -> None:
         exchanges=(), queues=(replace(lossless, name="health"),), bindings=(), delivery_limit=1
     )
     try:
-        declare(probe, [url], timeout=30)
+        declare(BrokerSettings(urls=(url,), confirm_timeout=30), probe)
     except BrokerUnavailable as error:
         if "INTERNAL_ERROR" not in str(error):
             raise
         own.restart_broker()
-        declare(probe, [url], timeout=30)
+        declare(BrokerSettings(urls=(url,), confirm_timeout=30), probe)
 
 
 @pytest.fixture(scope="session")

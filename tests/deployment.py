@@ -20,14 +20,14 @@ import requests
 
 from notify.archive import Store
 from notify.broker import Publisher
+from notify.broker.management import Management
 from notify.broker.topology import direct_to_queue, work_queue
 from notify.cli import main
 from notify.client import Client
-from notify.config import Settings, load_settings
+from notify.config import BrokerSettings, Settings, load_settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.delivery import provision
-from notify.delivery.provision import management
 from notify.ledger import Ledger, Record, SharedRedis
 from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
@@ -252,12 +252,12 @@ class Deployment:
             drop(connection)
 
     def unacknowledged(self, queue: str) -> int:
-        return management(self.settings).queues()[queue].unacknowledged
+        return Management(self.settings.broker).queues()[queue].unacknowledged
 
     def publish_raw(self, envelope: Envelope, exchange: str = "") -> None:
         """Publishes as Notify's own processes do, without the client's checks: straight to its
         queue, or through ``exchange``."""
-        publisher = Publisher([self.vhost_url])
+        publisher = Publisher(BrokerSettings(urls=(self.vhost_url,)))
         message = encode(envelope, now=datetime.now(UTC))
         publisher.publish(*((exchange, message) if exchange else direct_to_queue(message)))
         publisher.close()

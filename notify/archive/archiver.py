@@ -22,7 +22,6 @@ from notify.archive.consumer import DeadLetterConsumer, QueueMissing, connect
 from notify.archive.retention import purging
 from notify.archive.store import Store
 from notify.broker import Publisher
-from notify.broker.publisher import open_publisher
 from notify.broker.topology import direct_to_queue
 from notify.config import BrokerSettings, Settings
 from notify.core.deadletter import DeadLetter
@@ -79,7 +78,7 @@ def run_archiver(settings: Settings) -> None:
     metrics.serve(settings, "archiver")
     with (
         closing(Store(settings.archive.url)) as store,
-        closing(open_publisher(settings, metrics)) as publisher,
+        closing(Publisher(settings.broker, metrics)) as publisher,
     ):
         store.create()
         # If a channel's file is invalid, we cannot tell how long that channel needs its letters.

@@ -19,15 +19,15 @@ import pika
 import pika.data
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ChannelError, ReentrancyError
 
+from notify.broker.connection import pika_parameters
 from notify.config import BrokerSettings
-from notify.config.certificates import certificate_problem, verifying_context
+from notify.config.certificates import certificate_problem
 from notify.core.deadletter import UNDECODABLE, DeadLetter, read
 from notify.errors import BrokerUnavailable
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
 
-_BLOCKED_TIMEOUT: Final = 30.0
 _NOT_FOUND: Final = 404
 # AssertionError: pika's own checks fail when a connection is lost at an awkward moment.
 _CONNECTION_ERRORS: Final = (AMQPError, ChannelError, ReentrancyError, OSError, AssertionError)
@@ -57,7 +57,8 @@ class DeadLetterConsumer:
         self._prefetch = prefetch
         self._cancelled = False
         with _translated():
-            self._connection = pika.BlockingConnection(_parameters(url, broker))
+            parameters = pika_parameters(broker, url, name="notify-archiver")
+            self._connection = pika.BlockingConnection(parameters)
         try:
             with _translated():
                 self._channel = self._open()
@@ -149,21 +150,6 @@ def connect(broker: BrokerSettings, queue: str, prefetch: int) -> DeadLetterCons
                 log.warning("broker not trusted", extra=event(problem=problem))
             return consumer
     raise BrokerUnavailable("; ".join(problems))
-
-
-def _parameters(url: str, broker: BrokerSettings) -> pika.URLParameters:
-    parameters = pika.URLParameters(url)
-    if parameters.ssl_options is not None:
-        # Options in the URL must not weaken the verification of the certificate.
-        parameters.ssl_options = pika.SSLOptions(verifying_context(broker.ca_file))
-    parameters.heartbeat = broker.heartbeat
-    parameters.socket_timeout = broker.connect_timeout
-    # This one covers TCP, TLS and the AMQP handshake together.
-    parameters.stack_timeout = broker.connect_timeout * 2
-    parameters.blocked_connection_timeout = _BLOCKED_TIMEOUT
-    parameters.connection_attempts = 1
-    parameters.client_properties = {"connection_name": "notify-archiver"}
-    return parameters
 
 
 @contextmanager

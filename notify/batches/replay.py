@@ -38,7 +38,6 @@ from notify.batches.replay_rules import (
 )
 from notify.batches.store import FAILED, SENT, BatchStore, ReplayLetter
 from notify.broker import Outgoing, Publisher
-from notify.broker.publisher import open_publisher
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
 from notify.core.message import Envelope, encode
@@ -132,7 +131,7 @@ def open_replays(settings: Settings) -> Iterator["Replays"]:
             batches=stack.enter_context(closing(BatchStore(settings.archive.url))),
             ledger=stack.enter_context(closing(provision.ledger(settings))),
             limits=stack.enter_context(closing(provision.limits(settings))),
-            publisher=stack.enter_context(closing(open_publisher(settings))),
+            publisher=stack.enter_context(closing(Publisher(settings.broker))),
             suppression_list=stack.enter_context(closing(provision.suppressions(settings))),
         )
 

@@ -6,7 +6,7 @@ that loop one step at a time (``run``), so that every wait can have a deadline.
 
 import logging
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from itertools import takewhile
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
@@ -20,6 +20,7 @@ from pika.exceptions import (
     ProbableAuthenticationError,
 )
 
+from notify.config import BrokerSettings
 from notify.config.certificates import certificate_problem, verifying_context
 from notify.core.message import Message
 from notify.errors import (
@@ -38,6 +39,7 @@ log = logging.getLogger(__name__)
 
 _PORTS: Final = {"amqp": 5672, "amqps": 5671}
 _NOT_FOUND: Final = 404
+_BLOCKED_TIMEOUT: Final = 30.0
 _CLOSE_TIMEOUT: Final = 1.0
 # A nack on a channel that is younger than this many seconds means that the queue is full.
 _FRESH_CHANNEL: Final = 1.0
@@ -49,12 +51,16 @@ class Connection:
     After any failure ``lost`` holds the error. A lost connection is replaced, never repaired.
     """
 
-    def __init__(self, url: str, *, timeout: float, trusted: str | None = None) -> None:
-        """Connects, allowing ``timeout`` seconds for each address of the host.
+    def __init__(self, broker: BrokerSettings, url: str, timeout: float) -> None:
+        """Connects to one node, allowing ``timeout`` seconds for each address of its host.
 
-        Over TLS the server needs a certificate for the URL's host, signed by one of ``trusted``
-        (PEM) or, by default, by one that this machine trusts. Raises ``BrokerUnavailable``.
+        Raises ``BrokerUnavailable``.
         """
+        parameters = pika_parameters(broker, url, name="notify")
+        parameters.socket_timeout = parameters.stack_timeout = timeout
+        # No thread would answer heartbeats between publishes; every wait is bounded instead.
+        parameters.heartbeat = 0
+        parameters.blocked_connection_timeout = None
         self.url = url
         self.lost: BrokerUnavailable | None = None
         self.blocked = ""
@@ -70,7 +76,7 @@ class Connection:
         self._loop = IOLoop()
         self._loop.activate_poller()
         try:
-            self._connection = self._connect(url, timeout, trusted)
+            self._connection = self._connect(parameters)
         except BaseException:
             self._loop.close()
             raise
@@ -81,8 +87,7 @@ class Connection:
             raise
         self.opened = time.monotonic()
 
-    def _connect(self, url: str, timeout: float, trusted: str | None) -> Any:
-        parameters = _parameters(url, timeout, trusted)
+    def _connect(self, parameters: pika.ConnectionParameters) -> Any:
         done: list[Any] = []
         pika.SelectConnection.create_connection(
             [parameters], on_done=done.append, custom_ioloop=self._loop
@@ -285,25 +290,19 @@ class _Properties(pika.BasicProperties):
         return b"".join(pieces[1:])
 
 
-def connect(
-    urls: Sequence[str],
-    *,
-    timeout: float,
-    trusted: str | None = None,
-    deadline: float = float("inf"),
-) -> Connection:
-    """Connects to the first of ``urls`` that answers within ``timeout`` seconds.
+def connect(broker: BrokerSettings, *, deadline: float = float("inf")) -> Connection:
+    """Connects to the first of ``broker.urls`` that answers within ``broker.connect_timeout``.
 
     No URL is tried after ``deadline`` (monotonic). Raises ``BrokerUnavailable``; if any node had a
     bad certificate, ``BrokerUntrusted`` with the problems of all nodes.
     """
     failed: list[BrokerUnavailable] = []
-    for url in urls:
+    for url in broker.urls:
         remaining = deadline - time.monotonic()
         if remaining <= 0:
             break
         try:
-            connection = Connection(url, timeout=min(timeout, remaining), trusted=trusted)
+            connection = Connection(broker, url, min(broker.connect_timeout, remaining))
         except BrokerUnavailable as error:
             failed.append(error)
             continue
@@ -316,9 +315,13 @@ def connect(
     raise failed[-1] if failed else BrokerUnavailable("RabbitMQ: no time was left to connect")
 
 
-def _parameters(url: str, timeout: float, trusted: str | None) -> pika.ConnectionParameters:
-    """Reads the URL. pika's own parser rejects a user without a password, and lets a URL weaken the
-    verification of certificates."""
+def pika_parameters(broker: BrokerSettings, url: str, *, name: str) -> pika.ConnectionParameters:
+    """pika's parameters for one node. RabbitMQ lists the connection under ``name``.
+
+    Over TLS the node needs a certificate for the URL's host, signed by one of ``broker.ca_file``
+    or, by default, by one that this machine trusts. pika's own parser of URLs is not used: it
+    rejects a user without a password, and lets a URL weaken that verification.
+    """
     parts = urlsplit(url)
     encrypted = parts.scheme == "amqps" or "ssl" in parts.query
     host = parts.hostname or "localhost"
@@ -329,13 +332,14 @@ def _parameters(url: str, timeout: float, trusted: str | None) -> pika.Connectio
         credentials=pika.PlainCredentials(
             unquote(parts.username or "guest"), unquote(parts.password or "guest")
         ),
-        ssl_options=pika.SSLOptions(verifying_context(trusted), host) if encrypted else None,
-        # No thread would answer heartbeats between publishes; every wait is bounded instead.
-        heartbeat=0,
+        ssl_options=pika.SSLOptions(verifying_context(broker.ca_file), host) if encrypted else None,
+        heartbeat=broker.heartbeat,
         connection_attempts=1,
-        socket_timeout=timeout,
-        stack_timeout=timeout,
-        client_properties={"connection_name": "notify"},
+        socket_timeout=broker.connect_timeout,
+        # This one covers TCP, TLS and the AMQP handshake together.
+        stack_timeout=broker.connect_timeout * 2,
+        blocked_connection_timeout=_BLOCKED_TIMEOUT,
+        client_properties={"connection_name": name},
     )
 
 

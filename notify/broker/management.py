@@ -15,9 +15,11 @@ from requests.adapters import HTTPAdapter
 from requests.auth import HTTPBasicAuth
 
 from notify.broker.topology import Policy, Topology
+from notify.config import BrokerSettings
 from notify.config.certificates import certificate_problem, verifying_context
 from notify.errors import ManagementUnavailable, TopologyMismatch
 
+_TIMEOUT = 10.0
 _FOR_QUEUES = ("queues", "quorum_queues", "all")
 
 
@@ -51,33 +53,23 @@ class QueueStatus:
 
 
 class Management:
-    """One virtual host through the management API. Raises ``ManagementUnavailable``.
+    """Notify's virtual host through the management API. Raises ``ManagementUnavailable``.
 
-    ``url`` may list several nodes, separated by commas. The first that answers is used; if none
-    does, the last one's error is raised. ``trusted`` (PEM) replaces the default certificate
-    authorities for https.
+    Of the nodes in ``broker.management_url`` the first that answers is used; if none does, the last
+    one's error is raised.
     """
 
-    def __init__(
-        self, url: str, virtual_host: str, *, timeout: float = 10.0, trusted: str | None = None
-    ) -> None:
-        self._nodes = [_Node.at(each.strip()) for each in url.split(",")]
-        self._vhost = quote(virtual_host, safe="")
-        self._timeout = timeout
+    def __init__(self, broker: BrokerSettings) -> None:
+        self._nodes = [_Node.at(each.strip()) for each in broker.management_url.split(",")]
+        self._vhost = quote(unquote(urlsplit(broker.urls[0]).path[1:]) or "/", safe="")
         self._session = requests.Session()
         self._session.trust_env = False
         if any(node.base.startswith("https:") for node in self._nodes):
-            self._session.mount("https://", _TlsAdapter(trusted))
+            self._session.mount("https://", _TlsAdapter(broker.ca_file))
 
     @property
     def _base(self) -> str:
         return self._nodes[0].base
-
-    @classmethod
-    def from_urls(cls, management_url: str, broker_url: str, *, trusted: str | None = None) -> Self:
-        """For the virtual host that is the last path segment of ``broker_url``."""
-        path = urlsplit(broker_url).path
-        return cls(management_url, unquote(path[1:]) if len(path) > 1 else "/", trusted=trusted)
 
     def version(self) -> tuple[int, ...]:
         """The broker's version, for example (4, 0, 5)."""
@@ -230,7 +222,7 @@ class Management:
                     method,
                     node.base + path,
                     json=body,
-                    timeout=self._timeout,
+                    timeout=_TIMEOUT,
                     # requests would encode text as Latin-1, which RabbitMQ does not read.
                     auth=HTTPBasicAuth(node.user.encode(), node.password.encode()),
                 )

@@ -4,9 +4,8 @@ import logging
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
@@ -20,7 +19,7 @@ from tenacity import (
 
 from notify.broker.connection import Connection, connect
 from notify.broker.topology import work_queue
-from notify.config import Settings
+from notify.config import BrokerSettings
 from notify.core.message import Message
 from notify.core.notification import CHANNELS, PRIORITIES
 from notify.errors import (
@@ -93,19 +92,10 @@ class Publisher:
     three times cheaper than passing each message to another thread.
     """
 
-    def __init__(
-        self,
-        urls: Sequence[str],
-        *,
-        connect_timeout: float = 3.0,
-        confirm_timeout: float = 10.0,
-        trusted: str | None = None,
-    ) -> None:
-        self._urls = tuple(urls)
-        self._connect_timeout = connect_timeout
-        self._confirm_timeout = confirm_timeout
-        self._trusted = trusted
-        self._last_url = ""
+    def __init__(self, broker: BrokerSettings, metrics: "ProcessMetrics | None" = None) -> None:
+        """Connects only when it first publishes. ``metrics`` counts the outcomes of ``publish``."""
+        self._broker = broker
+        self._metrics = metrics
         # By process: sockets, locks and threads belong to the one that made them.
         self._processes: dict[int, _Connections] = {}
 
@@ -116,7 +106,19 @@ class Publisher:
         connection is lost is repeated within it. Raises ``Unroutable``, ``QueueFull``,
         ``Unconfirmed``, ``BrokerBlocked`` or ``BrokerUnavailable``.
         """
-        seconds = timeout or self._confirm_timeout
+        try:
+            self._publish_with_retries(exchange, message, timeout or self._broker.confirm_timeout)
+        except NotifyError as error:
+            self._count(exchange, message, error)
+            raise
+        self._count(exchange, message, None)
+
+    def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
+        # The probes that a process sends to itself are not counted.
+        if self._metrics is not None and (exchange or message.routing_key in _WORK_QUEUES):
+            self._metrics.publishes.labels(publish_outcome(error)).inc()
+
+    def _publish_with_retries(self, exchange: str, message: Message, seconds: float) -> None:
         deadline = time.monotonic() + seconds
         written, untrusted = False, list[BrokerUnavailable]()
 
@@ -170,7 +172,8 @@ class Publisher:
         for the next confirm, after which all that are outstanding are ``Unconfirmed``. Time
         spent in ``items`` or in the caller does not count.
         """
-        pending, done = _Window(self._acquire, window, timeout or self._confirm_timeout), False
+        pending = _Window(self._acquire, window, timeout or self._broker.confirm_timeout)
+        done = False
         try:
             for item in items:
                 if pending.put(item):
@@ -230,48 +233,10 @@ class Publisher:
             connections.connecting.release()
 
     def _connect(self, deadline: float) -> Connection:
-        # Start with the node that answered last, so that a dead node costs its timeout only once.
-        urls = sorted(self._urls, key=lambda url: url != self._last_url)
-        connection = connect(
-            urls, timeout=self._connect_timeout, trusted=self._trusted, deadline=deadline
-        )
-        self._last_url = connection.url
+        connection = connect(self._broker, deadline=deadline)
+        # Start with this node next time, so that a dead node costs its timeout only once.
+        self._broker = self._broker.starting_with(connection.url)
         return connection
-
-
-class CountedPublisher(Publisher):
-    """Counts the outcomes of ``publish``, except for probes that a process sends to itself."""
-
-    def __init__(self, urls: Sequence[str], *, metrics: "ProcessMetrics", **options: Any) -> None:
-        super().__init__(urls, **options)
-        self._metrics = metrics
-
-    def publish(self, exchange: str, message: Message, *, timeout: float | None = None) -> None:
-        try:
-            super().publish(exchange, message, timeout=timeout)
-        except NotifyError as error:
-            self._count(exchange, message, error)
-            raise
-        self._count(exchange, message, None)
-
-    def _count(self, exchange: str, message: Message, error: NotifyError | None) -> None:
-        if exchange or message.routing_key in _WORK_QUEUES:
-            self._metrics.publishes.labels(publish_outcome(error)).inc()
-
-
-def open_publisher(settings: Settings, metrics: "ProcessMetrics | None" = None) -> Publisher:
-    """A publisher for the configured brokers; it connects when it first publishes.
-
-    ``metrics`` counts what RabbitMQ answers.
-    """
-    broker = settings.broker
-    kind = Publisher if metrics is None else partial(CountedPublisher, metrics=metrics)
-    return kind(
-        broker.urls,
-        connect_timeout=broker.connect_timeout,
-        confirm_timeout=broker.confirm_timeout,
-        trusted=broker.ca_file,
-    )
 
 
 def publish_outcome(error: NotifyError | None) -> str:

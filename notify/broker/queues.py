@@ -12,19 +12,18 @@ from pika.exceptions import ChannelClosedByBroker
 
 from notify.broker.connection import Connection, connect
 from notify.broker.topology import Topology
+from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, TopologyMismatch
 
 
-def declare(
-    topology: Topology, urls: Sequence[str], *, timeout: float = 10.0, trusted: str | None = None
-) -> None:
+def declare(broker: BrokerSettings, topology: Topology) -> None:
     """Declares all of ``topology``; what exists already stays as it is.
 
-    RabbitMQ has ``timeout`` seconds for each answer. Raises ``TopologyMismatch`` naming what
-    exists with other properties, and ``BrokerUnavailable`` where no broker of ``urls`` answers.
+    RabbitMQ has ``broker.confirm_timeout`` for the connection and for each answer. Raises
+    ``TopologyMismatch`` naming what exists with other properties, and ``BrokerUnavailable``.
     """
-    declared = ""
-    with closing(connect(urls, timeout=timeout, trusted=trusted)) as connection:
+    declared, timeout = "", broker.confirm_timeout
+    with closing(connect(broker.model_copy(update={"connect_timeout": timeout}))) as connection:
 
         def call(method: str, *names: str, **options: object) -> None:
             connection.call(method, *names, deadline=time.monotonic() + timeout, **options)
@@ -52,23 +51,20 @@ def declare(
             raise
 
 
-def reach(urls: Sequence[str], *, timeout: float, trusted: str | None = None) -> tuple[str, ...]:
-    """Connects to the first node that answers, and returns ``urls`` rotated to start with it.
+def reach(broker: BrokerSettings) -> BrokerSettings:
+    """Connects to the first node that answers, and returns settings that start with its URL.
 
     Celery starts with the first URL, and a silent node costs a whole timeout. Raises
     ``BrokerUnavailable`` if no node answers.
     """
-    with closing(connect(urls, timeout=timeout, trusted=trusted)) as connection:
-        first = urls.index(connection.url)
-    return (*urls[first:], *urls[:first])
+    with closing(connect(broker)) as connection:
+        return broker.starting_with(connection.url)
 
 
-def consumers(
-    urls: Sequence[str], queues: Sequence[str], *, timeout: float, trusted: str | None = None
-) -> dict[str, int]:
+def consumers(broker: BrokerSettings, queues: Sequence[str]) -> dict[str, int]:
     """How many consumers each queue has. Raises ``BrokerUnavailable``."""
-    with closing(connect(urls, timeout=timeout, trusted=trusted)) as connection:
-        deadline = time.monotonic() + timeout
+    with closing(connect(broker)) as connection:
+        deadline = time.monotonic() + broker.connect_timeout
         replies = {
             name: connection.call("queue_declare", name, passive=True, deadline=deadline)
             for name in queues
@@ -79,18 +75,16 @@ def consumers(
 class QueueDepth:
     """Counts ready messages over a connection that it keeps open. Not thread-safe."""
 
-    def __init__(self, urls: Sequence[str], *, timeout: float, trusted: str | None = None) -> None:
-        self._urls = tuple(urls)
-        self._timeout = timeout
-        self._trusted = trusted
+    def __init__(self, broker: BrokerSettings) -> None:
+        self._broker = broker
         self._connection: Connection | None = None
 
     def ready(self, queue: str) -> int | None:
         """The number of ready messages; None where the broker or the queue does not answer."""
         try:
             if self._connection is None:
-                self._connection = connect(self._urls, timeout=self._timeout, trusted=self._trusted)
-            deadline = time.monotonic() + self._timeout
+                self._connection = connect(self._broker)
+            deadline = time.monotonic() + self._broker.connect_timeout
             found = self._connection.call("queue_declare", queue, passive=True, deadline=deadline)
         except BrokerUnavailable:
             self.close()

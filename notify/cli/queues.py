@@ -4,6 +4,7 @@ from dataclasses import asdict
 
 import click
 
+from notify.broker.management import Management
 from notify.cli.context import (
     FAILED,
     Context,
@@ -27,7 +28,7 @@ def queues(command: click.Context, context: Context, as_json: bool) -> None:
     """Shows ready, unacknowledged and waiting messages, consumers, and ages."""
     if command.invoked_subcommand is not None:
         return
-    api = provision.management(context.settings)
+    api = Management(context.settings.broker)
     with context.ledger() as ledger:
         reports = queue_reports(context.settings, api, ledger)
         alarms = [*api.alarms(), *ledger_alarms(ledger.health())]
@@ -57,7 +58,7 @@ def queues(command: click.Context, context: Context, as_json: bool) -> None:
 def diff(command: click.Context, context: Context, as_json: bool) -> None:
     """Compares exchanges, queues, bindings and policies in RabbitMQ with those that Notify needs;
     exit code 1 where they differ."""
-    api = provision.management(context.settings)
+    api = Management(context.settings.broker)
     differences = api.differences(provision.wanted(context.settings))
     text = "\n".join(differences) or "RabbitMQ has the topology that Notify needs"
     show({"differences": differences}, text, as_json=as_json)

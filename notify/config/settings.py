@@ -102,6 +102,11 @@ class BrokerSettings(Strict):
             raise ValueError("urls: a user without a password: set password_file")
         return self
 
+    def starting_with(self, url: str) -> Self:
+        """A copy whose ``urls`` are rotated so that this one is tried first."""
+        first = self.urls.index(url)
+        return self.model_copy(update={"urls": self.urls[first:] + self.urls[:first]})
+
 
 class RedisSettings(Strict):
     """Redis: the ledger of what happened to each notification, and the schedules."""

@@ -4,7 +4,7 @@ import os
 import socket
 from collections.abc import Callable
 
-from notify.broker.publisher import open_publisher
+from notify.broker import Publisher
 from notify.config import Settings
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.providers import ProviderHealth, Providers
@@ -25,7 +25,7 @@ class PipelineFactory:
         self.metrics = WorkerMetrics()
         redis = shared_redis(settings)
         self.ledger = ledger(settings, redis)
-        self.publisher = open_publisher(settings, self.metrics)
+        self.publisher = Publisher(settings.broker, self.metrics)
         self._limits = limits(settings, redis)
         self._suppression_list = suppressions(settings, redis)
         self._pipelines: list[Pipeline] = []

@@ -24,11 +24,6 @@ def wanted(settings: Settings) -> Topology:
     return topology.build(settings.queues(), broker.retry_delays, broker.delivery_limit)
 
 
-def management(settings: Settings) -> Management:
-    broker = settings.broker
-    return Management.from_urls(broker.management_url, broker.urls[0], trusted=broker.ca_file)
-
-
 def shared_redis(settings: Settings) -> SharedRedis:
     """Returns a connection that the ledger, the limits and the suppression list can share."""
     return SharedRedis(settings.redis.url, settings.redis.timeout)
@@ -55,17 +50,15 @@ def declare_all(settings: Settings) -> None:
     Repeating it changes nothing. Raises ``TopologyMismatch`` for a queue that exists with
     other arguments, ``BrokerUnavailable`` and ``ManagementUnavailable``.
     """
-    api, plan, broker = management(settings), wanted(settings), settings.broker
-    try:
+    plan = wanted(settings)
+    with closing(Management(settings.broker)) as api:
         if not api.virtual_host_exists():
             api.create_virtual_host()
         for policy in plan.policies(api.version()):
             api.set_policy(policy)
-    finally:
-        api.close()
     with suppress(LedgerUnavailable), closing(ledger(settings)) as opened:
         opened.mark()
-    declare(plan, broker.urls, timeout=broker.confirm_timeout, trusted=broker.ca_file)
+    declare(settings.broker, plan)
 
 
 def stop_problem(settings: Settings, channel: str) -> str:
@@ -90,14 +83,12 @@ def check_services(settings: Settings, queues: Sequence[tuple[str, str]]) -> Set
     with the differences of the topology, ``ConfigError`` with those of Redis's settings, and
     ``Unavailable`` if a server does not answer.
     """
-    api, broker = management(settings), settings.broker
-    try:
+    broker = settings.broker
+    with closing(Management(broker)) as api:
         api.require(topology.build(queues, broker.retry_delays, broker.delivery_limit))
-    finally:
-        api.close()
-    urls = reach(broker.urls, timeout=broker.connect_timeout, trusted=broker.ca_file)
+    broker = reach(broker)
     with closing(ledger(settings)) as opened:
         problems = opened.check()
     if problems:
         raise ConfigError(problems)
-    return settings.model_copy(update={"broker": broker.model_copy(update={"urls": urls})})
+    return settings.model_copy(update={"broker": broker})

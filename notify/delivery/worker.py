@@ -98,8 +98,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
         queues.append(WorkQueue(pipeline, priority, threads, stopping))
 
     probe = Probe(factory.publisher, _PROBE_TIMEOUT)
-    broker = settings.broker
-    depth = QueueDepth(broker.urls, timeout=_PROBE_TIMEOUT, trusted=broker.ca_file)
+    depth = QueueDepth(settings.broker.model_copy(update={"connect_timeout": _PROBE_TIMEOUT}))
     watchdog = Watchdog(queues, depth, probe, stopping)
     watchdog.start()
     make_reloader(configured, [queue.pipeline for queue in queues], watchdog.resume).watch()

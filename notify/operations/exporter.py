@@ -13,8 +13,8 @@ from contextlib import closing
 from datetime import datetime
 from typing import Final
 
+from notify.broker import Publisher
 from notify.broker.management import Management
-from notify.broker.publisher import open_publisher
 from notify.broker.topology import DEAD, delay_queue, work_queue
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
@@ -45,9 +45,9 @@ def run_exporter(settings: Settings) -> int:
     Reloader(settings, sections=_SECTIONS, then=lambda note: tell_ready(note or _STATUS)).watch()
     metrics = ExporterMetrics()
     with (
-        closing(provision.management(settings)) as api,
+        closing(Management(settings.broker)) as api,
         closing(provision.ledger(settings)) as ledger,
-        closing(open_publisher(settings, metrics)) as publisher,
+        closing(Publisher(settings.broker, metrics)) as publisher,
     ):
         sampler = Sampler(settings, api, ledger, metrics)
         heartbeats = HeartbeatMonitor(settings, publisher, ledger, metrics)

@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Self
 
 from notify.archive import Erasure, Mention, People
+from notify.broker.management import Management
 from notify.config import Settings
 from notify.delivery import provision
 from notify.errors import ManagementUnavailable, StoreUnavailable
@@ -149,7 +150,7 @@ class PersonalData:
         """Counts the messages in the channel's queues, and in the delay and dead-letter queues,
         which all channels share."""
         try:
-            with closing(provision.management(self._settings)) as api:
+            with closing(Management(self._settings.broker)) as api:
                 queues = api.queues()
         except ManagementUnavailable:
             return None

@@ -11,9 +11,10 @@ from typing import Final, Self
 from urllib.parse import urlsplit, urlunsplit
 
 from notify.broker import consumers
+from notify.broker.management import Management
 from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
-from notify.delivery.provision import declare_all, management
+from notify.delivery.provision import declare_all
 from notify.errors import Unavailable
 from notify.testing.local import Servers
 from notify.testing.local.process import GuardedProcess
@@ -155,7 +156,7 @@ def own_virtual_host(settings: Settings) -> Iterator[None]:
 
     Only for a virtual host of our own: the servers may be in use for something else.
     """
-    api = management(settings)
+    api = Management(settings.broker)
     api.delete_virtual_host()
     declare_all(settings)
     yield
@@ -164,13 +165,10 @@ def own_virtual_host(settings: Settings) -> Iterator[None]:
 
 def wait_until_consumed(settings: Settings) -> None:
     """Returns when every queue has its consumer; ``Unavailable`` names those without one."""
-    broker = settings.broker
     wanted = [DEAD, *(work_queue(*pair) for pair in settings.queues())]
     deadline = time.monotonic() + _START_SECONDS
     while time.monotonic() < deadline:
-        counts = consumers(
-            broker.urls, wanted, timeout=broker.connect_timeout, trusted=broker.ca_file
-        )
+        counts = consumers(settings.broker, wanted)
         if all(counts.values()):
             return
         time.sleep(_POLL_SECONDS)

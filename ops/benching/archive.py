@@ -65,7 +65,8 @@ def through_the_archiver(store: Store, begin: int, number: int) -> None:
     with tempfile.TemporaryDirectory() as directory:
         own = PrivateServers(Path(directory) / "servers", redis=False, fresh=True)
         with own as servers:
-            declare(topology.build([("sms", "normal")], [1], 10), servers.broker_urls, timeout=60)
+            broker = BrokerSettings(urls=servers.broker_urls, confirm_timeout=60)
+            declare(broker, topology.build([("sms", "normal")], [1], 10))
             archived(store, servers.broker_urls[0], begin, number)
 
 

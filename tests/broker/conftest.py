@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from notify.broker import Publisher
+from notify.config import BrokerSettings
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import Rabbit
 from tests.conftest import Vhost
@@ -30,7 +31,7 @@ def publishing() -> Iterator[Callable[..., Publisher]]:
     made: list[Publisher] = []
 
     def make(*urls: str, **options: Any) -> Publisher:
-        made.append(Publisher(urls, **options))
+        made.append(Publisher(BrokerSettings(urls=urls, **options)))
         return made[-1]
 
     yield make

@@ -9,6 +9,7 @@ import amqp
 
 from notify.broker import Outgoing, declare
 from notify.broker.topology import EXCHANGE, Topology, build, work_queue
+from notify.config import BrokerSettings
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
 from tests.amqpclient import connect, drop
@@ -35,7 +36,7 @@ class Rabbit:
             drop(connection)
 
     def declare(self) -> None:
-        declare(self.topology, [self.url])
+        declare(BrokerSettings(urls=(self.url,)), self.topology)
 
     def depth(self, queue: str = QUEUE) -> int:
         with self.channel() as channel:

@@ -14,6 +14,7 @@ import requests
 from notify.broker import declare
 from notify.broker.management import Management
 from notify.broker.topology import DEAD
+from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable, ManagementUnavailable, TopologyMismatch
 from notify.testing.local import PrivateServers, Servers
 from tests.broker.node import alarm
@@ -27,7 +28,7 @@ pytestmark = pytest.mark.broker
 
 @pytest.fixture
 def api(servers: Servers, vhost: Vhost) -> Iterator[Management]:
-    api = Management.from_urls(servers.management_url, vhost.url)
+    api = Management(BrokerSettings(urls=(vhost.url,), management_url=servers.management_url))
     yield api
     api.close()
 
@@ -77,25 +78,27 @@ def test_a_broker_that_stops_answering_is_no_mismatch(rabbit: Rabbit, proxy: Pro
     proxy.pause_after(b"\x00\x0a\x00\x29")  # connection.open-ok
     started = time.monotonic()
     with pytest.raises(BrokerUnavailable):
-        declare(rabbit.topology, [proxy.url], timeout=1)
+        declare(BrokerSettings(urls=(proxy.url,), confirm_timeout=1), rabbit.topology)
     assert time.monotonic() - started < 3
 
 
 def test_a_connection_lost_while_declaring_is_no_mismatch(rabbit: Rabbit, proxy: Proxy) -> None:
     proxy.cut_after(b"\x00\x28\x00\x0b")  # exchange.declare-ok
     with pytest.raises(BrokerUnavailable):
-        declare(rabbit.topology, [proxy.url], timeout=1)
+        declare(BrokerSettings(urls=(proxy.url,), confirm_timeout=1), rabbit.topology)
 
 
 def test_a_missing_virtual_host_is_named(servers: Servers, rabbit: Rabbit) -> None:
-    api = Management(servers.management_url, "nowhere")
+    api = Management(
+        BrokerSettings(urls=("amqp://127.0.0.1/nowhere",), management_url=servers.management_url)
+    )
     assert not api.virtual_host_exists()
     with pytest.raises(ManagementUnavailable, match="'nowhere' is missing; run: notify queues"):
         api.differences(rabbit.topology)
     api.close()
     elsewhere = urlsplit(rabbit.url)._replace(path="/nowhere").geturl()
     with pytest.raises(BrokerUnavailable):
-        declare(rabbit.topology, [elsewhere])
+        declare(BrokerSettings(urls=(elsewhere,)), rabbit.topology)
 
 
 def test_a_missing_queue_is_named_with_its_bindings(complete: Rabbit, api: Management) -> None:
@@ -169,10 +172,10 @@ def test_a_pattern_that_only_the_broker_understands_stops_nothing(
 def test_of_several_nodes_the_first_that_answers_is_asked(servers: Servers) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         dead = f"http://a:s3cret@127.0.0.1:{listener.getsockname()[1]}"
-    api = Management(f"{dead},{servers.management_url}", "/")
+    api = Management(BrokerSettings(management_url=f"{dead},{servers.management_url}"))
     assert api.version() == api.version()
     api.close()
-    nobody = Management(f"{dead}, {dead}", "/")
+    nobody = Management(BrokerSettings(management_url=f"{dead}, {dead}"))
     with pytest.raises(ManagementUnavailable) as raised:
         nobody.version()
     assert "s3cret" not in str(raised.value)
@@ -182,7 +185,7 @@ def test_of_several_nodes_the_first_that_answers_is_asked(servers: Servers) -> N
 def test_a_wrong_password_is_told_without_it(servers: Servers) -> None:
     parts = urlsplit(servers.management_url)
     address = parts.netloc.rpartition("@")[2]
-    api = Management(f"http://{parts.username}:wr0ng@{address}", "/")
+    api = Management(BrokerSettings(management_url=f"http://{parts.username}:wr0ng@{address}"))
     with pytest.raises(ManagementUnavailable, match="user or password is wrong") as raised:
         api.version()
     assert "wr0ng" not in str(raised.value)
@@ -190,7 +193,9 @@ def test_a_wrong_password_is_told_without_it(servers: Servers) -> None:
 
 
 def test_an_address_where_no_management_api_is(rabbit: Rabbit, proxy: Proxy) -> None:
-    api = Management(f"http://a:s3cret@127.0.0.1:{urlsplit(proxy.url).port}", "/", timeout=2)
+    api = Management(
+        BrokerSettings(management_url=f"http://a:s3cret@127.0.0.1:{urlsplit(proxy.url).port}")
+    )
     with pytest.raises(ManagementUnavailable) as raised:
         api.version()
     assert "s3cret" not in str(raised.value)
@@ -200,7 +205,7 @@ def test_an_address_where_no_management_api_is(rabbit: Rabbit, proxy: Proxy) -> 
 def test_an_answer_that_is_no_json(rabbit: Rabbit) -> None:
     with HTTPServer(("127.0.0.1", 0), Greeter) as server:
         threading.Thread(target=server.handle_request).start()
-        api = Management(f"http://127.0.0.1:{server.server_port}", "/", timeout=5)
+        api = Management(BrokerSettings(management_url=f"http://127.0.0.1:{server.server_port}"))
         with pytest.raises(ManagementUnavailable, match="is not JSON"):
             api.version()
         api.close()

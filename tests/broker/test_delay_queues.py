@@ -9,6 +9,7 @@ import pytest
 from notify.broker import Outgoing, Publisher
 from notify.broker.management import Management
 from notify.broker.topology import DEAD, delay_queue, work_queue
+from notify.config import BrokerSettings
 from notify.core.notification import Notification
 from notify.testing.local import Servers
 from tests.broker.rabbit import Rabbit, outgoing
@@ -67,7 +68,7 @@ def test_what_the_archive_cannot_take_is_kept_and_not_dropped(
     rabbit: Rabbit, publisher: Publisher, servers: Servers, vhost: Vhost
 ) -> None:
     """At-least-once is really in force: with less, RabbitMQ drops what it cannot dead-letter."""
-    api = Management.from_urls(servers.management_url, vhost.url)
+    api = Management(BrokerSettings(urls=(vhost.url,), management_url=servers.management_url))
     with rabbit.channel() as channel:
         channel.queue_unbind(DEAD, DEAD, "#")
         channel.queue_delete(work_queue("sms", "normal"))

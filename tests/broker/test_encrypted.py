@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from notify.broker import Publisher
+from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable
 from tests.broker.rabbit import Rabbit, message, outgoing
 from tests.deployment import sms
@@ -65,7 +66,7 @@ def encrypted(rabbit: Rabbit, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
 
 @pytest.fixture
 def publisher(encrypted: str) -> Iterator[Publisher]:
-    publisher = Publisher([encrypted])
+    publisher = Publisher(BrokerSettings(urls=(encrypted,)))
     yield publisher
     publisher.close()
 
@@ -95,4 +96,4 @@ def test_a_certificate_that_is_not_trusted(
     other, _ = make_certificate(tmp_path / "other")
     monkeypatch.setenv("SSL_CERT_FILE", str(other))
     with pytest.raises(BrokerUnavailable, match="nobody whom we trust"):
-        Publisher([encrypted]).publish("notify", message(), timeout=1)
+        Publisher(BrokerSettings(urls=(encrypted,))).publish("notify", message(), timeout=1)

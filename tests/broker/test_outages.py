@@ -8,6 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from notify.broker import Publisher
+from notify.config import BrokerSettings
 from notify.errors import BrokerBlocked, BrokerUnavailable, NotifyError, Unconfirmed
 from notify.testing.local import PrivateServers
 from tests.broker.node import alarm, restart
@@ -78,7 +79,9 @@ def test_a_restart_is_survived_by_idle_connections_and_by_what_is_under_way(
         own.close()
 
     threads = [
-        threading.Thread(target=publish_on, args=(Publisher([rabbit.url]),), daemon=True)
+        threading.Thread(
+            target=publish_on, args=(Publisher(BrokerSettings(urls=(rabbit.url,))),), daemon=True
+        )
         for _ in range(2)
     ]
     for thread in threads:

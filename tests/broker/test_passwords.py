@@ -12,8 +12,8 @@ import redis
 import requests
 
 from notify.broker import reach
+from notify.broker.management import Management
 from notify.config import Settings
-from notify.delivery.provision import management
 from notify.ledger import Ledger, SharedRedis
 from notify.testing.local import Servers
 from tests.conftest import Vhost
@@ -40,8 +40,8 @@ def login(request: pytest.FixtureRequest, servers: Servers, vhost: Vhost) -> Ite
 
 
 def works(settings: Settings) -> None:
-    assert reach(settings.broker.urls, timeout=5) == settings.broker.urls
-    with closing(management(settings)) as api:
+    assert reach(settings.broker).urls == settings.broker.urls
+    with closing(Management(settings.broker)) as api:
         assert api.version() > (3,)
         assert api.virtual_host_exists()
         assert api.queues().keys() <= {"health"}

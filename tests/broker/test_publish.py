@@ -4,7 +4,7 @@ import logging
 import socket
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Any
 
@@ -14,8 +14,10 @@ from pika import data
 
 from notify.archive import consumer
 from notify.broker import Outgoing, Publisher
+from notify.config import BrokerSettings
 from notify.core.message import Message
 from notify.errors import BrokerUnavailable, QueueFull, Unconfirmed, Unroutable
+from notify.telemetry.metrics import ProcessMetrics
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import QUEUE, Rabbit, message
 from tests.deployment import sms
@@ -292,3 +294,16 @@ def test_a_cut_connection_is_replaced(rabbit: Rabbit, proxy: Proxy, publishing: 
         assert proxy.accepted == count
         proxy.cut()
     assert rabbit.depth() == 3
+
+
+def test_publishes_are_counted_by_the_answer_except_probes(rabbit: Rabbit) -> None:
+    metrics = ProcessMetrics()
+    with closing(Publisher(BrokerSettings(urls=(rabbit.url,)), metrics)) as publisher:
+        publisher.publish("notify", message())
+        # A probe goes through the default exchange, to something that is no work queue.
+        for exchange in ("", "missing"):
+            with pytest.raises(Unroutable):
+                publisher.publish(exchange, message())
+    for outcome in ("confirmed", "unroutable"):
+        labels = {"outcome": outcome}
+        assert metrics.registry.get_sample_value("notify_publishes_total", labels) == 1

@@ -220,10 +220,11 @@ def test_all_outlast_a_short_alarm(
 FORKING = """
 import os, sys
 from notify.broker import Publisher
+from notify.config import BrokerSettings
 from tests.broker.rabbit import message
 from tests.deployment import sms
 
-publisher = Publisher([sys.argv[1]])
+publisher = Publisher(BrokerSettings(urls=(sys.argv[1],)))
 publisher.publish("notify", message(sms(id="before")))
 child = os.fork()
 who = "parent" if child else "child"
@@ -257,9 +258,10 @@ def test_parent_and_child_of_a_fork_share_no_connection(rabbit: Rabbit, proxy: P
 ENDING = """
 import os, signal, sys, threading
 from notify.broker import Publisher
+from notify.config import BrokerSettings
 from tests.broker.rabbit import message
 
-publisher = Publisher([sys.argv[1]])
+publisher = Publisher(BrokerSettings(urls=(sys.argv[1],)))
 publisher.publish("notify", message())
 if sys.argv[2] == "interrupted":
     threading.Timer(1.0, os.kill, (os.getpid(), signal.SIGINT)).start()

@@ -28,29 +28,30 @@ def front(rabbit: Rabbit, tmp_path: Path) -> Iterator[Fronts]:
         yield front
 
 
+def settings(*urls: str, trusted: str | None) -> BrokerSettings:
+    return BrokerSettings.model_construct(urls=urls, connect_timeout=5.0, ca_file=trusted)
+
+
 def publish(url: str, trusted: str | None) -> None:
-    with closing(Publisher([url], trusted=trusted)) as publisher:
+    with closing(Publisher(settings(url, trusted=trusted))) as publisher:
         # Where it fails, it would try as long.
         publisher.publish("notify", message(), timeout=2)
 
 
 def hand_over(url: str, trusted: str | None) -> None:
-    declare(Rabbit(url).topology, [url], trusted=trusted)
+    declare(settings(url, trusted=trusted), Rabbit(url).topology)
 
 
 def look_for_consumers(url: str, trusted: str | None) -> None:
-    assert consumers([url], [QUEUE], timeout=5, trusted=trusted) == {QUEUE: 0}
+    assert consumers(settings(url, trusted=trusted), [QUEUE]) == {QUEUE: 0}
 
 
 def try_it(url: str, trusted: str | None) -> None:
-    reach([url], timeout=5, trusted=trusted)
+    reach(settings(url, trusted=trusted))
 
 
 def archive(url: str, trusted: str | None) -> None:
-    broker = BrokerSettings.model_construct(
-        urls=(url,), heartbeat=10, connect_timeout=5.0, ca_file=trusted
-    )
-    archiver_connects(broker, DEAD, 1).close()
+    archiver_connects(settings(url, trusted=trusted), DEAD, 1).close()
 
 
 WAYS = {
@@ -149,12 +150,12 @@ def test_one_that_is_passed_over_is_told_of(
     urls = (wrong.url("127.0.0.1"), right.url("127.0.0.1"))
     words = f"the certificate of 127.0.0.1:{wrong.port} is for another name"
     with caplog.at_level(logging.WARNING, "notify"):
-        with closing(Publisher(urls, trusted=front.trusted)) as publisher:
+        with closing(Publisher(settings(*urls, trusted=front.trusted))) as publisher:
             publisher.publish("notify", message())
             publisher.publish("notify", message())
         assert warned(caplog) == [f"RabbitMQ: cannot connect: {words}"]
-        assert reach(urls, timeout=5, trusted=front.trusted) == tuple(reversed(urls))
-        assert consumers(urls, [QUEUE], timeout=5, trusted=front.trusted) == {QUEUE: 0}
+        assert reach(settings(*urls, trusted=front.trusted)).urls == tuple(reversed(urls))
+        assert consumers(settings(*urls, trusted=front.trusted), [QUEUE]) == {QUEUE: 0}
         assert len(warned(caplog)) == 3
         broker = BrokerSettings(urls=urls).model_copy(update={"ca_file": front.trusted})
         archiver_connects(broker, DEAD, 1).close()
@@ -172,10 +173,10 @@ def test_where_all_fail_each_is_named(front: Fronts, caplog: pytest.LogCaptureFi
         "ConnectionRefusedError",
     ]
     with pytest.raises(BrokerUntrusted) as tried:
-        reach(urls, timeout=5, trusted=front.trusted)
+        reach(settings(*urls, trusted=front.trusted))
     with (
         caplog.at_level(logging.WARNING, "notify"),
-        closing(Publisher(urls, trusted=front.trusted)) as publisher,
+        closing(Publisher(settings(*urls, trusted=front.trusted))) as publisher,
         pytest.raises(BrokerUntrusted) as published,
     ):
         publisher.publish("notify", message(), timeout=2)
@@ -186,9 +187,7 @@ def test_where_all_fail_each_is_named(front: Fronts, caplog: pytest.LogCaptureFi
 def test_a_depth_that_cannot_be_asked(front: Fronts) -> None:
     wrong, right = front("DNS:other.test"), front("IP:127.0.0.1")
     for server, expected in ((wrong, None), (right, 0)):
-        with closing(
-            QueueDepth([server.url("127.0.0.1")], timeout=5, trusted=front.trusted)
-        ) as depth:
+        with closing(QueueDepth(settings(server.url("127.0.0.1"), trusted=front.trusted))) as depth:
             assert depth.ready(QUEUE) == expected
 
 
@@ -205,9 +204,9 @@ def test_the_doctor_looks_at_every_one(rabbit: Rabbit, front: Fronts) -> None:
 def test_a_server_is_not_told_anything_before_it_is_trusted(front: Fronts) -> None:
     """Not even the login."""
     server = front("IP:127.0.0.1")
-    reach([server.url("127.0.0.1")], timeout=5, trusted=front.trusted)
+    reach(settings(server.url("127.0.0.1"), trusted=front.trusted))
     eventually(lambda: bool(server.heard), "the login")
     heard = len(server.heard)
     with pytest.raises(BrokerUntrusted):
-        reach([server.url("127.0.0.1")], timeout=5)
+        reach(settings(server.url("127.0.0.1"), trusted=None))
     assert len(server.heard) == heard

@@ -6,16 +6,16 @@ from pathlib import Path
 import certifi
 import pytest
 
-from notify.config import BrokerSettings, Settings
+from notify.broker.management import Management
+from notify.config import BrokerSettings
 from notify.config.certificates import verifying_context
-from notify.delivery.provision import management
 from notify.errors import ManagementUnavailable
 from tests.providers.peers import OK, Peer, answering, make_certificate, server_side
 
 
 def ask(url: str, trusted: str | None) -> object:
     broker = BrokerSettings(management_url=url).model_copy(update={"ca_file": trusted})
-    with closing(management(Settings(broker=broker))) as api:
+    with closing(Management(broker)) as api:
         return api.ask("/nodes")
 
 

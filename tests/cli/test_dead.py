@@ -10,6 +10,7 @@ from notify.archive import Filter
 from notify.broker import Publisher
 from notify.broker.topology import DEAD
 from notify.client import Client
+from notify.config import BrokerSettings
 from notify.core.message import Message
 from notify.testing.sandbox import Answer
 from tests.cli.conftest import Ran
@@ -72,7 +73,7 @@ def test_filters_and_what_is_not_there(shell: Callable[..., Ran]) -> None:
 def test_what_cannot_be_parsed_is_kept_raw_and_not_replayed(
     deployment: Deployment, shell: Callable[..., Ran]
 ) -> None:
-    publisher = Publisher([deployment.vhost_url])
+    publisher = Publisher(BrokerSettings(urls=(deployment.vhost_url,)))
     message = Message(body=b"\xff not ours", headers={}, properties={}, routing_key="sms.normal")
     publisher.publish(DEAD, message)
     publisher.close()

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from notify.broker import QueueDepth
-from notify.config import Settings
+from notify.config import BrokerSettings, Settings
 from tests.deployment import Deployment
 
 
@@ -21,7 +21,9 @@ class ClusterDeployment(Deployment):
 
     def depth(self, queue: str) -> int:
         """Of whichever node answers; -1 where none does."""
-        with closing(QueueDepth(self.servers.broker_urls, timeout=5)) as depth:
+        with closing(
+            QueueDepth(BrokerSettings(urls=self.servers.broker_urls, connect_timeout=5))
+        ) as depth:
             ready = depth.ready(queue)
         return -1 if ready is None else ready
 

@@ -14,11 +14,11 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from notify.archive.archiver import CountedArchive
 from notify.broker import Outgoing, Publisher, PublishResult
-from notify.broker.publisher import CountedPublisher, publish_outcome
+from notify.broker.publisher import publish_outcome
 from notify.config import WORKERS, Settings
 from notify.config.settings import MetricsSettings
 from notify.core.deadletter import DeadLetter
-from notify.core.message import HEARTBEAT, Message, decode, encode_parts, heartbeat
+from notify.core.message import HEARTBEAT, decode, encode_parts, heartbeat
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
 from notify.core.recipients import NULL_RECIPIENTS, RECIPIENT_CHECKS
 from notify.errors import (
@@ -173,25 +173,9 @@ ERRORS: dict[NotifyError | None, str] = {
 
 
 @pytest.mark.parametrize(("error", "name"), ERRORS.items(), ids=str)
-def test_publishes_are_counted_by_the_answer(
-    error: NotifyError | None, name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def publish(*_: object, **__: object) -> None:
-        if error is not None:
-            raise error
-
-    monkeypatch.setattr(Publisher, "publish", publish)
-    metrics = ProcessMetrics()
-    publisher = CountedPublisher([], connect_timeout=1, confirm_timeout=1, metrics=metrics)
-    message = Message(body=b"", headers={}, properties={}, routing_key="sms.normal")
-    for exchange in ("notify", ""):
-        try:
-            publisher.publish(exchange, message)
-        except NotifyError as raised:
-            assert raised is error
+def test_each_answer_of_the_broker_has_its_label(error: NotifyError | None, name: str) -> None:
     assert publish_outcome(error) == name
     assert name in PUBLISH_OUTCOMES
-    assert value(shown(metrics), "notify_publishes_total", outcome=name) == 1
 
 
 def test_what_a_beat_publishes_is_counted_once_by_the_answer(

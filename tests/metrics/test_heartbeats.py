@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from notify.archive.search import Filter
-from notify.broker.publisher import open_publisher
+from notify.broker import Publisher
 from notify.broker.topology import DEAD
 from notify.config import PROCESSES
 from notify.core.message import Envelope, Message, encode, heartbeat
@@ -122,5 +122,5 @@ def test_the_null_recipient_alone_is_a_recipient_like_any_other(deployment: Depl
 
 
 def publish(deployment: Deployment, exchange: str, message: Message) -> None:
-    with closing(open_publisher(deployment.settings)) as publisher:
+    with closing(Publisher(deployment.settings.broker)) as publisher:
         publisher.publish(exchange, message)

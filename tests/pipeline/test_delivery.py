@@ -10,6 +10,7 @@ import pytest
 from notify.archive import Filter
 from notify.broker import Publisher
 from notify.broker.topology import delay_queue, work_queue
+from notify.config import BrokerSettings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
@@ -159,7 +160,7 @@ def test_a_retry_whose_queue_is_gone_is_archived(deployment: Deployment) -> None
     drop(connection)
     deployment.archiver()
     deployment.worker()
-    publisher = Publisher([deployment.vhost_url])
+    publisher = Publisher(BrokerSettings(urls=(deployment.vhost_url,)))
     gone = [
         Notification(channel="email", recipient="a@example.com", subject="s", body="b")
         for _ in range(40)

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from notify.broker import QueueDepth, consumers
+from notify.config import BrokerSettings
 from notify.testing.local import PrivateServers
 from tests.broker.proxy import Proxy
 from tests.deployment import Deployment, sms
@@ -77,7 +78,7 @@ def test_a_worker_that_takes_nothing_ends(deployment: Deployment) -> None:
 
 
 def consumed(deployment: Deployment) -> bool:
-    return bool(consumers([deployment.vhost_url], [QUEUE], timeout=5)[QUEUE])
+    return bool(consumers(deployment.settings.broker, [QUEUE])[QUEUE])
 
 
 @pytest.mark.promise
@@ -122,7 +123,7 @@ def test_a_frozen_broker_is_survived(deployment: Deployment, restartable: Privat
 
 
 def answers(deployment: Deployment) -> bool:
-    depth = QueueDepth([deployment.vhost_url], timeout=1)
+    depth = QueueDepth(BrokerSettings(urls=(deployment.vhost_url,), connect_timeout=1))
     try:
         return depth.ready(QUEUE) is not None
     finally:

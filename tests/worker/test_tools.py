@@ -10,10 +10,11 @@ import pytest
 import requests
 
 from notify.broker import Publisher
+from notify.broker.management import Management
 from notify.broker.topology import work_queue
+from notify.config import BrokerSettings
 from notify.core.message import Envelope, encode
 from notify.delivery.app import make_app
-from notify.delivery.provision import management
 from notify.testing.sandbox import Answer
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
@@ -87,7 +88,7 @@ def test_a_foreign_message_is_not_shown_either(slow: Deployment) -> None:
 
 
 def publish(deployment: Deployment, message: Any) -> None:
-    publisher = Publisher([deployment.vhost_url])
+    publisher = Publisher(BrokerSettings(urls=(deployment.vhost_url,)))
     publisher.publish("notify", message)
     publisher.close()
 
@@ -122,7 +123,7 @@ def test_nothing_that_can_be_said_to_a_worker_stops_it(deployment: Deployment) -
     deployment.sandbox.wait_for(11, 20)
     assert worker.popen.poll() is None
     assert "Traceback" not in worker.text()
-    api = management(deployment.settings)
+    api = Management(deployment.settings.broker)
     eventually(lambda: api.queues()[queue].consumers == 1, "one consumer")
     assert api.queues()[work_queue("sms", "urgent")].consumers == 0
     api.close()

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Final
 
 from notify.archive import SCHEMA, Store
+from notify.broker.management import Management
 from notify.broker.topology import DEAD
 from notify.config import Settings
-from notify.delivery import provision
 from notify.errors import Unavailable
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 
@@ -38,7 +38,7 @@ def gather(settings: Settings) -> ArchiveFacts:
         with closing(Store(url)) as store:
             version = store.version()
     try:
-        with closing(provision.management(settings)) as api:
+        with closing(Management(settings.broker)) as api:
             dead = api.queues().get(DEAD)
     except Unavailable:
         dead = None

@@ -9,6 +9,7 @@ from typing import Any, Final
 from urllib.parse import quote, unquote, urlsplit
 
 from notify.broker import reach
+from notify.broker.management import Management
 from notify.broker.topology import DEAD, Topology, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
@@ -71,14 +72,14 @@ class RabbitFacts:
 def gather(settings: Settings) -> RabbitFacts:
     """Raises ``BrokerUnavailable`` and ``ManagementUnavailable``."""
     broker = settings.broker
-    reach(broker.urls, timeout=broker.connect_timeout, trusted=broker.ca_file)
+    reach(broker)
     plan = provision.wanted(settings)
     urls = [urlsplit(url) for url in broker.urls]
     user = unquote(urls[0].username or "guest")
     plaintext_hosts = {url.hostname or "" for url in urls if url.scheme != "amqps"}
     sends = [channel.send for channel in settings.channels.values()]
     longest_send = max((max(send.deadline + GRACE, send.lease) for send in sends), default=0.0)
-    with closing(provision.management(settings)) as api:
+    with closing(Management(settings.broker)) as api:
         # The clock comes first, because the other requests are slow.
         asked, server_time, answered = datetime.now(UTC), api.clock(), datetime.now(UTC)
         return RabbitFacts(
@@ -106,7 +107,7 @@ def certificate_errors(broker: BrokerSettings) -> Iterator[str]:
     for url in broker.urls:
         if urlsplit(url).scheme == "amqps":
             try:
-                reach([url], timeout=broker.connect_timeout, trusted=broker.ca_file)
+                reach(broker.model_copy(update={"urls": (url,)}))
             except BrokerUntrusted as error:
                 yield str(error)
             except BrokerUnavailable:

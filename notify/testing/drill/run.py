@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from notify.archive import Filter, Store
+from notify.broker.management import Management
 from notify.core.outcomes import Reason
-from notify.delivery.provision import management
 from notify.errors import ManagementUnavailable, NotifyError
 from notify.testing.drill.account import Arrival, Evidence, OpenLetter, take_account
 from notify.testing.drill.faults import FaultThread, noisy_record
@@ -123,7 +123,7 @@ class _DrillRun:
         self._plan = plan
         self._site = site
         self._screen = screen
-        self._api = management(site.settings)
+        self._api = Management(site.settings.broker)
         self._store = Store(site.settings.archive.url)
         self._fault_threads = [
             FaultThread(faults, site.injector, screen.announce)

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from notify.archive import Filter, Store
+from notify.broker.management import Management
 from notify.config import WORKERS, Settings, load_settings
 from notify.delivery import provision
-from notify.delivery.provision import management
 from notify.errors import UsageError
 from notify.testing.drill.disk import SmallDisk
 from notify.testing.drill.faults import ARCHIVER, BEATS, DrillGateways, FaultInjector
@@ -160,7 +160,7 @@ def start_site(
             environ["NOTIFY_ARCHIVE_URL"] = plan.archive
         settings = load_settings(environ=environ)
         stack.enter_context(own_virtual_host(settings))
-        version = ".".join(map(str, management(settings).version()))
+        version = ".".join(map(str, Management(settings.broker).version()))
         announce(f"RabbitMQ {version}: {len(provision.wanted(settings).queues)} queues declared")
 
         disk = None

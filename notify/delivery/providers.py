@@ -1,9 +1,16 @@
 """The providers of a channel: which one gets a notification and when, and how each is doing.
 
 ``Providers`` serves one queue. The pipeline calls ``reserve``, then ``send`` and ``finish``, or
-``release`` if it sends nothing after all. ``ProviderHealth`` is shared by the queues of a channel.
-It counts the outcomes and exchanges them with the other workers once a second, so that choosing a
-provider without limits takes no round trip to Redis.
+``release`` if it sends nothing after all. Reserving takes four steps:
+
+1. ``_candidates``: which providers are configured for the recipient?
+2. ``_best_first``: which of them can be used now, and in which order?
+3. ``_reserve_with``: take the first one's trial permit if it needs one, and a slot of its limits.
+4. ``_wait_for_slot``: sleep until the slot begins.
+
+``ProviderHealth``, at the end, is shared by the queues of a channel. It counts the outcomes and
+exchanges them with the other workers once a second, so that choosing a provider without limits
+takes no round trip to Redis.
 """
 
 import logging
@@ -55,6 +62,10 @@ class NoProvider(Exception):
         self.everywhere = everywhere
 
 
+class _NoSlot(Exception):
+    """A provider works, but its rate or concurrency is used up for the moment."""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Reservation:
     """The right to hand one notification to one provider now."""
@@ -71,6 +82,11 @@ class Reservation:
     @property
     def name(self) -> str:
         return self.provider.name
+
+    @property
+    def wait(self) -> float:
+        """Seconds from the reservation until its slot begins."""
+        return self.granted.wait if self.granted else 0.0
 
 
 class Availability(StrEnum):
@@ -232,12 +248,17 @@ class Providers:
             tried = self._to_recipient.union(tried)
         eligible = self._candidates(notification)
         with suppress(NoProvider, Suppressed):
-            reservation, _ = self._try_in_order(notification, eligible, "", tried, 0.0)
-            if reservation is None:
-                return None
-            if reservation.granted is None or reservation.granted.wait <= _FAILOVER_WAIT:
-                return self._wait_for_slot(reservation)
-            self.release(reservation)
+            for status in self._best_first(notification, eligible, tried=tried):
+                try:
+                    reservation = self._reserve_with(status, notification, timeout=0.0)
+                except _NoSlot:
+                    continue
+                if reservation is None:
+                    continue
+                if reservation.wait <= _FAILOVER_WAIT:
+                    return self._wait_for_slot(reservation)
+                self.release(reservation)
+                break
         return None
 
     def send(self, reservation: Reservation, notification: Notification) -> Outcome:
@@ -319,16 +340,19 @@ class Providers:
     def _wait_for_provider(
         self, notification: Notification, eligible: Collection[str], pinned: str, on_trial: bool
     ) -> Reservation:
-        urgent = notification.priority == "urgent"
+        """Chooses again and again, because a provider's state may change during the wait."""
         give_up = self._clock() + _LONGEST_WAIT
         while self._clock() < give_up:
-            reservation, wait = self._try_in_order(
-                notification, eligible, pinned, (), _POLL_INTERVAL
-            )
-            if reservation is not None:
-                return self._wait_for_slot(reservation)
-            if wait is None:
-                statuses = self.health.statuses(urgent=urgent)
+            try:
+                for status in self._best_first(notification, eligible, pinned=pinned):
+                    if reservation := self._reserve_with(status, notification, _POLL_INTERVAL):
+                        return self._wait_for_slot(reservation)
+            except _NoSlot:
+                # A busy provider keeps its rank, and ``_take_slot`` has waited already.
+                wait = 0.0
+            else:
+                wait = _POLL_INTERVAL
+                statuses = self.health.statuses(urgent=notification.priority == "urgent")
                 # A trial that went on waiting would hold up the messages for another provider.
                 others = {each.availability for each in statuses if each.name not in eligible}
                 for_others = others & {Availability.USABLE, Availability.ON_TRIAL}
@@ -336,84 +360,88 @@ class Providers:
                     usable = any(each.availability is Availability.USABLE for each in statuses)
                     everywhere = not usable and not for_others
                     raise NoProvider(describe(statuses), everywhere=everywhere)
-            if self._pause(_POLL_INTERVAL if wait is None else wait):
+            if self._pause(wait):
                 raise NoProvider("the worker is stopping")
         raise NoProvider("no provider took it in twenty minutes")
 
-    def _try_in_order(
+    def _best_first(
         self,
         notification: Notification,
         eligible: Collection[str],
-        pinned: str,
-        tried: Collection[str],
-        timeout: float,
-    ) -> tuple[Reservation | None, float | None]:
-        """Returns a reservation or the seconds to wait; neither if no provider is left."""
+        *,
+        pinned: str = "",
+        tried: Collection[str] = (),
+    ) -> list[ProviderStatus]:
         statuses = self.health.statuses(urgent=notification.priority == "urgent")
-        usable = [each for each in statuses if each.name in eligible]
-        best = in_order(usable, pinned=pinned, tried=tried, draw=self._draw())
+        statuses = [each for each in statuses if each.name in eligible]
+        best = in_order(statuses, pinned=pinned, tried=tried, draw=self._draw())
         # A provider that has asked for a pause is passed over while another is ready.
-        for status in [each for each in best if not self.health.held(each.name)] or best:
-            on_trial = status.availability is Availability.ON_TRIAL
-            if on_trial and not self.health.take_permit(status.name):
-                continue
-            answer: Reservation | float | None = None
-            try:
-                answer = self._reserve_with(status.name, notification, timeout)
-            finally:
-                if on_trial and not isinstance(answer, Reservation):
-                    self.health.return_permit(status.name)
-            if isinstance(answer, Reservation):
-                return replace(answer, trial=True) if on_trial else answer, 0.0
-            if answer is not None and timeout:
-                return None, answer
-        return None, None
+        return [each for each in best if not self.health.held(each.name)] or best
 
     def _reserve_with(
-        self, name: str, notification: Notification, timeout: float
-    ) -> Reservation | float | None:
-        """Returns a reservation, the seconds until the next try, or None at the daily cap."""
-        limits, slots = self._settings[name].limits, self._slots[name]
+        self, status: ProviderStatus, notification: Notification, timeout: float
+    ) -> Reservation | None:
+        """Returns None if another send has the provider's trial, or its daily cap is reached.
+
+        Raises what ``_take_slot`` raises.
+        """
+        name, trial = status.name, status.availability is Availability.ON_TRIAL
+        if trial and not self.health.take_permit(name):
+            return None
         granted = None
         if name in self._limited or self.health.slowed(name):
-            # While slots are scarce, one thread at a time asks: the others would ask in vain.
-            exclusive = slots.scarce
-            if exclusive and not slots.lock.acquire(timeout=timeout):
-                return 0.0
             try:
-                answer = self._limits.reserve(
-                    self._account(name),
-                    limits,
-                    cost=cost(notification, limits.unit),
-                    priority=notification.priority,
-                    lease=self._lease,
-                    unless=self._suppression_key(notification),
-                )
-                slots.scarce = not isinstance(answer, Granted) or answer.wait > 0
-                if not isinstance(answer, Granted):
-                    if answer.reason == "suppressed":
-                        raise Suppressed
-                    if answer.reason == "daily":
-                        urgent = notification.priority == "urgent"
-                        self.health.exhaust(name, urgent=urgent, seconds=answer.wait)
-                        return None
-                    if timeout:
-                        self._pause(min(answer.wait, timeout))
-                        return 0.0
-                    return answer.wait
-                granted = answer
+                granted = self._take_slot(name, notification, timeout)
             finally:
-                if exclusive:
-                    slots.lock.release()
+                if trial and granted is None:
+                    self.health.return_permit(name)
+            if granted is None:
+                return None
         return Reservation(
             provider=self._providers[name],
             granted=granted,
             breaker_epoch=self.health.breaker_epoch(name),
+            trial=trial,
         )
 
+    def _take_slot(self, name: str, notification: Notification, timeout: float) -> Granted | None:
+        """Asks Redis for a slot of the provider's limits. Returns None at the daily cap.
+
+        If there is no slot yet, it waits until asking again makes sense and raises ``_NoSlot``. No
+        single wait is longer than ``timeout`` seconds. Raises ``Suppressed``.
+        """
+        limits, slots = self._settings[name].limits, self._slots[name]
+        # While slots are scarce, one thread at a time asks: the others would ask in vain.
+        exclusive = slots.scarce
+        if exclusive and not slots.lock.acquire(timeout=timeout):
+            raise _NoSlot
+        try:
+            answer = self._limits.reserve(
+                self._account(name),
+                limits,
+                cost=cost(notification, limits.unit),
+                priority=notification.priority,
+                lease=self._lease,
+                unless=self._suppression_key(notification),
+            )
+            slots.scarce = not isinstance(answer, Granted) or answer.wait > 0
+            if isinstance(answer, Granted):
+                return answer
+            if answer.reason == "suppressed":
+                raise Suppressed
+            if answer.reason == "daily":
+                urgent = notification.priority == "urgent"
+                self.health.exhaust(name, urgent=urgent, seconds=answer.wait)
+                return None
+            if timeout:
+                self._pause(min(answer.wait, timeout))
+            raise _NoSlot
+        finally:
+            if exclusive:
+                slots.lock.release()
+
     def _wait_for_slot(self, reservation: Reservation) -> Reservation:
-        wait = reservation.granted.wait if reservation.granted else 0.0
-        if wait > 0 and self._pause(wait):
+        if reservation.wait > 0 and self._pause(reservation.wait):
             self.release(reservation)
             raise NoProvider("the worker is stopping")
         return reservation

@@ -12,7 +12,7 @@ Touches SQLite or PostgreSQL, through SQLAlchemy and Alembic. The archiver also 
 ``notify.dead`` with pika, and republishes through ``broker``.
 """
 
-from notify.archive.erasing import Erasure, Mention, People
+from notify.archive.erasing import Erasure, Mention, PrivacyStore
 from notify.archive.letters import ArchivedLetter
 from notify.archive.migrations import NEWEST as SCHEMA
 from notify.archive.search import COUNTABLE, LABEL, SPANS, Filter
@@ -27,7 +27,7 @@ __all__ = [
     "Erasure",
     "Filter",
     "Mention",
-    "People",
+    "PrivacyStore",
     "Purge",
     "Reveal",
     "Store",

@@ -76,7 +76,7 @@ _MAX_MESSAGE: Final = 300
 class Database:
     """The archive's database at an SQLAlchemy URL; each transaction either reads or writes.
 
-    This is the base class of ``Store``, ``People`` and the store of batches. It is thread-safe, and
+    It is the base of ``Store``, ``PrivacyStore`` and the store of batches. It is thread-safe, and
     every method raises ``StoreUnavailable``.
     """
 

@@ -91,7 +91,7 @@ class Erasure:
     details: Mapping[str, Any]
 
 
-class People(Database):
+class PrivacyStore(Database):
     """Finds and erases personal data in the archive.
 
     Callers describe a person by ``keys``, their recipient digests, and by a predicate that says

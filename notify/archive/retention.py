@@ -33,9 +33,9 @@ def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
     purges = []
     if settings.keep is not None:
         before = now - timedelta(seconds=settings.keep)
-        purges.append(Purge(wanted=Filter(), before=before, open_before=open_before))
+        purges.append(Purge(filter=Filter(), before=before, open_before=open_before))
     if settings.keep_most is not None:
-        purges.append(Purge(wanted=Filter(), keep=settings.keep_most, open_before=open_before))
+        purges.append(Purge(filter=Filter(), keep=settings.keep_most, open_before=open_before))
     return purges
 
 

@@ -69,8 +69,7 @@ class Filter:
 
     An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
     must have all ``labels``. ``text`` is a case-insensitive substring of subject, body, data or
-    detail; it has no index, so every letter that matches the rest is read. ``index`` forces one of
-    ``INDEXES`` instead of the most selective one.
+    detail; it has no index, so every letter that matches the rest is read.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -90,7 +89,6 @@ class Filter:
     text: str | None = None
     since: datetime | None = None
     until: datetime | None = None
-    index: str | None = None
     limit: int | None = 50
     offset: int = 0
     after: int | None = None
@@ -103,7 +101,7 @@ class Search:
     def __init__(self, connection: Connection, wanted: Filter) -> None:
         self._filter = wanted
         self._labels = wanted.labels
-        self.index = wanted.index or self._choose_index(connection)
+        self.index = self._choose_index(connection)
         letters = DEAD_LETTERS.c
         self._source: FromClause = DEAD_LETTERS
         self._dead_at: ColumnElement[int] = letters.dead_at

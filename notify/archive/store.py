@@ -48,14 +48,14 @@ class Reveal:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Purge:
-    """Selects letters to delete: they match ``wanted``, died before ``before``, and are not among
+    """Selects letters to delete: they match ``filter``, died before ``before``, and are not among
     the newest ``keep``.
 
     Open letters stay unless they died before ``open_before``, because somebody may still want to
     send them. A letter that is part of an unfinished replay always stays.
     """
 
-    wanted: Filter
+    filter: Filter
     open_before: datetime | None
     before: datetime | None = None
     keep: int | None = None
@@ -243,7 +243,7 @@ def _add_to_postgresql(connection: Connection, letters: Sequence[RowValues]) -> 
 def _select_purgeable(connection: Connection, purge: Purge, *columns: Any) -> Select[Any]:
     """Build the query for the letters that a purge deletes."""
     letters = DEAD_LETTERS.c
-    search = Search(connection, replace(purge.wanted, oldest=False))
+    search = Search(connection, replace(purge.filter, oldest=False))
     query = search.letters(*columns)
     if purge.before is not None:
         query = query.where(letters.dead_at < micros(purge.before))

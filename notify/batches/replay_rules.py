@@ -194,8 +194,8 @@ class ReplayRequest:
             timeless = replace(self, wanted=wanted, times=() if self.name else self.times)
         values = asdict(timeless)
         if isinstance(self.wanted, Filter):
-            # Stored fingerprints have this field of the filter under the name "begin".
-            values["wanted"]["begin"] = values["wanted"].pop("index")
+            # Stored fingerprints include this former field of the filter.
+            values["wanted"]["begin"] = None
         text = json.dumps(values, sort_keys=True, default=str)
         return hashlib.sha256(text.encode()).hexdigest()
 

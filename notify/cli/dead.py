@@ -351,7 +351,7 @@ def purge(
     if age is not None or keep is not None:
         purges = [
             Purge(
-                wanted=_to_filter(filters),
+                filter=_to_filter(filters),
                 before=None if age is None else now - timedelta(days=min(age / 86400, 36500)),
                 keep=keep,
                 open_before=None if open_too else now - timedelta(days=_OPEN_DAYS),

@@ -7,7 +7,7 @@ from contextlib import closing
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Self
 
-from notify.archive import Erasure, Mention, People
+from notify.archive import Erasure, Mention, PrivacyStore
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.delivery import provision
@@ -99,7 +99,7 @@ class PersonalData:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self.archive = People(settings.archive.url)
+        self.archive = PrivacyStore(settings.archive.url)
         self._redis = provision.shared_redis(settings)
         self._ledger = provision.ledger(settings, self._redis)
         self._suppressions = provision.suppressions(settings, self._redis)

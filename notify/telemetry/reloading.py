@@ -36,13 +36,11 @@ class Reloader:
         adopt: Callable[[Settings, Settings], Settings] = adopt_log,
         sections: Collection[str],
         then: Callable[[str], None],
-        read: Callable[[], Settings] = load_settings,
     ) -> None:
         self._settings = settings
         self._adopt = adopt
         self._sections = sections
         self._then = then
-        self._read = read
         self._lock = threading.Lock()
 
     def watch(self) -> None:
@@ -61,7 +59,7 @@ class Reloader:
                 self._then(note)
 
     def _reload(self) -> str:
-        before, new = self._settings, self._read()
+        before, new = self._settings, load_settings()
         if new.problems:
             log.error("part of the new configuration refused", extra=event(problems=new.problems))
         self._settings = self._adopt(before, new)

@@ -3,7 +3,7 @@
 import os
 import socket
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
@@ -55,10 +55,9 @@ def tell_reloading() -> None:
     tell_supervisor("RELOADING=1", f"MONOTONIC_USEC={time.monotonic_ns() // 1000}")
 
 
-def stop_timeout(environ: Mapping[str, str] | None = None) -> float:
+def stop_timeout() -> float:
     """How many seconds a worker has between SIGTERM and SIGKILL."""
-    environment = os.environ if environ is None else environ
-    value = environment.get("NOTIFY_STOP_TIMEOUT", "")
+    value = os.environ.get("NOTIFY_STOP_TIMEOUT", "")
     return float(value) if value.isdecimal() else STOP_TIMEOUT
 
 

@@ -186,13 +186,13 @@ def _to_json(value: Any) -> Any:
     return value.isoformat() if isinstance(value, date) else vars(value)
 
 
-def _format_date(value: Any, format: str = "%Y-%m-%d", place: str = "UTC") -> str:
+def _format_date(value: Any, format: str = "%Y-%m-%d", timezone: str = "UTC") -> str:
     """Format a date, or a time in a zone: ``{{ at|date("%H:%M", "Asia/Tokyo") }}``."""
     if not isinstance(value, date):
         raise jinja2.TemplateRuntimeError("date: is for dates and times")
     if isinstance(value, datetime):
         try:
-            value = value.astimezone(zone(place))
+            value = value.astimezone(zone(timezone))
         except ValueError as error:
             raise jinja2.TemplateRuntimeError(f"date: the time zone {error}") from None
     return str(value.strftime(format))

@@ -34,7 +34,7 @@ def filled(store: Store, archive_url: str) -> Store:
     store.add([*many, raw(b"\x00\xff"), raw(b""), dead("last", reason=Reason.CONFLICT)])
     replayed(store, 2)
     store.note_reveal("ann", "dead show 2", 1)
-    store.purge(Purge(wanted=Filter(id="last"), open_before=None, keep=0))
+    store.purge(Purge(filter=Filter(id="last"), open_before=None, keep=0))
     with closing(BatchStore(archive_url)) as batches:
         batches.add(Batch(name="b", rate=2.5, total=7))
         taken = batches.take("b", "me", 0)

@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 
 from notify.archive import ArchivedLetter, Filter, Store
-from notify.archive.search import COUNTABLE, INDEXES, LABEL, SPANS
+from notify.archive.search import COUNTABLE, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
 from notify.recipients import canonical
 from tests.archive.letters import ATTEMPT, NOW, dead, replayed
@@ -100,12 +100,6 @@ def _hour(row: ArchivedLetter) -> str:
     return f"{row.letter.dead_at:%Y-%m-%d %H:00}"
 
 
-def _indexes(criteria: dict[str, Any]) -> list[str]:
-    return [
-        name for name, fields in INDEXES.items() if any(criteria.get(field) for field in fields)
-    ]
-
-
 @pytest.mark.parametrize("seed", range(2))
 def test_as_who_looks_at_every_letter(store: Store, seed: int) -> None:
     rng = random.Random(seed)
@@ -119,9 +113,12 @@ def test_as_who_looks_at_every_letter(store: Store, seed: int) -> None:
         wanted = Filter(**criteria, oldest=oldest)
         fitting = [row for row in everything if _fits(row, wanted)]
         expected = [row.seq for row in (fitting if oldest else reversed(fitting))]
-        for index in (None, *_indexes(criteria)):
-            forced = Filter(**criteria, oldest=oldest, index=index, limit=None)
-            assert [row.seq for row in store.stream(forced)] == expected, (criteria, index)
+        assert [row.seq for row in store.stream(wanted)] == expected, criteria
+        # Without one of the criteria, another one's index may drive the search.
+        for left_out in criteria:
+            wider = Filter(**{k: v for k, v in criteria.items() if k != left_out}, oldest=True)
+            found = [row.seq for row in store.stream(wider)]
+            assert found == [row.seq for row in everything if _fits(row, wider)], wider
         assert store.count(wanted) == len(expected), criteria
         _check_pages(store, criteria, oldest, expected)
         field = rng.choice([*COUNTABLE, *SPANS, f"{LABEL}batch", f"{LABEL}n"])

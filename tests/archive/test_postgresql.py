@@ -236,7 +236,7 @@ def test_many_archivers_and_purges_at_once(store: Store, other: Store) -> None:
     many = [dead(f"n-{n}", dead_at=NOW + timedelta(seconds=n)) for n in range(60)]
     junk = [raw().evolve(dead_at=NOW + timedelta(minutes=5))] * 2
     rounds: list[list[DeadLetter]] = [many[n::-1] + many[n:] + junk for n in range(30)]
-    purge = Purge(wanted=Filter(), open_before=None, before=NOW + timedelta(seconds=20))
+    purge = Purge(filter=Filter(), open_before=None, before=NOW + timedelta(seconds=20))
     with ThreadPoolExecutor(6) as pool:
         adding = pool.map(lambda n: (store, other)[n % 2].add(rounds[n]), range(30))
         purging = pool.map(lambda n: (store, other)[n % 2].purge(purge), range(30))

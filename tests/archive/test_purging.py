@@ -29,7 +29,7 @@ def filled(store: Store) -> Store:
 
 
 def purge(**changes: object) -> Purge:
-    return Purge(**{"wanted": Filter(), "open_before": None} | changes)  # type: ignore[arg-type]
+    return Purge(**{"filter": Filter(), "open_before": None} | changes)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -43,8 +43,8 @@ def purge(**changes: object) -> Purge:
         (purge(keep=9), [0, 1, 2, 3, 4, 5]),
         (purge(before=NOW + 5 * DAY, keep=3), [3, 4, 5]),
         (purge(before=NOW + 1 * DAY, keep=3), [1, 2, 3, 4, 5]),
-        (purge(keep=1, wanted=Filter(reason="refused")), [1, 3, 4, 5]),
-        (purge(keep=0, wanted=Filter(labels=(("team", "ops"),), state="replayed")), [3, 4, 5]),
+        (purge(keep=1, filter=Filter(reason="refused")), [1, 3, 4, 5]),
+        (purge(keep=0, filter=Filter(labels=(("team", "ops"),), state="replayed")), [3, 4, 5]),
         (purge(keep=0, open_before=NOW), [3, 4, 5]),
         (purge(keep=0, open_before=NOW + 4 * DAY), [4, 5]),
         (purge(before=NOW + 9 * DAY, open_before=NOW + 4 * DAY), [4, 5]),

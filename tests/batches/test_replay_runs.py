@@ -219,7 +219,7 @@ def test_an_interrupted_run_is_found_behind_many_others(
 
 def test_what_waits_for_its_turn_is_not_purged(deployment: Deployment, replays: Replays) -> None:
     dead_letter(deployment, text(1), text(2))
-    everything = Purge(wanted=Filter(), open_before=None, keep=0)
+    everything = Purge(filter=Filter(), open_before=None, keep=0)
     replays.begin(
         ReplayRequest(wanted=(replays.archive.get("n-1")[0].seq,), actor="ann", name="mine")
     )

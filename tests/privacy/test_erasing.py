@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter, People, Store, database
+from notify.archive import Filter, PrivacyStore, Store, database
 from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.config import Settings
@@ -291,7 +291,7 @@ def test_the_files_cannot_be_written_anew(tmp_path: Path, monkeypatch: pytest.Mo
     """Somebody writes, or reads for long: that is said, and is no error."""
     monkeypatch.setattr(database, "_BUSY_SECONDS", 0.1)
     url = f"sqlite:///{tmp_path}/files.sqlite3"
-    with closing(Store(url)) as store, closing(People(url)) as people:
+    with closing(Store(url)) as store, closing(PrivacyStore(url)) as people:
         store.create()
         with store.writing():
             assert not people.vacuum()

@@ -74,8 +74,11 @@ def test_a_systemd_that_does_not_listen_is_no_harm(
 @pytest.mark.parametrize(
     ("value", "seconds"), [("", 90.0), ("180", 180.0), ("soon", 90.0), ("-1", 90.0)]
 )
-def test_how_long_stopping_may_take(value: str, seconds: float) -> None:
-    assert systemd.stop_timeout({"NOTIFY_STOP_TIMEOUT": value}) == seconds
+def test_how_long_stopping_may_take(
+    value: str, seconds: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NOTIFY_STOP_TIMEOUT", value)
+    assert systemd.stop_timeout() == seconds
 
 
 def test_a_loop_is_ready_when_it_works_or_says_what_it_waits_for(

@@ -1,6 +1,7 @@
 """SIGHUP: what changes in a running process, what does not, and what is refused."""
 
 import logging
+import os
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -22,8 +23,11 @@ SHIPPED = Path(__file__).parents[2] / "config"
 
 
 @pytest.fixture
-def config(tmp_path: Path) -> Callable[..., Settings]:
+def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Settings]:
     """The shipped configuration with replacements: ``config("sms", old="new")``."""
+    for variable in [each for each in os.environ if each.startswith("NOTIFY_")]:
+        monkeypatch.delenv(variable)
+    monkeypatch.setenv("NOTIFY_CONFIG", str(tmp_path / "config"))
 
     def make(name: str = "", *changes: tuple[str, str]) -> Settings:
         root = tmp_path / "config"
@@ -119,12 +123,9 @@ def test_providers_go_on_with_what_was_adopted(config: Callable[..., Settings]) 
 class Scene:
     """A process whose configuration a test changes."""
 
-    def __init__(self, settings: Settings, sections: list[str]) -> None:
-        self.read: Callable[[], Settings] = lambda: settings
+    def __init__(self, settings: Settings, sections: list[str], **options: Any) -> None:
         self.notes: list[str] = []
-        self.reloader = Reloader(
-            settings, sections=sections, then=self.notes.append, read=lambda: self.read()
-        )
+        self.reloader = Reloader(settings, sections=sections, then=self.notes.append, **options)
 
 
 @pytest.fixture(autouse=True)
@@ -137,28 +138,23 @@ def _logging() -> Any:
 
 def test_what_needs_a_restart_is_said_if_it_is_of_concern(config: Callable[..., Settings]) -> None:
     scene = Scene(config(), ["broker", "log"])
-    changed = config(
+    config(
         "notify",
         ("[broker]\n", '[log]\nlevel = "DEBUG"\n[broker]\nheartbeat = 9\n'),
         ("[redis]\n", '[redis]\nprefix = "other"\n'),
     )
-    scene.read = lambda: changed
     scene.reloader.reload()
     assert scene.notes == ["restart to use the new broker.heartbeat"]
     assert logging.getLogger().level == logging.DEBUG
-    scene.read = config
+    config()
     scene.reloader.reload()
     assert scene.notes[-1] == ""
     assert logging.getLogger().level == logging.INFO
 
 
-def test_what_is_wrong_changes_nothing(config: Callable[..., Settings]) -> None:
+def test_what_is_wrong_changes_nothing(config: Callable[..., Settings], tmp_path: Path) -> None:
     scene = Scene(config(), ["log"])
-
-    def broken() -> Settings:
-        raise ConfigError(["notify.toml: log.level: is wrong"])
-
-    scene.read = broken
+    (tmp_path / "config" / "notify.toml").write_text('[log]\nlevel = "LOUD"\n')
     scene.reloader.reload()
     assert scene.notes == ["new configuration refused, see the log"]
 
@@ -172,7 +168,6 @@ def test_what_is_wrong_with_a_profile_is_named_and_the_rest_adopted(
     head = 'title = "Ours"\nsource = "https://example.com/"\nchannels = ["sms"]\n'
     request = '[request]\nurl = "https://example.com/"\njson = { at = 2026-12-17 }\n'
     (profiles / "ours.toml").write_text(head + request)
-    scene.read = lambda: load_settings(tmp_path / "config", {})
     scene.reloader.reload()
     assert scene.notes == ["part of the new configuration refused, see the log"]
     (record,) = [each for each in caplog.records if "refused" in each.msg]
@@ -182,12 +177,10 @@ def test_what_is_wrong_with_a_profile_is_named_and_the_rest_adopted(
 def test_whatever_happens_the_process_says_that_it_goes_on(
     config: Callable[..., Settings],
 ) -> None:
-    scene = Scene(config(), ["log"])
-
-    def failing() -> Settings:
+    def failing(old: Settings, new: Settings) -> Settings:
         raise OSError("disk")
 
-    scene.read = failing
+    scene = Scene(config(), ["log"], adopt=failing)
     with pytest.raises(OSError, match="disk"):
         scene.reloader.reload()
     assert len(scene.notes) == 1
@@ -201,10 +194,7 @@ def test_a_worker_without_its_channel_goes_on_with_the_old_one(
     pipeline: Any = SimpleNamespace(name="sms", adopt=adopted.append)
     notes: list[str] = []
     reloader = make_reloader(settings, [pipeline], notes.append)
-    less = settings.model_copy(
-        update={"channels": {k: v for k, v in settings.channels.items() if k != "sms"}}
-    )
-    reloader._read = lambda: less
+    (tmp_path / "config" / "channels" / "sms.toml").unlink()
     reloader.reload()
     assert adopted == []
     assert notes == ["restart to use the new channels.sms"]
@@ -228,11 +218,10 @@ def test_a_long_deadline_needs_a_longer_stop(
 
 
 def test_reloading_twice_at_once_is_one_after_the_other(config: Callable[..., Settings]) -> None:
-    scene = Scene(config(), ["log"])
     inside, most = 0, 0
     lock = threading.Lock()
 
-    def slow() -> Settings:
+    def slow(old: Settings, new: Settings) -> Settings:
         nonlocal inside, most
         with lock:
             inside += 1
@@ -240,9 +229,9 @@ def test_reloading_twice_at_once_is_one_after_the_other(config: Callable[..., Se
         threading.Event().wait(0.05)
         with lock:
             inside -= 1
-        return config()
+        return old
 
-    scene.read = slow
+    scene = Scene(config(), ["log"], adopt=slow)
     threads = [threading.Thread(target=scene.reloader.reload) for _ in range(3)]
     for thread in threads:
         thread.start()

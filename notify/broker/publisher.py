@@ -1,4 +1,16 @@
-"""Confirmed publishing: one by one from any thread, or many with a window of confirms."""
+"""Confirmed publishing: one by one from any thread, or many with a window of confirms.
+
+    with closing(Publisher(settings.broker)) as publisher:
+        publisher.publish(EXCHANGE, encode(envelope, now=now))
+
+The two ways are independent, and can be read one at a time:
+
+    publish       _SharedConnection  callers queue their messages, and its thread does the I/O
+    publish_many  _Window            the caller does the I/O, on a connection that it borrows
+
+Both publish a message again if its connection is lost, so it may be queued twice; the ledger keeps
+it from being sent twice.
+"""
 
 import logging
 import os
@@ -87,9 +99,8 @@ class PublishResult:
 class Publisher:
     """Publishes with confirms. Safe in threads and after fork.
 
-    ``publish`` uses one connection for all threads, which a background thread serves. Each
-    ``publish_many`` has a connection of its own and does the I/O in the calling thread, which is
-    three times cheaper than passing each message to another thread.
+    ``publish_many`` takes a third of the processor time of ``publish``, because it does not pass
+    each message to another thread.
     """
 
     def __init__(self, broker: BrokerSettings, metrics: "ProcessMetrics | None" = None) -> None:

@@ -55,29 +55,27 @@ _RESERVED_ID: Final = re.compile(
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Envelope:
-    """A notification together with the state of its delivery.
-
-    A generation begins when the notification is published or replayed; its attempts count from 1.
-    ``first_queued`` is the start of the generation, from which the time for retries is measured.
-    ``alone`` asks for a separate process, because the message may have killed a worker.
-    ``provider`` names the provider that may have received it already and can recognise a repeat. A
-    ``heartbeat`` passes through the whole pipeline but is not given to a provider.
-
-    ``rate_limited`` counts the attempts of this generation that ended with a rate limit, and
-    ``refusals`` how many of the latest attempts did so in a row. Such attempts use up no retry.
-    Older workers drop both headers and count every attempt.
-    """
+    """A notification together with the state of its delivery."""
 
     notification: Notification
     attempt: int = 1
+    """Counts from 1 in each generation."""
     generation: int = 1
+    """A generation begins when the notification is published or replayed."""
     first_queued: datetime = field(default_factory=lambda: datetime.now(UTC))
+    """The start of the generation, from which the time for retries is measured."""
     trace: str | None = None
+    """The publisher's ``traceparent`` header (W3C Trace Context)."""
     alone: bool = False
+    """Asks for a separate process, because the message may have killed a worker."""
     provider: str = ""
+    """The provider that may have received it already, and can recognise a repeat."""
     heartbeat: bool = False
+    """A heartbeat passes through the whole pipeline, but is not given to a provider."""
     rate_limited: int = 0
+    """How many attempts of this generation ended with a rate limit. They use up no retry."""
     refusals: int = 0
+    """How many of the latest attempts did so in a row. Older workers drop both counts."""
 
     @property
     def routing_key(self) -> str:

@@ -164,7 +164,12 @@ class Watchdog:
             return Liveness(overdue=overdue)
         self._send_probe(now)
         for queue in self._queues:
-            self._check_queue(queue, now)
+            taken = queue.taken
+            busy = queue.handling >= queue.concurrency
+            moving = taken != self._progress[queue.name][0]
+            excused = busy or moving or queue.pause.reason or self._broker_error
+            if excused or not self._depth.ready(queue.name):
+                self._progress[queue.name] = taken, now
         return Liveness(
             overdue=overdue,
             silence=now - max(self._probe.returned, self._excused_at),
@@ -196,14 +201,6 @@ class Watchdog:
             )
             self._cut_connection = self._probe.queue
             self._probe.reconnect()
-
-    def _check_queue(self, queue: WorkQueue, now: float) -> None:
-        taken = queue.taken
-        busy = queue.handling >= queue.concurrency
-        moving = taken != self._progress[queue.name][0]
-        excused = busy or moving or queue.pause.reason or self._broker_error
-        if excused or not self._depth.ready(queue.name):
-            self._progress[queue.name] = taken, now
 
     def _activity(self) -> Activity:
         queues = self._queues

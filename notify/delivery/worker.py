@@ -72,6 +72,9 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     all that are configured. ``number`` tells several such workers on one host apart. Raises
     ``UsageError`` if there is no such queue, ``TopologyMismatch`` if the broker lacks something,
     and ``Unavailable``.
+
+    The signal sets ``stopping``. Threads that wait for a provider then requeue their messages,
+    sends under way finish, and ``ThreadPool.on_stop`` keeps the connection until all are settled.
     """
     priorities = WORKERS.get(kind, ())
     wanted = [(c, p) for c, p in settings.queues() if p in priorities and channel in ("", c)]

@@ -1,4 +1,13 @@
-"""``Limits``: what may be sent now, and through which provider, agreed among all workers."""
+"""``Limits``: what may be sent now, and through which provider, agreed among all workers.
+
+A send within the limits of an account:
+
+    answer = limits.reserve(account, settings, cost=1, priority="normal", lease=60)
+    time.sleep(answer.wait)  # until the slot begins, or until it makes sense to ask again
+    if isinstance(answer, Granted):
+        send()
+        limits.release(account, answer, settings, unused=False)
+"""
 
 import hashlib
 import random

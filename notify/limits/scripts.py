@@ -10,15 +10,16 @@ from typing import Final
 from notify.ledger.connection import Script
 
 _PRELUDE: Final = """
+local SECOND, HOUR = 1e6, 3600e6
 local function clock()
   if ARGV[1] ~= '' then return tonumber(ARGV[1]) end
   local t = redis.call('TIME')
-  return t[1] * 1000000 + t[2]
+  return t[1] * SECOND + t[2]
 end
 local now = clock()
 local function exact(number) return string.format('%.17g', number) end
 -- A stored time that lies in the future means that the server's clock has been put back.
-local function in_future(time) return time > now + 5e6 end
+local function in_future(time) return time > now + 5 * SECOND end
 -- Returns the items of a list as numbers: nil for an item that is empty or missing.
 local function numbers(list, first, last)
   local found = {}
@@ -38,7 +39,7 @@ _SLOWED_RATE: Final = """
 -- ``top`` while held, and grows as TCP's window does after a loss (RFC 9438, section 4.2): fast
 -- at first, slowly where it was refused, and then ever faster.
 local function slowed_rate(top, back, hold)
-  if not top or in_future(hold - 300e6) then return nil end
+  if not top or in_future(hold - 300 * SECOND) then return nil end
   local t = math.max(0, now - hold) / back
   if t >= 4 then return nil end
   return top * (1 + (t - 1) ^ 3 / 2)
@@ -71,7 +72,7 @@ end
 -- Sends per second in the last ten full seconds, or since the first of them that had any; and
 -- how many of these succeeded.
 local function measured(hash)
-  local second = math.floor(now / 1e6)
+  local second = math.floor(now / SECOND)
   local ok, failed, _, oldest = sums(hash, 'r', 11, second - 10, second - 1)
   if not oldest then return 0, 0 end
   return (ok + failed) / (second - oldest), ok / (second - oldest)
@@ -102,6 +103,8 @@ RESERVE: Final = Script(
     _PRELUDE
     + _SLOWED_RATE
     + """
+-- How far ahead slots are given out.
+local URGENT_AHEAD, NORMAL_AHEAD = 5 * SECOND, 0.25 * SECOND
 local pace, normal_tokens, urgent_tokens, suppression = unpack(KEYS)
 local token, urgent, bulk = ARGV[2], ARGV[3] == 'urgent', ARGV[3] == 'bulk'
 -- A limit that is not set is nil. The remaining arguments are the starts of the next days.
@@ -111,14 +114,14 @@ if suppression and redis.call('EXISTS', suppression) == 1 then return {'suppress
 local tat, turn, day, normal_today, urgent_today, top, hold, back, seen, first = numbers(
   redis.call('HMGET', pace,
     'tat', 'turn', 'day', 'dn', 'du', 'top', 'hold', 'back', 'seen', 'first'))
-local taken = {[false] = normal_today or 0, [true] = urgent_today or 0}
+normal_today, urgent_today = normal_today or 0, urgent_today or 0
 
 -- A caller that is denied asks again within a second. Until then bulk gives way to it.
 local gives_way = bulk and first and now < first and not in_future(first)
 local function denied(reason, wait)
   if not bulk then
-    redis.call('HSET', pace, 'first', exact(now + math.min(wait, 1e6) + 0.1e6))
-    keep(pace, 3600e6)
+    redis.call('HSET', pace, 'first', exact(now + math.min(wait, SECOND) + 0.1 * SECOND))
+    keep(pace, HOUR)
   end
   return {reason, wait}
 end
@@ -130,14 +133,14 @@ elseif top and now < hold then
 end
 
 if daily then
-  if not day or now >= day or in_future(day - 48 * 3600e6) then
-    taken, day = {[false] = 0, [true] = 0}, now + 86400e6
+  if not day or now >= day or in_future(day - 48 * HOUR) then
+    normal_today, urgent_today, day = 0, 0, now + 24 * HOUR
     for i = #ARGV, 12, -1 do
       if tonumber(ARGV[i]) > now then day = tonumber(ARGV[i]) end
     end
   end
-  local over = taken[false] + taken[true] + cost > daily
-  if over or (not urgent and taken[false] + cost > normal_daily) then
+  local over = normal_today + urgent_today + cost > daily
+  if over or (not urgent and normal_today + cost > normal_daily) then
     return {'daily', day - now}
   end
 end
@@ -148,37 +151,38 @@ if concurrency then
   local normal = redis.call('ZCARD', normal_tokens) + (gives_way and 1 or 0)
   local full = normal + redis.call('ZCARD', urgent_tokens) >= concurrency
   if full or (not urgent and normal >= normal_concurrency) then
-    return denied('concurrency', 0.25e6)
+    return denied('concurrency', 0.25 * SECOND)
   end
 end
 
-local wait, before, after, kept = 0, '', '', 3600e6
+local wait, before, after, kept = 0, '', '', HOUR
 -- Without a configured rate a slow-down counts sends, as they were measured, not units of cost.
 local speed, units = rate, cost
 if slowed and rate then speed = math.min(rate, slowed) end
 if slowed and not rate then speed, units = slowed, 1 end
 if speed then
   if gives_way then return {'priority', first - now} end
-  local unit = 1e6 / speed
+  local unit = SECOND / speed
   -- No burst while slowed.
   local credit = slowed and 0 or burst * unit
   if not tat or in_future(seen or 0) then tat = now - credit end
   local slot = math.max(tat, now - credit)
-  local too_early = slot - now - (urgent and 5e6 or 0.25e6)
+  local too_early = slot - now - (urgent and URGENT_AHEAD or NORMAL_AHEAD)
   if too_early > 0 then
     -- Callers that are denied ask again one after the other, within a second.
     turn = math.max(turn or 0, now + too_early)
     redis.call('HSET', pace, 'turn', exact(turn + math.min(units * unit, 38200)))
-    keep(pace, 3600e6)
-    return denied(rate and 'rate' or 'slowed', too_early + (turn - now - too_early) % 1e6)
+    keep(pace, HOUR)
+    return denied(rate and 'rate' or 'slowed', too_early + (turn - now - too_early) % SECOND)
   end
   wait, before, after = math.max(0, slot - now), exact(slot), exact(slot + units * unit)
   redis.call('HSET', pace, 'tat', after, 'seen', exact(now))
   kept = math.max(kept, credit + wait + units * unit)
 end
 if daily then
-  taken[urgent] = taken[urgent] + cost
-  redis.call('HSET', pace, 'day', exact(day), 'dn', exact(taken[false]), 'du', exact(taken[true]))
+  if urgent then urgent_today = urgent_today + cost else normal_today = normal_today + cost end
+  redis.call('HSET', pace, 'day', exact(day),
+    'dn', exact(normal_today), 'du', exact(urgent_today))
   kept = math.max(kept, day - now)
 end
 if speed or daily then keep(pace, kept) end
@@ -230,19 +234,19 @@ if not rate then
   local _, taken = measured(breaker)
   -- After a quiet spell the measured rate is too low to mean anything.
   usual, hold, vain = configured_rate or math.max(20, taken), 0, 0
-  slow(usual, 2e6)
+  slow(usual, 2 * SECOND)
 elseif now >= hold and (tonumber(breaker.took) or 0) > last then
   vain = 0
-  slow(math.min(rate, configured_rate or rate), math.min(60e6, 2 * old_back))
+  slow(math.min(rate, configured_rate or rate), math.min(60 * SECOND, 2 * old_back))
 elseif now >= hold then
   -- The provider accepts nothing at all, so a lower rate would not help.
   vain = vain + 1
 end
 -- A refusal that arrives during a hold answers a send from before it, and does not count again.
 if now >= hold then redis.call('HSET', pace, 'last', exact(now), 'vain', vain) end
-local wait = retry_after or math.min(10e6, 1e6 * 2 ^ math.min(vain, 9))
+local wait = retry_after or math.min(10 * SECOND, SECOND * 2 ^ math.min(vain, 9))
 redis.call('HSET', pace, 'hold', exact(math.max(hold, now + wait)))
-keep(pace, 3600e6)
+keep(pace, HOUR)
 """
 )
 
@@ -285,7 +289,7 @@ local function state(k, breaker)
   if mode['until'] and tonumber(mode['until']) <= now then mode = {} end
   local left = breaker.open and time_left_open(breaker.at + 0, breaker['for']) or 0
   local phase = breaker.open and (left > 0 and 'open' or 'half_open') or 'closed'
-  local index = math.floor(now / (tonumber(breaker.width) or 1e6))
+  local index = math.floor(now / (tonumber(breaker.width) or SECOND))
   local ok, failed, busy = sums(breaker, 'w', 10, index - 9, index)
   local hold = tonumber(pace.hold) or 0
   local rate = slowed_rate(tonumber(pace.top), tonumber(pace.back), hold)
@@ -345,7 +349,7 @@ local function count(ok, failed, late_ok, late_failed, busy, window)
   put('width', exact(window / 10))
   if ok + late_ok > 0 then put('took', exact(now)) end
   add('w', 10, math.floor(now / (window / 10)), ok + late_ok, failed + late_failed, busy)
-  add('r', 11, math.floor(now / 1e6), ok + late_ok, failed + late_failed, busy)
+  add('r', 11, math.floor(now / SECOND), ok + late_ok, failed + late_failed, busy)
 end
 local function judge(ok, failed, trial, window, minimum, error_rate, open_for, longest)
   if breaker.open then
@@ -382,7 +386,7 @@ for k = 1, #KEYS, 5 do
   elseif breaker.open then
     change(nil)
   end
-  if next(breaker) then keep(key, math.max(3600e6, 2 * window, 2 * longest)) end
+  if next(breaker) then keep(key, math.max(HOUR, 2 * window, 2 * longest)) end
   states[#states + 1] = state(k, breaker)
 end
 return states

@@ -72,8 +72,28 @@ class Answer:
             _require(type(getattr(self, name)) in types, name, f"must be {names}")
         for name in ("delay", "drip"):
             _require(0 <= getattr(self, name) < float("inf"), name, "must be a time from 0 up")
-        _check_http(self)
-        _check_smtp(self)
+
+        _require(200 <= self.status <= 599, "status", "must be between 200 and 599")
+        for name, value in self.headers.items():
+            _require(bool(_NAME.fullmatch(name)), "headers", f"{name!r} is not a header name")
+            _require(_is_value(value), "headers", f"{name} has a value no header can carry")
+        _require(_is_value(self.retry_after or ""), "retry_after", "is no header value")
+        _require(self.reset in get_args(Reset), "reset", "must be '', 'before' or 'after'")
+
+        stages = get_args(SmtpStage)
+        _require(self.smtp_stage in stages, "smtp_stage", f"must be one of {', '.join(stages[1:])}")
+        has_action = bool(self.smtp_reply or self.smtp_drop or self.reset)
+        _require(
+            has_action or not self.smtp_stage, "smtp_stage", "needs smtp_reply, smtp_drop or reset"
+        )
+        needs_stage = bool(self.smtp_reply or self.smtp_drop)
+        _require(
+            bool(self.smtp_stage) or not needs_stage, "smtp_stage", "is missing: when to say so?"
+        )
+        if self.smtp_reply:
+            allowed = _FINAL if self.smtp_stage == "dot" else _REFUSAL
+            expected = "a code (4xx, 5xx; also 2xx at 'dot'), a space and a text on one line"
+            _require(bool(allowed.fullmatch(self.smtp_reply)), "smtp_reply", f"must be {expected}")
 
     @property
     def http_outcome(self) -> str:
@@ -112,34 +132,8 @@ def _require(condition: bool, name: str, problem: str) -> None:
         raise InvalidInput(f"answer: {name}: {problem}")
 
 
-def _check_http(answer: Answer) -> None:
-    _require(200 <= answer.status <= 599, "status", "must be between 200 and 599")
-    for name, value in answer.headers.items():
-        _require(bool(_NAME.fullmatch(name)), "headers", f"{name!r} is not a header name")
-        _require(_is_value(value), "headers", f"{name} has a value no header can carry")
-    _require(_is_value(answer.retry_after or ""), "retry_after", "is no header value")
-    _require(answer.reset in get_args(Reset), "reset", "must be '', 'before' or 'after'")
-
-
 def _is_value(value: object) -> bool:
     return isinstance(value, str) and bool(_VALUE.fullmatch(value))
-
-
-def _check_smtp(answer: Answer) -> None:
-    stages = get_args(SmtpStage)
-    _require(answer.smtp_stage in stages, "smtp_stage", f"must be one of {', '.join(stages[1:])}")
-    has_action = bool(answer.smtp_reply or answer.smtp_drop or answer.reset)
-    _require(
-        has_action or not answer.smtp_stage, "smtp_stage", "needs smtp_reply, smtp_drop or reset"
-    )
-    needs_stage = bool(answer.smtp_reply or answer.smtp_drop)
-    _require(
-        bool(answer.smtp_stage) or not needs_stage, "smtp_stage", "is missing: when to say so?"
-    )
-    if answer.smtp_reply:
-        allowed = _FINAL if answer.smtp_stage == "dot" else _REFUSAL
-        expected = "a code (4xx, 5xx; also 2xx at 'dot'), a space and a text on one line"
-        _require(bool(allowed.fullmatch(answer.smtp_reply)), "smtp_reply", f"must be {expected}")
 
 
 ACCEPT: Final = Answer()

@@ -10,7 +10,6 @@ from urllib.parse import urlsplit
 import pytest
 
 from notify.archive import SCHEMA, Filter, Purge, Store
-from notify.archive.migrations import _LOCK
 from notify.core.deadletter import DeadLetter
 from notify.errors import StoreUnavailable
 from tests.archive.conftest import on_postgresql
@@ -22,6 +21,8 @@ from tests.postgres import QUOTED, PostgresServer
 from tests.waiting import eventually
 
 pytestmark = on_postgresql
+# Every version must take the same lock, because old and new ones may start at once.
+MIGRATION_LOCK = 0x6E6F7469
 ALL = Filter(limit=None)
 
 
@@ -153,7 +154,7 @@ def test_a_migration_takes_its_time(empty_postgresql: str, postgres: PostgresSer
         ThreadPoolExecutor(1) as pool,
     ):
         with first.writing() as connection:
-            connection.exec_driver_sql(f"SELECT pg_advisory_xact_lock({_LOCK})")
+            connection.exec_driver_sql(f"SELECT pg_advisory_xact_lock({MIGRATION_LOCK})")
             second = pool.submit(store.create)
             eventually(lambda: postgres.execute(name, waited), "it waits for the first one")
         second.result(30)
@@ -189,16 +190,13 @@ def test_a_failure_that_could_quote_a_row_has_a_name_only(store: Store) -> None:
     assert "49151" not in str(e.value)
 
 
-def test_a_lock_that_is_held_for_long(
-    store: Store, other: Store, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(
-        "notify.archive.database._WRITE_SETTINGS", "SET LOCAL lock_timeout = '0.2s'"
-    )
-    with other.writing() as connection:
-        connection.exec_driver_sql("LOCK TABLE dead_letters")
-        with pytest.raises(StoreUnavailable, match="lock timeout"):
-            store.add([dead()])
+def test_a_writer_waits_ten_seconds_for_a_lock(store: Store, other: Store) -> None:
+    with other.writing() as holder:
+        holder.exec_driver_sql("LOCK TABLE dead_letters")
+        with pytest.raises(StoreUnavailable, match="lock timeout"), store.writing() as writer:
+            assert writer.exec_driver_sql("SHOW lock_timeout").scalar() == "10s"
+            writer.exec_driver_sql("SET LOCAL lock_timeout = '0.2s'")
+            writer.exec_driver_sql("DELETE FROM dead_letters")
     assert store.add([dead()]) == 1
 
 

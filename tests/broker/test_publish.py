@@ -11,8 +11,8 @@ from typing import Any
 import amqp
 import pytest
 from pika import data
+from pika.data import decode_table
 
-from notify.archive import consumer
 from notify.broker import Outgoing, Publisher
 from notify.config import BrokerSettings
 from notify.core.message import Message
@@ -118,7 +118,7 @@ def test_a_message_that_comes_back_unreadable_harms_no_other(
 
     monkeypatch.setattr(data, "encode_value", encode_value)
     # An archiver's test may have made this process more tolerant.
-    monkeypatch.setattr(data, "decode_table", consumer._decode_table)
+    monkeypatch.setattr(data, "decode_table", decode_table)
     late = Message(body=b"", headers={"at": "far"}, properties={}, routing_key="sms.urgent")
     with pytest.raises(Unconfirmed):
         publisher.publish("notify", late, timeout=1)

@@ -1,11 +1,11 @@
 """How many at once, and how many a day."""
 
-from datetime import datetime
+from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
 
-from notify.limits import Denied
+from notify.limits import Denied, Limits
 from tests.limits.driver import LimitsDriver, limited
 
 pytestmark = pytest.mark.redis
@@ -149,10 +149,16 @@ def test_a_day_begins_at_its_midnight_and_ends_at_the_next(
 @pytest.mark.parametrize("wrong", [-20 * 3600, 0, 20 * 3600])
 def test_the_day_is_by_redis_s_clock(wrong: float, driver: LimitsDriver) -> None:
     """A worker whose own clock is wrong by most of a day counts the same day."""
-    zone = ZoneInfo("Pacific/Auckland")
-    midnight = datetime(2027, 4, 5, tzinfo=zone).timestamp()
-    driver.settings = limited(daily=1, daily_zone=zone.key, urgent_share=0)
-    driver.limits._clock = lambda: midnight - 10 + wrong
-    driver.clock.now = midnight - 10
-    driver.granted()
-    assert driver.denied() == Denied(reason="daily", wait=10)
+    seconds, _ = driver.raw.time()
+    # Between 4:00 and 20:00 both wrong clocks show another date, and the day outlasts the test.
+    times = (datetime.fromtimestamp(seconds, ZoneInfo(name)) for name in ("UTC", "Pacific/Fiji"))
+    now = next(each for each in times if 4 <= each.hour < 20)
+    midnight = (now.replace(hour=0, minute=0, second=0) + timedelta(days=1)).timestamp()
+    driver.settings = limited(daily=1, daily_zone=str(now.tzinfo), urgent_share=0)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("time.time", lambda: seconds + wrong)
+        driver.limits = Limits(driver.shared, prefix=driver.prefix)
+        driver.granted()
+        denied = driver.denied()
+    assert denied.reason == "daily"
+    assert seconds <= midnight - denied.wait <= driver.raw.time()[0] + 1

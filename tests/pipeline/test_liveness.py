@@ -22,15 +22,15 @@ pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis]
 
 # The consumer is gone, and neither Celery nor the broker says so.
 DEAF = """
+from celery.worker.consumer import Consumer
 from notify.cli import main
-from notify.delivery.consumer import WorkerConsumer
 
-def loop_args(self, original=WorkerConsumer.loop_args):
+def loop_args(self, original=Consumer.loop_args):
     arguments = original(self)
     self.hub.call_later(6.0, lambda: self.task_consumer.cancel())
     return arguments
 
-WorkerConsumer.loop_args = loop_args
+Consumer.loop_args = loop_args
 main(["worker", "sms", "normal"])
 """
 

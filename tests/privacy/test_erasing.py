@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter, PrivacyStore, Store, database
+from notify.archive import Filter, PrivacyStore, Store
 from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.config import Settings
@@ -287,18 +287,19 @@ def test_nothing_of_them_is_left_in_the_files(
             assert not [file for file in files if trace in file.read_bytes()]
 
 
-def test_the_files_cannot_be_written_anew(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_files_cannot_be_written_anew(tmp_path: Path) -> None:
     """Somebody writes, or reads for long: that is said, and is no error."""
-    monkeypatch.setattr(database, "_BUSY_SECONDS", 0.1)
     url = f"sqlite:///{tmp_path}/files.sqlite3"
-    with closing(Store(url)) as store, closing(PrivacyStore(url)) as people:
+    with closing(Store(url)) as store, closing(PrivacyStore(url)) as privacy:
         store.create()
+        with privacy.reading() as pooled:
+            pooled.exec_driver_sql("PRAGMA busy_timeout=100")
         with store.writing():
-            assert not people.vacuum()
+            assert not privacy.vacuum()
         with store.reading() as connection:
             connection.exec_driver_sql("SELECT * FROM meta").fetchone()
-            assert not people.vacuum()
-        assert people.vacuum()
+            assert not privacy.vacuum()
+        assert privacy.vacuum()
 
 
 def test_what_is_known_is_shown_and_exported(

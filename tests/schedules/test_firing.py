@@ -1,5 +1,6 @@
 """One beat's scheduler on a real Redis, with a broker that answers at will."""
 
+import json
 from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -7,12 +8,11 @@ from typing import Any
 
 import pytest
 
-from notify.client import Client, Sent, prepare
-from notify.config import Settings
+from notify.broker import Outgoing, Publisher, PublishResult
+from notify.client import InternalClient
 from notify.core.notification import Notification
 from notify.errors import (
     BrokerUnavailable,
-    InvalidNotification,
     NotFound,
     NotifyError,
     QueueFull,
@@ -30,29 +30,20 @@ PHONE = "+491701234567"
 HOUR = timedelta(hours=1)
 
 
-class FakeClient(Client):
-    """What a client gave to the broker; ``answer`` says what the broker makes of each."""
+class FakeBroker:
+    """Keeps what is published; ``answer`` says what the broker makes of each notification."""
 
-    def __init__(self, settings: Settings) -> None:
-        self._settings = settings
+    def __init__(self) -> None:
         self.taken: list[Notification] = []
         self.answer: Callable[[Notification], NotifyError | None] = lambda _: None
 
-    def send_many(
-        self, notifications: Iterable[Notification], *, window: int = 500
-    ) -> Iterator[Sent]:
-        for each in notifications:
-            try:
-                ready = prepare(each, self._settings, datetime.now(UTC))
-            except InvalidNotification as refused:
-                yield Sent(id=each.id, error=refused)
-                continue
-            error = self.answer(ready)
+    def publish_many(self, items: Iterable[Outgoing], **_: object) -> Iterator[PublishResult]:
+        for item in items:
+            notification = Notification.from_dict(json.loads(item.message.body)[1]["notification"])
+            error = self.answer(notification)
             if error is None:
-                self.taken.append(ready)
-            yield Sent(id=each.id, error=error)
-
-    def close(self) -> None: ...
+                self.taken.append(notification)
+            yield PublishResult(key=item.key, error=error)
 
 
 class Rig:
@@ -60,18 +51,16 @@ class Rig:
 
     def __init__(self, schedules: Schedules) -> None:
         self.schedules = schedules
-        self.client = FakeClient(schedules.settings)
+        self.broker = FakeBroker()
         self.scheduler = self.another()
 
     def another(self) -> Scheduler:
-        made = Scheduler(
+        return Scheduler(
             beat_app(self.schedules.settings),
             settings=self.schedules.settings,
             reporter=Reporter(),
             max_interval=1.0,
         )
-        made._client = self.client  # type: ignore[assignment]
-        return made
 
     def put(self, name: str, *, since: timedelta = HOUR, **values: Any) -> datetime:
         """Stored so long ago; when it was due first."""
@@ -89,9 +78,9 @@ class Rig:
 
     def tick(self) -> list[str]:
         """The ids that it published."""
-        before = len(self.client.taken)
+        before = len(self.broker.taken)
         self.scheduler.tick()
-        return [each.id for each in self.client.taken[before:]]
+        return [each.id for each in self.broker.taken[before:]]
 
     def due(self, name: str) -> None:
         """It need not be waited for."""
@@ -100,8 +89,9 @@ class Rig:
 
 
 @pytest.fixture
-def rig(schedules: Schedules) -> Iterator[Rig]:
+def rig(schedules: Schedules, monkeypatch: pytest.MonkeyPatch) -> Iterator[Rig]:
     made = Rig(schedules)
+    monkeypatch.setattr(Publisher, "publish_many", made.broker.publish_many)
     yield made
     made.scheduler.close()
 
@@ -135,25 +125,25 @@ def test_a_broker_that_is_away_is_waited_for(rig: Rig) -> None:
     """What was confirmed before goes on; the rest is fired under the same ids when it is back."""
     first = id_of("a", rig.put("a", since=2 * HOUR))
     wanted = {first, id_of("b", rig.put("b")), id_of("c", rig.put("c"))}
-    rig.client.answer = lambda n: None if n.id == first else BrokerUnavailable()
+    rig.broker.answer = lambda n: None if n.id == first else BrokerUnavailable()
     rig.schedules.redis.zadd(
         f"{rig.schedules.prefix}:schedule", {f"{rig.schedules.prefix}a": 0}, xx=True
     )
     published = rig.tick()
     assert len(published) <= 1
-    rig.client.answer = lambda _: None
+    rig.broker.answer = lambda _: None
     assert {*published, *rig.tick()} >= wanted - {first}
     assert rig.tick() == []
 
 
 def test_a_queue_that_is_full_holds_up_its_own_schedules_only(rig: Rig) -> None:
     full, free = rig.put("full"), rig.put("free")
-    rig.client.answer = lambda n: QueueFull() if "full" in n.id else None
+    rig.broker.answer = lambda n: QueueFull() if "full" in n.id else None
     assert rig.tick() == [id_of("free", free)]
     entry = rig.schedules.get("full")
     assert (entry.state, entry.error) == ("active", str(QueueFull()))
     assert rig.tick() == []
-    rig.client.answer = lambda _: None
+    rig.broker.answer = lambda _: None
     rig.due("full")
     assert rig.tick() == [id_of("full", full)]
     assert rig.schedules.get("full").error == ""
@@ -212,7 +202,7 @@ def test_a_bug_in_one_stops_nobody(rig: Rig, monkeypatch: pytest.MonkeyPatch) ->
         if ":b:" in notification.id:
             raise ZeroDivisionError
 
-    rig.client.answer = answer
+    rig.broker.answer = answer
     assert set(rig.tick()) == set(good)
     assert rig.schedules.get("b").error == "cannot be fired: ZeroDivisionError"
 
@@ -229,7 +219,7 @@ def test_a_template_that_is_not_there_yet_is_waited_for(rig: Rig) -> None:
     (folder / "away").rename(folder / "sms.txt")
     rig.due("news")
     assert rig.tick() == [id_of("news", planned)]
-    assert rig.client.taken[-1].body == "News"
+    assert rig.broker.taken[-1].body == "News"
 
 
 def test_edits_while_it_is_fired(rig: Rig) -> None:
@@ -247,9 +237,9 @@ def test_edits_while_it_is_fired(rig: Rig) -> None:
         else:
             rig.schedules.edit(name, {"body": "Another"})
 
-    rig.client.answer = meanwhile
+    rig.broker.answer = meanwhile
     assert len(rig.tick()) == 3
-    rig.client.answer = lambda _: None
+    rig.broker.answer = lambda _: None
     assert rig.tick() == []
     assert rig.schedules.names() == ["text", "times"]
     found = rig.schedules.get("text").schedule
@@ -265,7 +255,7 @@ def test_an_edit_keeps_what_is_due_and_fires_nothing_of_the_past(rig: Rig) -> No
     rig.schedules.edit("times", {"every": 1800})
     rig.schedules.pause("paused")
     assert rig.tick() == [id_of("text", planned)]
-    assert rig.client.taken[0].body == "New"
+    assert rig.broker.taken[0].body == "New"
     rig.schedules.resume("paused")
     assert rig.tick() == []
     assert rig.schedules.get("paused").state == "active"
@@ -286,10 +276,10 @@ def test_only_one_leads_and_the_next_has_the_lock_at_once(
     other = rig.another()
     planned = rig.put("standup")
     other.tick()
-    assert rig.client.taken == []
+    assert rig.broker.taken == []
     rig.scheduler.close()
     other.tick()
-    assert [each.id for each in rig.client.taken] == [id_of("standup", planned)]
+    assert [each.id for each in rig.broker.taken] == [id_of("standup", planned)]
     rig.scheduler = other
 
 
@@ -326,11 +316,11 @@ def test_a_batch_is_begun_for_many_until_its_end_is_noted(
 def test_by_hand_a_planned_instant_is_fired_once(rig: Rig) -> None:
     planned = rig.put("a", since=5 * HOUR)
     third = planned + 2 * HOUR
-    schedules, client = rig.schedules, rig.client
+    schedules, client = rig.schedules, InternalClient(rig.schedules.settings)
     _, fired, before = fire_now(schedules, client, "a", third)
     assert (fired.id, before) == (id_of("a", third), False)
     assert fire_now(schedules, client, "a", third)[2]
-    assert [each.id for each in client.taken] == [id_of("a", third)]
+    assert [each.id for each in rig.broker.taken] == [id_of("a", third)]
     for instant, kind, problem in (
         (planned, NotFound, "is over"),
         (third + timedelta(minutes=1), UsageError, "plans nothing then; it plans"),

@@ -246,16 +246,13 @@ def test_flushing_waits_for_what_is_being_written(logs: Callable[..., io.StringI
     assert _events(output) == ["first"]
 
 
-def test_who_says_too_much_waits(
-    logs: Callable[..., io.StringIO], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("notify.telemetry.logs._MAX_QUEUED", 10)
+def test_who_says_too_much_waits(logs: Callable[..., io.StringIO]) -> None:
     output = Slow()
     logs("json", stream=output)
     logged: list[int] = []
 
     def say() -> None:
-        for number in range(100):
+        for number in range(1100):
             log.info("said", extra=event(n=number))
             logged.append(number)
 
@@ -264,13 +261,13 @@ def test_who_says_too_much_waits(
     assert output.writing.wait(20)
     threads.append(threading.Thread(target=say))
     threads[1].start()
-    eventually(lambda: len(logged) == 10, "as many lines wait as may")
+    eventually(lambda: len(logged) == 1000, "as many lines wait as may")
     threads[1].join(0.2)
-    assert len(logged) == 10
+    assert len(logged) == 1000
     output.go_on.set()
     for thread in threads:
         thread.join(20)
-    assert len(_events(output)) == 101
+    assert len(_events(output)) == 1101
 
 
 class Talkative(io.StringIO):
@@ -288,10 +285,7 @@ class Talkative(io.StringIO):
         return super().write(text)
 
 
-def test_nobody_writes_for_the_others_for_ever(
-    logs: Callable[..., io.StringIO], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("notify.telemetry.logs._MAX_WRITING_TIME", 0.0)
+def test_nobody_writes_for_the_others_for_ever(logs: Callable[..., io.StringIO]) -> None:
     output = Talkative()
     logs("json", stream=output)
     stop = threading.Event()

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from notify.delivery import pause as pauses
 from notify.delivery.pause import QueuePause
 from notify.delivery.providers import Consuming
 from tests.waiting import eventually
@@ -48,13 +47,19 @@ class FakeConsumer:
         self.fetched += 1
 
 
+class QuickEvent(threading.Event):
+    """Shortens the wait between two checks."""
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return super().wait(0.01)
+
+
 class Harness:
     """A pause, and how far the queue may be open."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(pauses, "_CHECK_EVERY", 0.01)
+    def __init__(self) -> None:
         self.allowed = Consuming.NOTHING
-        self.stopping = threading.Event()
+        self.stopping = QuickEvent()
         self.pause = QueuePause(QUEUE, lambda: (self.allowed, "why"), self.stopping)
         self.pause.consumer = self.consumer = FakeConsumer()
 
@@ -70,8 +75,8 @@ class Harness:
 
 
 @pytest.fixture
-def harness(monkeypatch: pytest.MonkeyPatch) -> Iterator[Harness]:
-    harness = Harness(monkeypatch)
+def harness() -> Iterator[Harness]:
+    harness = Harness()
     yield harness
     harness.stopping.set()
 

@@ -44,7 +44,7 @@ from notify.errors import (
     StoreUnavailable,
     Unavailable,
 )
-from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.logs import event, recurring, set_up_logging
 from notify.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
 from notify.telemetry.reloading import Reloader
 from notify.telemetry.systemd import Reporter, since
@@ -155,7 +155,7 @@ class Archiver:
                 pause = self._broker_backoff.next()
                 missing = isinstance(error, QueueMissing)
                 message = f"queue {QUEUE} is missing" if missing else "RabbitMQ is unavailable"
-                log.warning(message, extra=event(problem=str(error), pause=round(pause, 1)))
+                log.error(message, extra=recurring(problem=str(error), pause=round(pause, 1)))
                 self._on_status(f"waiting {self._since_outage()}: {message}; trying again")
                 self._on_alive()
                 self._stop.wait(pause)

@@ -24,7 +24,7 @@ from notify.config import BrokerSettings
 from notify.config.certificates import certificate_problem
 from notify.core.deadletter import UNDECODABLE, DeadLetter, read
 from notify.errors import BrokerUnavailable
-from notify.telemetry.logs import event
+from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
 
@@ -147,7 +147,7 @@ def connect(broker: BrokerSettings, queue: str, prefetch: int) -> DeadLetterCons
             problems.append(problem or f"{address}: {error}")
         else:
             for problem in untrusted:
-                log.warning("broker not trusted", extra=event(problem=problem))
+                log.warning("broker not trusted", extra=recurring(problem=problem))
             return consumer
     raise BrokerUnavailable("; ".join(problems))
 

@@ -33,7 +33,7 @@ from notify.errors import (
     Unconfirmed,
     Unroutable,
 )
-from notify.telemetry.logs import event
+from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
 
@@ -103,7 +103,8 @@ class Connection:
         for error in errors:
             if problem := certificate_problem(error, f"{host}:{parameters.port}"):
                 raise BrokerUntrusted(f"RabbitMQ: cannot connect: {problem}") from error
-        raise BrokerUnavailable(f"RabbitMQ: cannot connect: {_reason(errors[-1])}") from errors[-1]
+        problem = f"cannot connect to {host}:{parameters.port}: {_reason(errors[-1])}"
+        raise BrokerUnavailable(f"RabbitMQ: {problem}") from errors[-1]
 
     def _open_channel(self, deadline: float) -> None:
         connection, opened = self._connection, list[Any]()
@@ -308,7 +309,7 @@ def connect(broker: BrokerSettings, *, deadline: float = float("inf")) -> Connec
             continue
         for skipped in failed:
             if isinstance(skipped, BrokerUntrusted):
-                log.warning("broker not trusted", extra=event(problem=str(skipped)))
+                log.warning("broker not trusted", extra=recurring(problem=str(skipped)))
         return connection
     if any(isinstance(error, BrokerUntrusted) for error in failed):
         raise BrokerUntrusted("; ".join(dict.fromkeys(map(str, failed))))
@@ -344,9 +345,11 @@ def pika_parameters(broker: BrokerSettings, url: str, *, name: str) -> pika.Conn
 
 
 def _reason(error: BaseException) -> str:
-    """RabbitMQ's explanation, or else the error's type: another text could contain secrets."""
+    """RabbitMQ's or the system's explanation, else the error's type: other text may be secret."""
     if isinstance(error, ProbableAuthenticationError | ProbableAccessDeniedError):
         return str(error)
+    if isinstance(error, OSError) and error.strerror:
+        return error.strerror
     return getattr(error, "reply_text", "") or type(error).__name__
 
 

@@ -43,7 +43,7 @@ from notify.errors import (
     Unconfirmed,
     Unroutable,
 )
-from notify.telemetry.logs import event
+from notify.telemetry.logs import recurring
 
 if TYPE_CHECKING:
     from notify.telemetry.metrics import ProcessMetrics
@@ -151,7 +151,7 @@ class Publisher:
             error = state.outcome and state.outcome.exception()
             if isinstance(error, BrokerUntrusted) and not untrusted:
                 untrusted.append(error)
-                log.warning("broker not trusted", extra=event(problem=str(error)))
+                log.warning("broker not trusted", extra=recurring(problem=str(error)))
 
         retrying = Retrying(
             retry=retry_if_exception(

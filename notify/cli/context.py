@@ -1,6 +1,7 @@
 """What all commands share: the configuration, who runs them, output, and exit codes."""
 
 import json
+import logging
 import os
 import pwd
 import sys
@@ -27,7 +28,7 @@ from notify.errors import (
     Unavailable,
     UsageError,
 )
-from notify.telemetry.logs import legible
+from notify.telemetry.logs import legible, with_priority
 
 if TYPE_CHECKING:
     from notify.archive import Store
@@ -73,7 +74,7 @@ class Context:
         """Warns of errors in a channel's file. Only a command that needs that channel fails."""
         settings = load_settings(self.directory)
         for problem in settings.problems:
-            echo(f"notify: warning: {problem}", err=True)
+            echo(with_priority(logging.WARNING, f"notify: warning: {problem}"), err=True)
         return settings
 
     @property

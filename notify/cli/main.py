@@ -1,5 +1,6 @@
 """``notify``: the table of all commands, their lazy loading, and how errors become exit codes."""
 
+import logging
 import os
 import sys
 from collections import UserDict
@@ -13,7 +14,7 @@ import click
 
 from notify.cli.context import Context, echo, exit_code
 from notify.errors import NotifyError
-from notify.telemetry.logs import legible
+from notify.telemetry.logs import legible, with_priority
 
 _EPILOG = """
 Every option can also be set in the environment: NOTIFY_CONFIG for --config, and
@@ -147,5 +148,5 @@ def main(arguments: list[str] | None = None) -> None:
     try:
         cli.main(arguments, prog_name="notify")
     except NotifyError as error:
-        echo(f"notify: {error}", err=True)
+        echo(with_priority(logging.ERROR, f"notify: {error}"), err=True)
         sys.exit(exit_code(error))

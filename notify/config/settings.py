@@ -181,12 +181,12 @@ class ArchiveSettings(Strict):
 
 
 class LogSettings(Strict):
-    """Logs: one line per event; ``auto`` is JSON unless on a terminal."""
+    """Logs: one line per event."""
 
     level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
     """DEBUG, INFO, WARNING or ERROR."""
     format: Literal["auto", "json", "text"] = "auto"
-    """json, text, or auto: text on a terminal, else JSON."""
+    """json, text, or auto: text on a terminal and in the journal, else JSON."""
 
 
 class MetricsSettings(Strict):

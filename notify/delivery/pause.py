@@ -45,7 +45,7 @@ class QueuePause:
             return
         self.reason = reason
         self._epoch += 1
-        log.warning("paused", extra=event(queue=self._queue, why=reason))
+        log.error("paused", extra=event(queue=self._queue, why=reason))
         threading.Thread(target=self._watch, args=(self._epoch,), daemon=True).start()
         connection = self.consumer.connection
         if connection is not None and connection.connected:

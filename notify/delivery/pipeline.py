@@ -39,7 +39,7 @@ from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, 
 from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.ledger import Busy, Claim, Claimed, ClaimTerms, Conflict, Ledger, Unpublished
 from notify.ledger.suppressions import Suppression, SuppressionList
-from notify.telemetry.logs import event, mask
+from notify.telemetry.logs import event, mask, recurring
 from notify.telemetry.metrics import WorkerMetrics, reason_label
 
 log = logging.getLogger("notify.deliver")
@@ -397,7 +397,9 @@ class Pipeline:
                     return write()
                 except (Unavailable, PublishError) as error:
                     self.holding.add(threading.get_ident())
-                    log.warning("step not durable yet", extra=event(error=str(error), pause=pause))
+                    log.error(
+                        "step not durable yet", extra=recurring(error=str(error), pause=pause)
+                    )
                     if time.monotonic() > give_up:
                         raise Requeue(str(error)) from error
                     if self.pause(pause):

@@ -34,7 +34,7 @@ from notify.ledger import Command
 from notify.limits import Granted, Limits, ProviderAccount, ProviderState, Sample
 from notify.providers import Provider
 from notify.recipients import canonical
-from notify.telemetry.logs import event, safe_traceback
+from notify.telemetry.logs import event, recurring, safe_traceback
 
 log = logging.getLogger(__name__)
 
@@ -274,7 +274,7 @@ class Providers:
             return failure
         except Exception as error:
             # A bug: retrying it for hours would hide it. The archive keeps the notification.
-            log.error("provider is broken", extra=event(error=safe_traceback(error)))
+            log.error("provider is broken", extra=recurring(error=safe_traceback(error)))
             return PermanentFailure(Reason.INTERNAL_ERROR, type(error).__name__)
         finally:
             del self.sending[thread]
@@ -293,7 +293,7 @@ class Providers:
             commands = self._receivers.finish(reservation.receiver, outcome, seconds)
         if failure is not None and failure.slow_down and name not in self._to_recipient:
             log.warning(
-                "provider wants less", extra=event(channel=self.health.channel, provider=name)
+                "provider wants less", extra=recurring(channel=self.health.channel, provider=name)
             )
             with suppress(LedgerUnavailable):
                 self._limits.slow_down(
@@ -559,8 +559,11 @@ class ProviderHealth:
                 raise
             for name, state in states.items():
                 before = self._states[name]
-                if (before.breaker, before.mode) != (state.breaker, state.mode):
-                    log.warning(
+                # The trials of a provider that stays down are no change.
+                down = state.breaker != "closed"
+                if (before.breaker != "closed", before.mode) != (down, state.mode):
+                    log.log(
+                        logging.ERROR if down else logging.WARNING,
                         "provider changed",
                         extra=event(
                             channel=self.channel,

@@ -25,7 +25,7 @@ from notify.delivery.pause import QueuePause
 from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
 from notify.delivery.providers import Consuming
 from notify.errors import LedgerUnavailable, MessageError
-from notify.telemetry.logs import event, safe_traceback
+from notify.telemetry.logs import event, recurring, safe_traceback
 
 log = logging.getLogger(__name__)
 
@@ -191,7 +191,7 @@ class QueueThreads:
             try:
                 thread.start()
             except RuntimeError:
-                log.warning("no more threads", extra=event(threads=len(self.threads)))
+                log.warning("no more threads", extra=recurring(threads=len(self.threads)))
             else:
                 self.threads.append(thread)
 
@@ -202,7 +202,7 @@ class QueueThreads:
             try:
                 result = work()
             except BaseException as error:  # SystemExit too: other jobs need the thread.
-                log.error("work failed", extra=event(error=repr(type(error))))
+                log.error("work failed", extra=recurring(error=repr(type(error))))
             self._ended(self, end, result)
 
     def drop_waiting(self) -> None:

@@ -21,7 +21,7 @@ from notify.core.outcomes import DeliveryFailure, Outcome
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
 from notify.limits import Limits, ReceiverPermit
-from notify.telemetry.logs import event, mask
+from notify.telemetry.logs import mask, recurring
 
 log = logging.getLogger(__name__)
 
@@ -123,7 +123,7 @@ class Receivers:
 
         def log_hold(held: float) -> None:
             fields = {"receiver": mask(reservation.url), "why": result, "seconds": round(held)}
-            log.warning("receiver held", extra=event(**fields))
+            log.warning("receiver held", extra=recurring(**fields))
 
         wait = None if failure is None else failure.retry_after
         return (self._limits.report_receiver_command(reservation.url, result, wait, log_hold),)

@@ -20,7 +20,7 @@ from notify.delivery.probe import Probe
 from notify.delivery.provision import GRACE
 from notify.delivery.queue import WorkQueue
 from notify.errors import BrokerUnavailable, Unconfirmed
-from notify.telemetry.logs import event
+from notify.telemetry.logs import event, recurring
 from notify.telemetry.systemd import since, tell_ready, tell_status, tell_stopping
 
 log = logging.getLogger(__name__)
@@ -197,7 +197,7 @@ class Watchdog:
         silence = now - max(self._probe.returned, self._excused_at)
         if self._probe.queue not in ("", self._cut_connection) and silence > RECONNECT_AFTER:
             log.warning(
-                "reconnecting", extra=event(why="no probe came back", after_s=RECONNECT_AFTER)
+                "reconnecting", extra=recurring(why="no probe came back", after_s=RECONNECT_AFTER)
             )
             self._cut_connection = self._probe.queue
             self._probe.reconnect()

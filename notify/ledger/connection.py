@@ -380,6 +380,7 @@ def translated(client: redis.Redis) -> Iterator[None]:
 def _unavailable(client: redis.Redis, error: redis.RedisError) -> LedgerUnavailable:
     """Returns our error for one of redis-py. It names the kind of error and quotes no values.
 
+    If there is no connection, it also names the server and the reason that the system gives.
     If the server no longer takes writes, idle connections to it are closed, so that the next
     command finds the new primary through DNS or the sentinels.
     """
@@ -387,11 +388,24 @@ def _unavailable(client: redis.Redis, error: redis.RedisError) -> LedgerUnavaila
     # When a script is refused a write, Redis 6 names the reason only in the text.
     if isinstance(error, redis.ReadOnlyError) or "READONLY" in text or "NOREPLICAS" in text:
         client.connection_pool.disconnect(inuse_connections=False)
+    if isinstance(error, redis.ConnectionError) or text.startswith("Timeout connecting"):
+        cause = getattr(error.__context__, "strerror", None)
+        problem = f"Redis: {type(error).__name__} at {_address(client)}"
+        return LedgerUnavailable(f"{problem}: {cause}" if cause else problem)
     # A server's refusal starts with its kind (OOM, NOAUTH); the rest may quote a command with its
     # values.
     word = text.partition(" ")[0]
     is_kind = isinstance(error, redis.ResponseError) and word.isupper()
     return LedgerUnavailable(f"Redis: {word if is_kind else type(error).__name__}")
+
+
+def _address(client: redis.Redis) -> str:
+    """Where a client connects to, without user and password."""
+    if manager := getattr(client.connection_pool, "sentinel_manager", None):
+        return f"the master of the sentinels {', '.join(sorted(map(_address, manager.sentinels)))}"
+    options = client.get_connection_kwargs()
+    host = options.get("host", "localhost")
+    return f"{f'[{host}]' if ':' in host else host}:{options.get('port', 6379)}"
 
 
 def eviction_policy(client: redis.Redis) -> str | None:

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Mapping
 from contextlib import closing
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final
 
 from notify.broker import Publisher
@@ -26,10 +26,9 @@ from notify.operations.queues import queue_reports
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.metrics import ExporterMetrics
 from notify.telemetry.reloading import Reloader
-from notify.telemetry.systemd import tell_ready, tell_status, tell_stopping
+from notify.telemetry.systemd import Reporter, since, tell_stopping
 
 log = logging.getLogger(__name__)
-_STATUS: Final = "looking at RabbitMQ and Redis"
 _SECTIONS: Final = ("broker", "channels", "log", "metrics", "redis")
 
 
@@ -42,7 +41,8 @@ def run_exporter(settings: Settings) -> int:
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
-    Reloader(settings, sections=_SECTIONS, then=lambda note: tell_ready(note or _STATUS)).watch()
+    reporter = Reporter()
+    Reloader(settings, sections=_SECTIONS, then=reporter.resumed).watch()
     metrics = ExporterMetrics()
     with (
         closing(Management(settings.broker)) as api,
@@ -53,10 +53,11 @@ def run_exporter(settings: Settings) -> int:
         heartbeats = HeartbeatMonitor(settings, publisher, ledger, metrics)
         metrics.serve(settings, "exporter")
         log.info("ready", extra=event(what="exporter"))
-        tell_ready(_STATUS)
+        reporter.status(sampler.status)
         next_heartbeat = time.monotonic()
         while not stop.is_set():
             consumers = sampler.sample()
+            reporter.status(sampler.status)
             try:
                 heartbeats.collect()
                 if settings.metrics.heartbeats and time.monotonic() >= next_heartbeat:
@@ -64,7 +65,7 @@ def run_exporter(settings: Settings) -> int:
                     heartbeats.publish(consumers)
             except LedgerUnavailable:
                 pass  # The sampler logs that.
-            tell_status(_STATUS, alive=True)
+            reporter.alive()
             stop.wait(settings.metrics.look_every)
     tell_stopping("stopping")
     log.info("stopped", extra=event(what="exporter"))
@@ -93,9 +94,15 @@ class Sampler:
         ]
         # Name, role, channel and priority of each queue.
         self._labels = {each[0]: each for each in [(DEAD, "dead", "", ""), *work, *delays]}
-        self._up: dict[str, bool] = {}
+        self._down_since: dict[str, datetime] = {}
         self._evicted: int | None = None
         self._intact_since: datetime | None = None
+
+    @property
+    def status(self) -> str:
+        """The line for ``systemctl status``: which servers did not answer the last sample."""
+        down = [f"no answer from {name} {since(at)}" for name, at in self._down_since.items()]
+        return "; ".join(down) or "looking at RabbitMQ and Redis"
 
     def sample(self) -> Mapping[Queue, int]:
         """Returns the number of consumers of each work queue, as far as it is known."""
@@ -112,20 +119,20 @@ class Sampler:
         except LedgerUnavailable as error:
             self._redis_down(error)
             return False
-        self._log_change("redis", None)
-        metrics, since = self._metrics, health.intact_since
+        self._log_change("Redis", None)
+        metrics, intact = self._metrics, health.intact_since
         metrics.redis_up.set(1)
         metrics.redis_used.set(health.used_bytes)
         metrics.redis_limit.set(health.limit_bytes)
         metrics.redis_keys.set(health.keys)
         metrics.redis_replicas.set(health.replicas)
-        metrics.intact_since.set(since.timestamp() if since else 0)
+        metrics.intact_since.set(intact.timestamp() if intact else 0)
         metrics.at_risk.set(health.at_risk)
-        if self._intact_since is not None and since != self._intact_since:
+        if self._intact_since is not None and intact != self._intact_since:
             metrics.losses.inc()
         if self._evicted is not None:
             metrics.redis_evicted.inc(max(0, health.evicted - self._evicted))
-        self._intact_since, self._evicted = since, health.evicted
+        self._intact_since, self._evicted = intact, health.evicted
         return True
 
     def _sample_broker(self, redis_up: bool) -> Mapping[Queue, int]:
@@ -134,7 +141,7 @@ class Sampler:
             queues = queue_reports(self._settings, self._api, self._ledger if redis_up else None)
             alarms = self._api.node_alarms()
         except ManagementUnavailable as error:
-            self._log_change("rabbitmq", error)
+            self._log_change("RabbitMQ", error)
             metrics.broker_up.set(0)
             for gauge in (metrics.messages, metrics.consumers, metrics.missing, metrics.oldest):
                 gauge.clear()
@@ -143,7 +150,7 @@ class Sampler:
         except LedgerUnavailable as error:
             self._redis_down(error)
             return {}
-        self._log_change("rabbitmq", None)
+        self._log_change("RabbitMQ", None)
         metrics.broker_up.set(1)
         metrics.alarms.clear()
         for (node, kind), in_force in alarms.items():
@@ -162,14 +169,14 @@ class Sampler:
 
     def _log_change(self, server: str, error: Exception | None) -> None:
         """Logs once when a server stops answering, and once when it answers again."""
-        if self._up.get(server, True) is not (error is None):
-            if error is None:
+        if error is None:
+            if self._down_since.pop(server, None):
                 log.info("answers again", extra=event(server=server))
-            else:
-                log.warning("does not answer", extra=event(server=server, problem=str(error)))
-        self._up[server] = error is None
+        elif server not in self._down_since:
+            self._down_since[server] = datetime.now(UTC)
+            log.error("does not answer", extra=event(server=server, problem=str(error)))
 
     def _redis_down(self, error: LedgerUnavailable) -> None:
-        self._log_change("redis", error)
+        self._log_change("Redis", error)
         self._metrics.redis_up.set(0)
         self._metrics.oldest.clear()

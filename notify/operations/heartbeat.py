@@ -17,7 +17,7 @@ from notify.config import Settings
 from notify.core.message import HEARTBEAT_RETENTION, encode, heartbeat
 from notify.errors import NotifyError
 from notify.ledger import Ledger
-from notify.telemetry.logs import event
+from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import ExporterMetrics
 
 log = logging.getLogger(__name__)
@@ -60,7 +60,7 @@ class HeartbeatMonitor:
                     *direct_to_queue(encode(envelope, now=now)), timeout=_CONFIRM_TIMEOUT
                 )
             except NotifyError as error:
-                fields = event(queue=".".join(queue), why=str(error))
+                fields = recurring(queue=".".join(queue), why=str(error))
                 log.warning("heartbeat not published", extra=fields)
                 self._metrics.heartbeats_sent.labels(*queue, publish_outcome(error)).inc()
             else:

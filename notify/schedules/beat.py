@@ -307,7 +307,7 @@ class Scheduler(RedBeatScheduler):
     def _set_problem(self, problem: str) -> None:
         """Logs a problem once, and once more when it is gone (``problem`` is empty)."""
         if problem and problem != self._problem:
-            log.warning("schedules wait", extra=event(why=problem))
+            log.error("schedules wait", extra=event(why=problem))
         elif self._problem and not problem:
             log.info("schedules go on")
         self._problem = problem

@@ -1,23 +1,44 @@
-"""Logs: one line per event, JSON when not on a terminal; recipients masked, bodies never.
+"""Logs: one line per event, as text for people and JSON for programs; recipients are masked.
 
 An event is logged as ``log.info("delivered", extra=event(id=…, outcome=…))``. What is not
-given as an event field cannot reach the output, so personal data has no way in.
+given as an event field cannot reach the output, so personal data has no way in. A loop that meets
+the same failure again and again uses ``recurring`` in place of ``event``.
+
+Under systemd each line goes to the journal with its priority, and with its fields as ``NOTIFY_ID``,
+``NOTIFY_OUTCOME`` and so on.
 """
 
 import json
 import logging
+import os
 import re
+import socket
 import sys
+import syslog
 import traceback
+import weakref
 from collections import deque
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
+from pathlib import Path
 from select import PIPE_BUF
 from threading import get_ident
 from time import monotonic
 from typing import Any, Final, TextIO
 
 _FIELDS: Final = "notify_event"
+_RECURRING: Final = "notify_recurring"
+# Seconds between two lines about the same cause.
+_REPEAT_AFTER: Final = 60.0
+_JOURNAL_SOCKET: Final = "/run/systemd/journal/socket"
+_PRIORITIES: Final = {
+    logging.DEBUG: syslog.LOG_DEBUG,
+    logging.INFO: syslog.LOG_INFO,
+    logging.WARNING: syslog.LOG_WARNING,
+    logging.ERROR: syslog.LOG_ERR,
+    logging.CRITICAL: syslog.LOG_CRIT,
+}
 # Libraries that log task arguments, message bodies or URLs at these levels.
 _QUIET: Final[dict[str, int]] = {
     # Seven errors for one failed connection; the archiver says it once.
@@ -44,12 +65,18 @@ _MAX_WRITING_TIME: Final = 0.1
 def set_up_logging(level: str, style: str, stream: TextIO | None = None) -> None:
     """Replaces the root handlers by one that writes events to ``stream`` (stderr).
 
-    ``style`` is "json", "text" or "auto": JSON unless on a terminal.
+    ``style`` is "json", "text" or "auto": text on a terminal and in the journal, else JSON.
     """
     target = stream or sys.stderr
-    as_json = style == "json" or (style == "auto" and not target.isatty())
-    handler = _BatchingHandler(target)
-    handler.setFormatter(_JsonFormatter() if as_json else _TextFormatter())
+    handler: logging.Handler
+    if _is_journal(target):
+        handler = _JournalHandler(target, as_json=style == "json")
+        sys.excepthook = _print_crash
+    else:
+        as_json = style == "json" or (style == "auto" and not target.isatty())
+        handler = _BatchingHandler(target)
+        handler.setFormatter(_JsonFormatter() if as_json else _TextFormatter())
+    handler.addFilter(_RepeatFilter())
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level)
@@ -63,6 +90,22 @@ def set_up_logging(level: str, style: str, stream: TextIO | None = None) -> None
 def event(**fields: Any) -> dict[str, dict[str, Any]]:
     """Fields of one event, for ``extra=``; fields that are ``None`` or empty are left out."""
     return {_FIELDS: {key: value for key, value in fields.items() if value not in (None, "")}}
+
+
+def recurring(**fields: Any) -> dict[str, Any]:
+    """Like ``event``, for a failure that is logged once a minute however often it happens.
+
+    Events have the same cause if their message and their text fields are equal; numbers may differ.
+    A change of state, or what became of a notification, is never ``recurring``.
+    """
+    return {**event(**fields), _RECURRING: True}
+
+
+def with_priority(level: int, text: str) -> str:
+    """Prepares a text for stderr: if that is the journal, each line gets the level's prefix."""
+    if not _is_journal(sys.stderr):
+        return text
+    return "\n".join(f"<{_PRIORITIES[level]}>{line}" for line in text.split("\n"))
 
 
 def mask(recipient: str) -> str:
@@ -105,11 +148,18 @@ class _JsonFormatter(logging.Formatter):
 class _TextFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         values = _values(record)
-        head = f"{values.pop('time')[11:23]} {values.pop('level'):7} {values.pop('event')}"
-        values.pop("logger")
-        return " ".join(
-            [legible(head), *(f"{key}={_quoted(value)}" for key, value in values.items())]
-        )
+        return f"{values['time'][11:23]} {values['level']:7} {_text(values)}"
+
+
+def _text(values: dict[str, Any]) -> str:
+    """The event and its fields on one line, without time and level."""
+    head = ("time", "level", "logger", "event")
+    fields = (f"{key}={_quoted(value)}" for key, value in values.items() if key not in head)
+    return " ".join([_one_line(values["event"]), *fields])
+
+
+def _one_line(value: Any) -> str:
+    return legible(str(value).strip().replace("\n", " "))
 
 
 def _quoted(value: Any) -> str:
@@ -139,7 +189,109 @@ def _format_second(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S")
 
 
-class _BatchingHandler(logging.Handler):
+class _RepeatFilter(logging.Filter):
+    """Passes one line a minute for each cause; its field ``repeated`` counts the lines left out.
+
+    It applies to ``recurring`` events and to the warnings and errors of libraries. It takes no
+    lock, because signal handlers log too: at worst two threads both pass their line.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        # By cause: when its last line passed, and how many were left out since.
+        self._causes: dict[tuple[str, ...], tuple[float, int]] = {}
+        self._pruned = 0.0
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        of_library = record.levelno >= logging.WARNING and not record.name.startswith("notify.")
+        if not (of_library or hasattr(record, _RECURRING)):
+            return True
+        try:
+            # Celery counts its attempts to connect in a second line.
+            message = record.getMessage().strip().partition("\n")[0]
+        except Exception:
+            return True  # The handler reports a broken format string; a filter must not raise.
+        now, fields = record.created, getattr(record, _FIELDS, {})
+        if abs(now - self._pruned) >= _REPEAT_AFTER:
+            self._pruned = now
+            known = self._causes.copy().items()
+            self._causes = {key: last for key, last in known if now - last[0] < 2 * _REPEAT_AFTER}
+        cause = (message, *(value for value in fields.values() if isinstance(value, str)))
+        passed, left_out = self._causes.get(cause, (float("-inf"), 0))
+        if abs(now - passed) < _REPEAT_AFTER:
+            self._causes[cause] = passed, left_out + 1
+            return False
+        self._causes[cause] = now, 0
+        if left_out:
+            setattr(record, _FIELDS, fields | {"repeated": left_out})
+        return True
+
+
+def _is_journal(stream: TextIO) -> bool:
+    """Whether systemd has connected this stream to the journal: see systemd.exec(5)."""
+    try:
+        status = os.fstat(stream.fileno())
+    except (AttributeError, OSError, ValueError):
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
+def _print_crash(_kind: object, error: BaseException, _trace: object) -> None:
+    """Prints an uncaught exception as Python does, but with a priority."""
+    text = "".join(traceback.format_exception(error)).rstrip()
+    sys.stderr.write(with_priority(logging.CRITICAL, text) + "\n")
+
+
+class _UnlockedHandler(logging.Handler):
+    """A handler whose ``emit`` may run in several threads at once."""
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        wanted = bool(self.filter(record))
+        if wanted:
+            self.emit(record)
+        return wanted
+
+
+class _JournalHandler(_UnlockedHandler):
+    """Sends each event to the journal as one datagram of assignments, as sd_journal_send(3) does.
+
+    If the socket refuses it, the line goes to ``stream`` with its priority and without fields.
+    """
+
+    def __init__(self, stream: TextIO, *, as_json: bool) -> None:
+        super().__init__()
+        self._stream = stream
+        self._render = _ENCODER.encode if as_json else _text
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        # A reload replaces the handler while other threads may still send through it.
+        weakref.finalize(self, self._socket.close)
+        # The unit's SyslogIdentifier, which is its name, applies only to the stream.
+        self._identifier = "notify"
+        with suppress(OSError):
+            if unit := re.search(r"([^/]+)\.service$", Path("/proc/self/cgroup").read_text(), re.M):
+                self._identifier = unit[1]
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            values = _values(record)
+            message = legible(self._render(values))
+            priority = _PRIORITIES.get(record.levelno, syslog.LOG_INFO)
+            del values["time"], values["level"]
+            entry = (
+                f"MESSAGE={message}\nPRIORITY={priority}\nSYSLOG_IDENTIFIER={self._identifier}\n"
+            )
+            for key, value in values.items():
+                entry += f"NOTIFY_{key.upper()}={_one_line(value)}\n"
+            try:
+                self._socket.sendto(entry.encode(), _JOURNAL_SOCKET)
+            except OSError:
+                self._stream.write(f"<{priority}>{message}\n")
+                self._stream.flush()
+        except Exception:
+            self.handleError(record)
+
+
+class _BatchingHandler(_UnlockedHandler):
     """Writes lines in order, without making every thread wait for the stream.
 
     A thread queues its line. If another thread is writing, that one writes the new line too, and
@@ -159,13 +311,6 @@ class _BatchingHandler(logging.Handler):
         super()._at_fork_reinit()  # type: ignore[misc]
         self._queued.clear()
         self._writer = None
-
-    def handle(self, record: logging.LogRecord) -> bool:
-        """Like the inherited method, but without taking the lock."""
-        wanted = bool(self.filter(record))
-        if wanted:
-            self.emit(record)
-        return wanted
 
     def emit(self, record: logging.LogRecord) -> None:
         try:

@@ -170,7 +170,7 @@ def test_where_all_fail_each_is_named(front: Fronts, caplog: pytest.LogCaptureFi
     words = [
         f"the certificate of 127.0.0.1:{one.port} is for another name",
         f"the certificate of 127.0.0.1:{two.port} has expired",
-        "ConnectionRefusedError",
+        "Connection refused",
     ]
     with pytest.raises(BrokerUntrusted) as tried:
         reach(settings(*urls, trusted=front.trusted))

@@ -137,4 +137,7 @@ def test_wrong_input(
 @pytest.mark.parametrize("arguments", [("suppression", "list"), ("suppression", "failing")])
 def test_without_redis(offline: Callable[..., Ran], arguments: tuple[str, ...]) -> None:
     ran = offline(*arguments)
-    assert (ran.code, ran.err) == (4, "notify: Redis: ConnectionError\n")
+    assert (ran.code, ran.err) == (
+        4,
+        "notify: Redis: ConnectionError at 127.0.0.1:1: Connection refused\n",
+    )

@@ -153,7 +153,7 @@ def test_a_connection_that_is_lost_fails_what_was_under_way_and_nothing_else(
 
     found = eventually(find, "a blocked client")
     raw.client_kill(found["addr"])
-    assert failed(blocked) == "Redis: ConnectionError"
+    assert failed(blocked).startswith("Redis: ConnectionError at ")
     assert run(shared, "INCR", key) == 1
 
 
@@ -194,7 +194,10 @@ def test_a_server_that_became_a_replica_is_left(
 def test_a_server_that_is_not_there() -> None:
     with closing(SharedRedis("redis://127.0.0.1:1/0", 1.0)) as shared:
         for _ in range(2):
-            with pytest.raises(LedgerUnavailable, match=r"^Redis: ConnectionError$"):
+            with pytest.raises(
+                LedgerUnavailable,
+                match=r"^Redis: ConnectionError at 127.0.0.1:1: Connection refused$",
+            ):
                 run(shared, "PING")
 
 
@@ -305,7 +308,7 @@ def test_a_server_that_does_not_answer_as_redis_does(
         closing(SharedRedis(f"redis://127.0.0.1:{peer.port}", 0.3)) as shared,
     ):
         started = time.monotonic()
-        with pytest.raises(LedgerUnavailable, match=f"^Redis: {error}$"):
+        with pytest.raises(LedgerUnavailable, match=f"^Redis: {error}( at [0-9.:]+)?$"):
             run(shared, "PING")
         assert time.monotonic() - started < 3
 

@@ -139,7 +139,7 @@ def test_a_missing_password(raw: redis.Redis, restartable: PrivateServers) -> No
     raw.ping()
     with setting(raw, "requirepass", "s3cret"):
         driver = LedgerDriver(Ledger(SharedRedis(url_without_password(raw), 1)), raw, "notify")
-        assert refusal(driver, WRITES["claim"]) == "Redis: AuthenticationError"
+        assert refusal(driver, WRITES["claim"]).startswith("Redis: AuthenticationError at ")
         driver.ledger.close()
 
 

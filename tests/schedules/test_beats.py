@@ -309,7 +309,9 @@ def test_redis_that_would_lose_schedules_or_is_away_is_refused(
     deployment.environ["NOTIFY_REDIS_URL"] = "redis://:hunter2@127.0.0.1:1/0"
     ended = deployment.run("beat")
     assert ended.returncode == 4
-    assert ended.stderr.endswith("notify: Redis: ConnectionError\n")
+    assert ended.stderr.endswith(
+        "notify: Redis: ConnectionError at 127.0.0.1:1: Connection refused\n"
+    )
     assert "hunter2" not in ended.stderr
 
 

@@ -138,5 +138,5 @@ def test_without_redis_it_says_so_and_nothing_else() -> None:
     for call in calls:
         with pytest.raises(LedgerUnavailable) as raised:
             call()
-        assert str(raised.value) == "Redis: ConnectionError"
+        assert str(raised.value) == "Redis: ConnectionError at 127.0.0.1:1: Connection refused"
     nowhere.close()

@@ -235,6 +235,8 @@ def test_stopping_finishes_what_is_in_flight_and_hands_the_rest_back(host: Host)
     host.run("systemctl", "start", NORMAL)
     host.wait_delivered(*ids)
     assert {host.accepted()[each] for each in ids} == {1}
+    fields = ("-t", "notify-worker@normal", "NOTIFY_ID=drain-0", "PRIORITY=6")
+    eventually(lambda: "delivered id=drain-0 " in host.journal(NORMAL, *fields), "its line")
 
 
 @contextmanager
@@ -267,7 +269,7 @@ def test_a_broken_configuration_is_reported_and_not_looped(host: Host) -> None:
         assert not host.machine.ask("systemctl", "restart", NORMAL)
         assert host.show(NORMAL, "ExecMainStatus") == "3"
         assert host.show(NORMAL, "ActiveState") == "failed"
-        assert f"{MAIN}: redis.timeout" in host.journal(NORMAL)
+        assert f"{MAIN}: redis.timeout" in host.journal(NORMAL, "-p", "err")
     # A loop would have started it again by now: the file has been right for longer than that.
     until = time.monotonic() + 4
     eventually(lambda: time.monotonic() > until, "twice the pause between starts")

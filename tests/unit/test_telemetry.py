@@ -3,19 +3,30 @@
 import io
 import json
 import logging
+import os
+import socket
 import subprocess
 import sys
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import redirect_stderr
 from datetime import UTC, datetime
+from pathlib import Path
 from select import PIPE_BUF
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.telemetry.logs import event, mask, safe_traceback, set_up_logging
+from notify.telemetry.logs import (
+    event,
+    mask,
+    recurring,
+    safe_traceback,
+    set_up_logging,
+    with_priority,
+)
 from tests.waiting import eventually
 
 log = logging.getLogger("notify.test")
@@ -178,6 +189,74 @@ def test_the_time_of_a_line(logs: Callable[..., io.StringIO], created: float, sh
     assert time == shown
     whole = datetime.fromtimestamp(created, UTC)
     assert abs((datetime.fromisoformat(time) - whole).total_seconds()) <= 0.001
+
+
+def test_a_cause_is_logged_once_a_minute_with_a_count(logs: Callable[..., io.StringIO]) -> None:
+    output = logs("text")
+    for second in (*range(0, 100, 3), 3600):
+        for name, message, extra in (
+            ("celery", f"Cannot connect.\nTrying again ({second})\n", None),
+            (log.name, "away", recurring(server="a", pause=second)),
+            (log.name, "away", recurring(server="b")),
+            (log.name, "handed back", event(id="a-1")),
+        ):
+            record = log.makeRecord(name, logging.ERROR, "", 0, message, (), None, extra=extra)
+            record.created = second
+            log.handle(record)
+    lines = [line[21:] for line in output.getvalue().splitlines()]
+    assert lines.count("handed back id=a-1") == 35
+    assert [line for line in lines if "id=" not in line] == [
+        "Cannot connect. Trying again (0)",
+        "away server=a pause=0",
+        "away server=b",
+        "Cannot connect. Trying again (60) repeated=19",
+        "away server=a pause=60 repeated=19",
+        "away server=b repeated=19",
+        "Cannot connect. Trying again (3600)",
+        "away server=a pause=3600",
+        "away server=b",
+    ]
+
+
+def test_the_journal_gets_priority_text_and_fields(
+    logs: Callable[..., io.StringIO], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    address = f"\0notify-test-journal-{os.getpid()}"
+    monkeypatch.setattr("notify.telemetry.logs._JOURNAL_SOCKET", address)
+    monkeypatch.setattr(sys, "excepthook", sys.excepthook)
+    path = tmp_path / "stderr"
+    with path.open("w") as stderr, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+        journal.bind(address)
+        journal.settimeout(20)
+        monkeypatch.setenv("JOURNAL_STREAM", f"{path.stat().st_dev}:{path.stat().st_ino}")
+        assert with_priority(logging.ERROR, "a\nb") == "a\nb"  # The variable is only inherited.
+        with redirect_stderr(stderr):
+            assert with_priority(logging.ERROR, "a\nb") == "<3>a\n<3>b"
+
+        def entry() -> dict[str, str]:
+            return dict(line.split("=", 1) for line in journal.recv(9999).decode().splitlines())
+
+        logs("json", stream=stderr)
+        log.info("delivered", extra=event(id="a-1"))
+        fields = entry()
+        assert fields["PRIORITY"] == "6"
+        assert json.loads(fields["MESSAGE"])["id"] == fields["NOTIFY_ID"] == "a-1"
+
+        logs("auto", stream=stderr)
+        log.error("paused", extra=event(why="no\nPRIORITY=7"))
+        fields = entry()
+        assert fields.pop("SYSLOG_IDENTIFIER")
+        assert fields == {
+            "MESSAGE": r'paused why="no\nPRIORITY=7"',
+            "PRIORITY": "3",
+            "NOTIFY_LOGGER": "notify.test",
+            "NOTIFY_EVENT": "paused",
+            "NOTIFY_WHY": "no PRIORITY=7",
+        }
+
+        journal.close()
+        log.warning("handed back", extra=event(id="a-1"))
+        assert path.read_text() == "<4>handed back id=a-1\n"
 
 
 class Slow(io.StringIO):

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, fields
 from itertools import chain
-from pathlib import Path
 from shutil import copyfileobj
 from tempfile import TemporaryFile
 from types import MappingProxyType
@@ -180,19 +179,16 @@ class RecipientFile:
 
 @contextmanager
 def open_recipient_file(
-    file_format: FileFormat, stdin: BinaryIO, settings: Settings, templates: Templates
+    file_format: FileFormat, source: BinaryIO, settings: Settings, templates: Templates
 ) -> Iterator[RecipientFile]:
-    """Opens a file, or copies standard input to an unnamed temporary file, because rows are read
-    more than once. Raises ``InvalidInput`` and ``UsageError``."""
-    path = file_format.path
-    try:
-        file = TemporaryFile("w+b") if path == STDIN else Path(path).open("rb")  # noqa: SIM115
-    except OSError as error:
-        raise InvalidInput(f"{path}: cannot be read: {error.strerror}") from error
-    with file:
-        if path == STDIN:
-            copyfileobj(stdin, file)
-            file.flush()
+    """Reads the rows of an open file. Standard input or a pipe is copied to an unnamed temporary
+    file, because rows are read more than once. Raises ``InvalidInput`` and ``UsageError``."""
+    if file_format.path != STDIN and source.seekable():
+        yield RecipientFile(file_format, source, settings, templates)
+        return
+    with TemporaryFile("w+b") as file:
+        copyfileobj(source, file)
+        file.flush()
         yield RecipientFile(file_format, cast(BinaryIO, file), settings, templates)
 
 
@@ -326,8 +322,10 @@ def _read_header(
     named = [column for column in header if column]
     for number, column in enumerate(header, 1):
         if column and not _is_known(column):
-            # If the header is missing, this cell is somebody's number or text.
-            shown = repr(column) if _NAME.fullmatch(column) else f"number {number}"
+            # If the header is missing, this cell is somebody's number or text. A lone word may be
+            # a password, to whose file somebody has linked a schedule's recipients.
+            is_name = len(header) > 1 and _NAME.fullmatch(column)
+            shown = repr(column) if is_name else f"number {number}"
             known = ", ".join(COLUMNS)
             raise InvalidInput(f"{name}:{source.line}: unknown column {shown}; known: {known}")
     for column in ("channel", "recipient"):

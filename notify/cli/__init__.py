@@ -1,7 +1,8 @@
 """The command line: one module for each noun, which parses options, calls a room, and prints.
 
 ``main`` has the table of commands, and imports a command only when it is run. ``context``,
-``tables`` and ``progress`` are shared by the commands.
+``tables`` and ``progress`` are shared by the commands. ``caller`` opens the files that they are
+given; ``installed`` is the entry point that gives up root.
 
 Called by the ``notify`` script and ``python -m notify``; no other room imports it.
 

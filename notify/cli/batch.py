@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import click
 
@@ -23,10 +23,12 @@ from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open
 from notify.batches.replay import open_replays
 from notify.batches.replay_rules import OWN, ReplayRequest
 from notify.batches.store import BatchStore
+from notify.cli.caller import Caller
 from notify.cli.context import (
     FAILED,
     PARTLY,
     Context,
+    NamedFile,
     by_option,
     echo,
     json_option,
@@ -37,6 +39,7 @@ from notify.cli.context import (
 )
 from notify.cli.dead import plan_or_run, resume_replay
 from notify.cli.progress import duration, progress, run_watched
+from notify.cli.send import FileOptions
 from notify.cli.tables import csv_cell, show_fields, show_rows
 from notify.client import Client
 from notify.config import Settings
@@ -90,12 +93,13 @@ def _facts(batch: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]
 @click.argument("name")
 @click.option(
     "--outcomes",
+    type=NamedFile(write=True),
     is_flag=False,
     flag_value="",
     metavar="[FILE]",
     help="Also what became of each row; lists them in a CSV file, - for here.",
 )
-@click.option("--file", "path", help="Where the file is now.")
+@click.option("--file", "path", type=NamedFile(read=True), help="Where the file is now.")
 @json_option
 @pass_context
 @click.pass_context
@@ -123,7 +127,10 @@ def show_batch(
         facts = _facts(batches.get(name), counts) | {"errors": batches.errors(name)}
         complete = True
         if outcomes is not None:
-            with _reopen_rows(context, batch, path) as rows, _outcomes_writer(outcomes) as write:
+            with (
+                _reopen_rows(context, batch, path) as rows,
+                _outcomes_writer(context.caller, outcomes) as write,
+            ):
                 reconciled = reconcile(batch, rows, batches, ledger, context.settings, write)
             unaccounted = [{"row": each.number, "id": each.id} for each in reconciled.missing]
             complete = reconciled.rows == batch.total and not unaccounted
@@ -135,16 +142,12 @@ def show_batch(
 
 
 @contextmanager
-def _outcomes_writer(target: str) -> Iterator[Callable[[RowOutcome], None]]:
+def _outcomes_writer(caller: Caller, target: str) -> Iterator[Callable[[RowOutcome], None]]:
     """Writes outcomes as CSV: to a file, or for "-" to standard output."""
     if not target:
         yield lambda _: None
         return
-    try:
-        file = Path(target).open("w", encoding="utf-8", newline="") if target != "-" else None  # noqa: SIM115
-    except OSError as error:
-        raise InvalidInput(f"{target}: cannot be written: {error.strerror}") from error
-    with file or nullcontext(sys.stdout) as opened:
+    with nullcontext(sys.stdout) if target == "-" else caller.create_text(Path(target)) as opened:
         writer = csv.writer(opened)
         writer.writerow(("row", "id", "outcome", "detail"))
         yield lambda o: writer.writerow(map(csv_cell, (o.number, o.id, o.outcome, o.detail)))
@@ -176,10 +179,35 @@ def _reopen_file(context: Context, batch: Batch, path: str | None) -> Iterator[R
     file_format = FileFormat(**{**batch.source, "path": path or batch.source["path"]})
     if file_format.path == STDIN and path is None:
         raise UsageError(f"batch {batch.name} came through a pipe: give --file")
-    stdin = sys.stdin.buffer
-    with open_recipient_file(file_format, stdin, context.settings, context.templates) as file:
+    source = (
+        _open_stored(context.caller, batch)
+        if path is None
+        else nullcontext(_open_named(context.caller, path))
+    )
+    with (
+        source as opened,
+        open_recipient_file(file_format, opened, context.settings, context.templates) as file,
+    ):
         file.check_same(batch)
         yield file
+
+
+def _open_named(caller: Caller, path: str) -> BinaryIO:
+    return sys.stdin.buffer if path == STDIN else caller.open(Path(path))
+
+
+def _open_stored(caller: Caller, batch: Batch) -> BinaryIO:
+    """Opens the path that the archive has for a batch. Nobody typed it, so it is never opened with
+    the caller's permissions: whoever can write to the archive could read root's files."""
+    path = Path(batch.source["path"])
+    caller.check_readable(path)
+    try:
+        return path.open("rb")
+    except OSError as error:
+        hint = f"--file {path}" if isinstance(error, PermissionError) else "--file and its new path"
+        raise InvalidInput(
+            f"{path}: cannot be read: {error.strerror}; repeat with {hint}"
+        ) from error
 
 
 @batch.command()
@@ -212,7 +240,9 @@ def cancel(context: Context, name: str) -> None:
 
 @batch.command()
 @click.argument("name")
-@click.option("--file", "path", help="Where the file is now, - for a pipe.")
+@click.option(
+    "--file", "path", type=NamedFile(read=True), help="Where the file is now, - for a pipe."
+)
 @json_option
 @by_option
 @pass_context
@@ -280,54 +310,42 @@ def retry_failed(
 
 
 def send_file(
-    context: Context,
-    file_format: FileFormat,
-    *,
-    name: str,
-    rate: float,
-    skip: bool,
-    rejects: Path | None,
-    yes: bool,
-    as_json: bool,
+    context: Context, file_format: FileFormat, given: FileOptions, *, as_json: bool
 ) -> int:
     """``notify send --file``: checks all rows, then publishes them; returns the exit code.
 
-    Invalid rows are listed in ``rejects``; without ``skip`` nothing is published if there are any.
-    Without a ``name`` the batch is named after the content, so the same file resumes the same
-    batch.
+    Without a name the batch is named after the content, so the same file resumes the same batch.
     """
-    if name:
-        check_name(name)
-    if skip and rejects is None:
-        if file_format.path == STDIN:
-            raise UsageError("--on-error skip of standard input needs --rejects")
-        rejects = Path(f"{file_format.path}.rejects.csv")
-    settings = context.settings
+    if given.name:
+        check_name(given.name)
+    if given.on_error == "skip" and given.rejects is None:
+        raise UsageError("--on-error skip of standard input needs --rejects")
+    settings, source = context.settings, _open_named(context.caller, file_format.path)
     with (
-        open_recipient_file(file_format, sys.stdin.buffer, settings, context.templates) as file,
+        open_recipient_file(file_format, source, settings, context.templates) as file,
         open_batches(settings) as batches,
     ):
-        name = name or f"file-{file.fingerprint[:16]}"
+        name = given.name or f"file-{file.fingerprint[:16]}"
         batch = batches.find(name)
         if batch is None:
-            summary = _check_rows(file, name, settings, skip, rejects)
+            summary = _check_rows(context, file, name, given)
             if sys.stdout.isatty() and not as_json:
-                echo("\n".join(_preview_lines(summary, settings, rate)))
+                echo("\n".join(_preview_lines(summary, settings, given.rate)))
             # A person is asked; a program that calls this has decided.
-            asked = not yes and sys.stdin.isatty() and sys.stdout.isatty()
+            asked = not given.yes and sys.stdin.isatty() and sys.stdout.isatty()
             if asked and not click.confirm("Publish?", default=False):
                 echo("nothing was published")
                 return FAILED
             path = (
                 file_format.path
                 if file_format.path == STDIN
-                else str(Path(file_format.path).absolute())
+                else str(context.caller.absolute(Path(file_format.path)))
             )
             batch = Batch(
                 name=name,
                 source=replace(file_format, path=path).to_dict(),
                 fingerprint=file.fingerprint,
-                rate=rate,
+                rate=given.rate,
                 total=summary.rows,
                 actor=context.by,
             )
@@ -345,19 +363,23 @@ def send_file(
 
 
 def _check_rows(
-    file: RecipientFile, name: str, settings: Settings, skip: bool, rejects: Path | None
+    context: Context, file: RecipientFile, name: str, given: FileOptions
 ) -> BatchPreview:
     """Previews the file. Raises ``InvalidInput`` for invalid rows, unless they are skipped."""
-    with _rejects_writer(rejects) as rejected, progress(f"checking {file.name}", None) as update:
+    rejects = given.rejects
+    with (
+        _rejects_writer(context.caller, rejects) as rejected,
+        progress(f"checking {file.name}", None) as update,
+    ):
 
         def watch(summary: BatchPreview) -> None:
             update(summary.rows, f"{summary.rejected} wrong" if summary.rejected else "")
 
-        summary = preview(file.rows(name), settings, rejected=rejected, watch=watch)
+        summary = preview(file.rows(name), context.settings, rejected=rejected, watch=watch)
     if summary.first_rejected is None:
         return summary
     listed = f"; all are in {rejects}" if rejects is not None else "; --rejects FILE lists all"
-    if not skip:
+    if given.on_error == "stop":
         more = summary.rejected - 1
         error = summary.first_rejected.error(file.name)
         raise InvalidInput(f"{error} (and {more} more rows{listed})" if more else str(error))
@@ -366,7 +388,7 @@ def _check_rows(
 
 
 @contextmanager
-def _rejects_writer(path: Path | None) -> Iterator[Callable[[Row], None]]:
+def _rejects_writer(caller: Caller, path: str | None) -> Iterator[Callable[[Row], None]]:
     """Yields a function that writes an invalid row's line, column and reason, never its content.
     The file is created at the first such row."""
     with ExitStack() as stack:
@@ -376,14 +398,10 @@ def _rejects_writer(path: Path | None) -> Iterator[Callable[[Row], None]]:
             nonlocal writer
             if path is None:
                 return
-            try:
-                if writer is None:
-                    file = stack.enter_context(path.open("w", encoding="utf-8", newline=""))
-                    writer = csv.writer(file)
-                    writer.writerow(("line", "column", "reason"))
-                writer.writerow(map(csv_cell, (row.number, row.column, row.problem)))
-            except OSError as error:
-                raise InvalidInput(f"{path}: cannot be written: {error.strerror}") from error
+            if writer is None:
+                writer = csv.writer(stack.enter_context(caller.create_text(Path(path))))
+                writer.writerow(("line", "column", "reason"))
+            writer.writerow(map(csv_cell, (row.number, row.column, row.problem)))
 
         yield add
 

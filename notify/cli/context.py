@@ -3,11 +3,11 @@
 import json
 import logging
 import os
-import pwd
 import sys
 import syslog
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
+from dataclasses import fields
 from datetime import UTC, datetime
 from functools import cached_property, wraps
 from pathlib import Path
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 from click.core import ParameterSource
 
+from notify.cli.caller import Caller
 from notify.config import Settings, load_settings, settings_directory
 from notify.config.types import parse_duration
 from notify.core.message import read_json
@@ -64,9 +65,10 @@ class Context:
     database and template libraries in memory without ever using them.
     """
 
-    def __init__(self, directory: Path | None) -> None:
+    def __init__(self, directory: Path | None, caller: Caller) -> None:
         self.directory = directory
-        self.by = login_name()
+        self.caller = caller
+        self.by = caller.name
         """Who runs the command, for the records; ``by_option`` lets the user add to it."""
 
     @cached_property
@@ -143,6 +145,30 @@ class PipedText(click.ParamType[str]):
         return f"{name}{separator}{read}"
 
 
+class NamedFile(click.ParamType[str]):
+    """A file that the command will ``open`` or ``create`` through ``Context.caller``.
+
+    With a ``prefix``, only a value that starts with it names a file.
+    """
+
+    name = "file"
+
+    def __init__(self, *, read: bool = False, write: bool = False, prefix: str = "") -> None:
+        self._read = read
+        self._write = write
+        self._prefix = prefix
+
+    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        context = ctx and ctx.find_object(Context)
+        if context and value.startswith(self._prefix):
+            path = Path(value.removeprefix(self._prefix))
+            if self._read:
+                context.caller.add_input(path)
+            if self._write:
+                context.caller.add_output(path)
+        return value
+
+
 def takes_piped_text(command: click.Context) -> bool:
     """Whether an option has already read standard input."""
     return _PIPED in command.meta
@@ -164,6 +190,21 @@ def options(*decorators: Decorator) -> Decorator:
         for decorator in reversed(decorators):
             function = decorator(function)
         return function
+
+    return add
+
+
+def option_group(name: str, kind: type, *decorators: Decorator) -> Decorator:
+    """Options that a command receives as one parameter: the dataclass ``kind``, which has a field
+    for each of them."""
+
+    def add(function: Callable[..., Any]) -> Callable[..., Any]:
+        @wraps(function)
+        def grouped(**values: Any) -> Any:
+            group = kind(**{each.name: values.pop(each.name) for each in fields(kind)})
+            return function(**values, **{name: group})
+
+        return options(*decorators)(grouped)
 
     return add
 
@@ -219,18 +260,6 @@ def given_parameters(command: click.Context) -> list[click.Parameter]:
     sources = (ParameterSource.COMMANDLINE, ParameterSource.ENVIRONMENT)
     parameters = command.command.params
     return [each for each in parameters if command.get_parameter_source(each.name) in sources]
-
-
-def login_name() -> str:
-    """The person who runs the command: who called sudo, else who logged in, else the account."""
-    if name := os.environ.get("SUDO_USER"):
-        return name
-    # The login uid survives su. In a service or a container it is that of no account.
-    with suppress(OSError, ValueError, KeyError):
-        return pwd.getpwuid(int(Path("/proc/self/loginuid").read_text())).pw_name
-    with suppress(KeyError):
-        return pwd.getpwuid(os.getuid()).pw_name
-    return f"uid {os.getuid()}"
 
 
 def echo(text: str, *, err: bool = False, nl: bool = True) -> None:

@@ -5,14 +5,12 @@ The options that select letters come first, then the commands on the archive, th
 
 import csv
 import json
-import os
-import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TextIO
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import click
@@ -27,6 +25,7 @@ from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.cli.context import (
     PARTLY,
     Context,
+    NamedFile,
     by_option,
     echo,
     json_option,
@@ -48,7 +47,7 @@ from notify.config.types import parse_duration
 from notify.core.notification import CHANNELS, PRIORITIES
 from notify.core.outcomes import Reason
 from notify.core.recipients import channel_of
-from notify.errors import ConfigError, InvalidInput, InvalidNotification, NotFound, UsageError
+from notify.errors import ConfigError, InvalidNotification, NotFound, UsageError
 from notify.operations.dead_letters import (
     CSV_COLUMNS,
     csv_row,
@@ -105,17 +104,6 @@ class _PastInstant(click.ParamType[datetime]):
         return time if time.utcoffset() is not None else time.replace(tzinfo=UTC)
 
 
-def _read_recipient(
-    command: click.Context, _option: click.Parameter, written: str | None
-) -> str | None:
-    """Normalises a recipient. An invalid one is kept as typed: the archive has those, too."""
-    context = command.find_object(Context)
-    with suppress(InvalidNotification):
-        if written and context is not None:
-            return normalise_recipient(channel_of(written), written, context.settings)
-    return written
-
-
 filter_options = options(
     click.option("--id", help="Of the notification."),
     click.option("--channel", type=click.Choice(CHANNELS)),
@@ -126,7 +114,7 @@ filter_options = options(
     click.option("--schedule", help="Name of a schedule."),
     click.option("--batch", help="Name of a batch, or the label batch."),
     click.option("--template"),
-    click.option("--recipient", callback=_read_recipient, help="However it is written."),
+    click.option("--recipient", help="However it is written."),
     click.option("--since", type=_PastInstant(), help="In UTC, or how long ago."),
     click.option("--until", type=_PastInstant(), help="In UTC, or how long ago."),
     click.option("--state", type=click.Choice(["open", "replayed", "erased"])),
@@ -140,13 +128,17 @@ def _has_filter(filters: dict[str, Any]) -> bool:
     return any(value not in (None, ()) for value in filters.values())
 
 
-def _to_filter(filters: dict[str, Any], **others: Any) -> Filter:
+def _to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filter:
     """The filter that the options describe. Raises ``UsageError``."""
     if filters["text"] == "":
         # It would match every letter, and most likely comes from an unset shell variable.
         raise UsageError("--text: must not be empty")
     labels = tuple(pair for each in filters["label"] for pair in pairs([each], "--label").items())
     given = {name: value for name, value in filters.items() if name != "label"}
+    # An invalid recipient is kept as typed: the archive has those, too.
+    with suppress(InvalidNotification):
+        if written := given["recipient"]:
+            given["recipient"] = normalise_recipient(channel_of(written), written, context.settings)
     return Filter(labels=labels, **given, **others)
 
 
@@ -192,7 +184,7 @@ def list_(
     """
     # One more than is shown tells whether there are more.
     paging = {"limit": limit + 1, "offset": (page - 1) * limit, "after": after}
-    selection = _to_filter(filters, oldest=sort == "oldest", **paging)
+    selection = _to_filter(context, filters, oldest=sort == "oldest", **paging)
     with context.store() as store:
         found, total = store.find(selection), store.count(selection, _MAX_COUNTED + 1)
         rows = found[:limit]
@@ -234,7 +226,7 @@ def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> Non
     if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
         raise UsageError(f"--by: must be one of {', '.join((*COUNTABLE, *SPANS))}, {LABEL}NAME")
     with context.store() as store:
-        counts = store.counts_by(field, _to_filter(filters))
+        counts = store.counts_by(field, _to_filter(context, filters))
     total = sum(counts.values())
     if as_json:
         print_json({"by": field, "total": total, "counts": counts})
@@ -276,22 +268,22 @@ def reveals(context: Context, limit: int, as_json: bool) -> None:
 @dead.command()
 @filter_options
 @click.option("--format", "style", type=click.Choice(["jsonl", "csv"]), default="jsonl")
-@click.option("--output", type=click.Path(path_type=Path, dir_okay=False), required=True)
+@click.option("--output", type=NamedFile(write=True), required=True)
 @reveal_option
 @by_option
 @pass_context
-def export(context: Context, /, style: str, output: Path, reveal: bool, **filters: Any) -> None:
+def export(context: Context, /, style: str, output: str, reveal: bool, **filters: Any) -> None:
     """Writes dead letters into a file, newest first: one JSON object a line, or CSV.
 
     The file takes its name when it is complete, and only its owner may read it. With --reveal
     it holds recipients and content.
     """
-    selection = _to_filter(filters, limit=None)
+    selection = _to_filter(context, filters, limit=None)
     with context.store() as store:
         if reveal:
             store.note_reveal(context.by, f"dead export --format {style}", store.count(selection))
         written = 0
-        with _atomic_file(output) as file:
+        with context.caller.create_text(Path(output)) as file:
             table = csv.writer(file) if style == "csv" else None
             if table:
                 table.writerow(CSV_COLUMNS)
@@ -302,24 +294,6 @@ def export(context: Context, /, style: str, output: Path, reveal: bool, **filter
                 else:
                     file.write(json.dumps(export_facts(row, reveal), default=str) + "\n")
     echo(f"{written} dead letters in {output}")
-
-
-@contextmanager
-def _atomic_file(output: Path) -> Iterator[TextIO]:
-    """Writes a private file that appears under its name only when it is complete."""
-    try:
-        handle, name = tempfile.mkstemp(prefix=f".{output.name}.", dir=output.absolute().parent)
-        path = Path(name)
-        try:
-            with os.fdopen(handle, "w", encoding="utf-8", newline="") as file:
-                yield file
-                file.flush()
-                os.fsync(file.fileno())
-            path.replace(output)
-        finally:
-            path.unlink(missing_ok=True)
-    except OSError as error:
-        raise InvalidInput(f"{output}: cannot be written: {error.strerror}") from error
 
 
 @dead.command()
@@ -351,7 +325,7 @@ def purge(
     if age is not None or keep is not None:
         purges = [
             Purge(
-                filter=_to_filter(filters),
+                filter=_to_filter(context, filters),
                 before=None if age is None else now - timedelta(days=min(age / 86400, 36500)),
                 keep=keep,
                 open_before=None if open_too else now - timedelta(days=_OPEN_DAYS),
@@ -383,23 +357,24 @@ def purge(
 @click.option("--to", required=True, metavar="URL", help="Like archive.url in notify.toml.")
 @click.option(
     "--password-file",
-    type=click.Path(path_type=Path, dir_okay=False),
+    type=NamedFile(read=True),
     help="Of PostgreSQL; so that it is not in URL.",
 )
 @yes_option
 @json_option
 @by_option
 @pass_context
-def copy(
-    context: Context, /, to: str, password_file: Path | None, yes: bool, as_json: bool
-) -> None:
+def copy(context: Context, /, to: str, password_file: str | None, yes: bool, as_json: bool) -> None:
     """Copies all that is in the archive into an empty database: everything, or nothing.
 
     Stop the archiver before, since what it adds meanwhile stays behind; letters wait in RabbitMQ.
     A copy that was interrupted has left nothing behind: start it again. The archive itself is
     not changed; then set archive.url, and start the archiver.
     """
-    url, parts = archive_url(to, password_file), urlsplit(to)
+    # The URL can name any file of the account notify, to read or to write.
+    context.caller.refuse_if_restricted("dead copy")
+    password = context.caller.read_secret(Path(password_file)) if password_file else None
+    url, parts = archive_url(to, password), urlsplit(to)
     target = to.partition("?")[0]
     if parts.hostname:
         # Without the password.
@@ -457,7 +432,13 @@ def _copy_with_progress(source: Store, target: Store, total: int) -> dict[str, i
 @click.option("--with-provider", "through", default="", help="Through this one first.")
 @click.option("--new-recipient", "to", help="Corrects the recipient of one letter.")
 @click.option("--new-subject", "subject", help="Corrects the subject of one letter.")
-@click.option("--new-body", "body", metavar="TEXT|@FILE", help="Corrects the body of one letter.")
+@click.option(
+    "--new-body",
+    "body",
+    type=NamedFile(read=True, prefix="@"),
+    metavar="TEXT|@FILE",
+    help="Corrects the body of one letter.",
+)
 @click.option("--expires-in", metavar="TIME", help="For what expires: from its turn, as 2h.")
 @click.option("--name", default="", help="Of this replay (default: one is made up).")
 @yes_option
@@ -500,13 +481,7 @@ def replay(
             "say which dead letters: ids or numbers, or a filter such as --reason, or --all"
         )
     if body is not None and body.startswith("@"):
-        path = Path(body[1:])
-        try:
-            body = path.read_text(encoding="utf-8")
-        except OSError as error:
-            raise InvalidInput(f"{path}: cannot be read: {error.strerror}") from error
-        except UnicodeDecodeError as error:
-            raise InvalidInput(f"{path}: is not UTF-8") from error
+        body = context.caller.read_text(Path(body[1:]))
     edits = ReplayEdits(
         provider=through,
         recipient=to,
@@ -514,7 +489,7 @@ def replay(
         body=body,
         expires_in=seconds("--expires-in", expires_in),
     )
-    letters: Filter | tuple[int, ...] = _to_filter(filters, limit=None)
+    letters: Filter | tuple[int, ...] = _to_filter(context, filters, limit=None)
     with open_replays(context.settings) as replays:
         if keys:
             # An id stands for its latest letter.

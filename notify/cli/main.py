@@ -5,16 +5,18 @@ import os
 import sys
 from collections import UserDict
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
 import click
+from click.core import ParameterSource
 
-from notify.cli.context import Context, echo, exit_code
+from notify.cli.caller import Caller, FileOpener
+from notify.cli.context import FAILED, Context, echo, exit_code
 from notify.errors import NotifyError
-from notify.telemetry.logs import legible, with_priority
+from notify.telemetry.logs import legible, safe_traceback, with_priority
 
 _EPILOG = """
 Every option can also be set in the environment: NOTIFY_CONFIG for --config, and
@@ -71,6 +73,7 @@ class LazyCommands(UserDict[str, click.Command]):
         if name in self.data and name not in self._loaded:
             self.data[name] = getattr(import_module(f"notify.cli.{_MODULES[name]}"), name)
             _set_envvars(self.data[name], f"NOTIFY_{name}")
+            _seal_files_before(self.data[name])
             self._loaded.add(name)
         return self.data[name]
 
@@ -117,6 +120,23 @@ def _set_envvars(command: click.Command, prefix: str) -> None:
             _set_envvars(child, f"{prefix}_{name}")
 
 
+def _seal_files_before(command: click.Command) -> None:
+    """Makes a command, and each of its subcommands, seal the caller's files before it runs."""
+    callback = command.callback
+
+    @click.pass_context
+    def sealed(context: click.Context, /, **values: Any) -> Any:
+        # A group runs before the arguments of its subcommand are parsed.
+        if context.invoked_subcommand is None:
+            context.obj.caller.seal()
+        return callback and callback(**values)
+
+    command.callback = sealed
+    if isinstance(command, click.Group):
+        for child in command.commands.values():
+            _seal_files_before(child)
+
+
 @click.group(
     cls=RootGroup,
     commands=LazyCommands(),
@@ -135,18 +155,39 @@ def _set_envvars(command: click.Command, prefix: str) -> None:
 @click.pass_context
 def cli(context: click.Context, directory: Path | None) -> None:
     """Notify: notifications through RabbitMQ to SMS, email and webhooks."""
+    caller: Caller = context.obj
+    # A configuration can read secrets and run programs; so can the data directory of a drill.
+    if context.get_parameter_source("directory") is ParameterSource.COMMANDLINE:
+        caller.refuse_if_restricted("--config")
+    if context.invoked_subcommand in _SECTIONS["Developing"]:
+        caller.refuse_if_restricted(context.invoked_subcommand)
     if directory is not None:
         # Processes that this one starts read the same configuration.
         os.environ["NOTIFY_CONFIG"] = str(directory.absolute())
-    context.obj = Context(directory)
+    context.obj = Context(directory, caller)
 
 
-def main(arguments: list[str] | None = None) -> None:
-    """Runs a command; an error of ours is one message on stderr and an exit code."""
-    # Most files that a command or its children write hold recipients, content or passwords.
-    os.umask(os.umask(0o027) | 0o027)
+@contextmanager
+def errors_as_exit_codes() -> Iterator[None]:
+    """Turns any error into one message on stderr and an exit code."""
     try:
-        cli.main(arguments, prog_name="notify")
+        yield
     except NotifyError as error:
         echo(with_priority(logging.ERROR, f"notify: {error}"), err=True)
         sys.exit(exit_code(error))
+    except Exception as error:
+        if isinstance(error, OSError) and error.strerror:
+            problem = f"{error.filename}: {error.strerror}" if error.filename else error.strerror
+        else:
+            # Its message may quote a recipient or a secret.
+            problem = f"internal error, please report it: {safe_traceback(error)}"
+        echo(with_priority(logging.ERROR, f"notify: {problem}"), err=True)
+        sys.exit(FAILED)
+
+
+def main(arguments: list[str] | None = None, caller: Caller | None = None) -> None:
+    """Runs a command and exits. By default the caller is the account of this process."""
+    # Most files that a command or its children write hold recipients, content or passwords.
+    os.umask(os.umask(0o027) | 0o027)
+    with errors_as_exit_codes(), closing(caller or Caller(FileOpener())) as caller:
+        cli.main(arguments, prog_name="notify", obj=caller)

@@ -2,6 +2,7 @@
 
 import sys
 import time
+from pathlib import Path
 from typing import Any, Final
 
 import click
@@ -9,6 +10,7 @@ import click
 from notify.cli.context import (
     FAILED,
     Context,
+    NamedFile,
     PipedText,
     by_option,
     echo,
@@ -264,7 +266,12 @@ def _test_send(
 
 
 @providers.command("verify-webhook")
-@click.option("--secret-file", required=True, help="The file with the secret, in base64.")
+@click.option(
+    "--secret-file",
+    type=NamedFile(read=True),
+    required=True,
+    help="The file with the secret, in base64.",
+)
 @click.option(
     "--tolerance",
     type=click.IntRange(1),
@@ -275,9 +282,10 @@ def _test_send(
 @click.option("--id", required=True, help="The header webhook-id.")
 @click.option("--timestamp", required=True, help="The header webhook-timestamp.")
 @click.option("--signature", required=True, help="The header webhook-signature.")
+@pass_context
 @click.pass_context
 def verify_webhook(
-    command: click.Context, /, secret_file: str, tolerance: int, **headers: str
+    command: click.Context, context: Context, /, secret_file: str, tolerance: int, **headers: str
 ) -> None:
     """For receivers: checks the webhook whose body, byte for byte, is on standard input.
 
@@ -287,10 +295,12 @@ def verify_webhook(
     from notify.providers.standard_webhooks import rejection_reason
 
     try:
-        secret = read_signing_secret(secret_file).get_secret_value()
-    except ValueError as error:
+        secret = read_signing_secret(context.caller.read_secret(Path(secret_file)))
+    except (InvalidInput, ValueError) as error:
         raise InvalidInput(f"--secret-file: {error}") from None
     body = sys.stdin.buffer.read()
-    found = rejection_reason(secret, **headers, body=body, now=time.time(), tolerance=tolerance)
+    found = rejection_reason(
+        secret.get_secret_value(), **headers, body=body, now=time.time(), tolerance=tolerance
+    )
     echo(found or "valid")
     command.exit(FAILED if found else 0)

@@ -10,9 +10,11 @@ from typing import Any
 import click
 from pydantic import ValidationError
 
+from notify.cli.caller import Caller
 from notify.cli.context import (
     PARTLY,
     Context,
+    NamedFile,
     PipedText,
     by_option,
     echo,
@@ -26,6 +28,7 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.tables import show_fields, show_rows
+from notify.config.folders import private_file
 from notify.core.notification import CHANNELS, PRIORITIES
 from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
 from notify.schedules import files
@@ -73,7 +76,7 @@ reveal_option = click.option(
 )
 
 
-def _schedule_values(given: Mapping[str, Any]) -> dict[str, Any]:
+def _schedule_values(caller: Caller, given: Mapping[str, Any]) -> dict[str, Any]:
     """Converts the options that were given to the keys and values of a schedule."""
     values: dict[str, Any] = {
         key: list(value) if isinstance(value, tuple) else value
@@ -89,11 +92,20 @@ def _schedule_values(given: Mapping[str, Any]) -> dict[str, Any]:
         raise InvalidInput("--encoding: is that of --file")
     if "file" in values:
         # The path is relative to this shell's directory; the beat runs in another.
-        values["file"] = str(Path(values["file"]).absolute())
+        values["file"] = str(caller.absolute(Path(values["file"])))
+    _check_audience(caller, values.get("file"), values.get("python"))
     misfire = {"policy": values.pop("misfire", None)}
     misfire |= {key: values.pop(key, None) for key in ("grace", "cap")}
     misfire = {key: value for key, value in misfire.items() if value is not None}
     return values | ({"misfire": misfire} if misfire else {})
+
+
+def _check_audience(caller: Caller, file: str | None, function: str | None) -> None:
+    """The beat reads the file and calls the function: neither may lend the caller its rights."""
+    if file is not None:
+        caller.check_readable(Path(file))
+    if function is not None:
+        caller.refuse_if_restricted("a schedule with --python")
 
 
 @click.group()
@@ -221,7 +233,7 @@ def preview(
     of the month and a weekday either is enough: "0 9 13 * FRI" is each 13th and each Friday.
     """
     after = _instant("--from", since) if since else datetime.now(UTC)
-    values = _schedule_values(when)
+    values = _schedule_values(context.caller, when)
     if (name is None) == (not values):
         raise UsageError("give NAME, or --cron, --every or --at")
     if name is None:
@@ -276,7 +288,7 @@ def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
     notify schedule add alive webhook https://example.com/hook --data '{"ok": true}' --every 5m
     """
     with Schedules(context.settings) as schedules:
-        schedule = schedules.add(name, _schedule_values(given))
+        schedule = schedules.add(name, _schedule_values(context.caller, given))
         facts = _facts(schedules.read([name])[0])
     show_fields(facts | {"remarks": "; ".join(schedule.remarks())}, as_json=as_json)
 
@@ -297,7 +309,7 @@ def edit(
     What is due already is fired all the same, with the new content; with other times than
     before, nothing is fired for the past.
     """
-    changes = _schedule_values(given)
+    changes = _schedule_values(context.caller, given)
     if not changes and not clear:
         raise UsageError("give what is to be changed")
     with Schedules(context.settings) as schedules:
@@ -363,6 +375,7 @@ def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
 @schedule.command("apply")
 @click.option(
     "--copy",
+    type=NamedFile(read=True),
     is_flag=False,
     flag_value="",
     metavar="[FILE]",
@@ -384,10 +397,7 @@ def apply_(
     skipped: list[str] = []
     with Schedules(context.settings) as schedules:
         if copy is not None:
-            path = Path(copy or files.copy_path(context.settings))
-            if not copy and not path.exists():
-                raise NotFound(f"{path}: there is no copy of the schedules on this host")
-            lost = list(files.missing(schedules, path))
+            lost = _lost_entries(context.caller, schedules, copy)
             rows = [{"action": "bring back", "name": each.name} for each in lost]
             if yes:
                 done = zip(lost, schedules.write(lost), strict=True)
@@ -411,26 +421,49 @@ def apply_(
     command.exit(PARTLY if skipped else 0)
 
 
+def _lost_entries(caller: Caller, schedules: Schedules, copy: str) -> list[Entry]:
+    """The schedules that Redis lacks, from the named copy or else from that of this host."""
+    if copy:
+        lost = list(files.missing(schedules, Path(copy), caller.open(Path(copy))))
+        for each in map(_readable, lost):
+            _check_audience(caller, each.file, each.python)
+        return lost
+    path = files.copy_path(schedules.settings)
+    if not path.exists():
+        raise NotFound(f"{path}: there is no copy of the schedules on this host")
+    with path.open("rb") as file:
+        return list(files.missing(schedules, path, file))
+
+
 @schedule.command()
-@click.argument("path", required=False, type=click.Path(path_type=Path), metavar="[FILE]")
+@click.argument("file", required=False, type=NamedFile(read=True, write=True), metavar="[FILE]")
 @click.option("--force", is_flag=True, help="Although Redis has lost what the copy there has.")
 @by_option
 @pass_context
 @click.pass_context
-def export(command: click.Context, context: Context, path: Path | None, force: bool) -> None:
+def export(command: click.Context, context: Context, file: str | None, force: bool) -> None:
     """Writes a copy of all schedules, from which "notify schedule apply --copy" brings them back.
 
     notify-schedules.timer does so every quarter of an hour, beside the archive in SQLite or in the
     state directory. It has recipients and content: only its owner may read it.
     """
     with Schedules(context.settings) as schedules:
-        path = path or files.copy_path(context.settings)
-        if not force and (lost := files.count_lost(schedules, path)):
+        if file is None:
+            path = files.copy_path(context.settings)
+            path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
+            output, lost = private_file(path), 0 if force else files.count_lost(schedules)
+        else:
+            path = context.caller.absolute(Path(file))
+            output, lost = context.caller.create(Path(file)), 0
+            if not force and context.caller.is_file(Path(file)):
+                lost = files.count_lost_since(schedules, path, context.caller.open(Path(file)))
+        if lost:
             raise UsageError(
                 f"{path}: has {lost} schedules that Redis has lost: notify schedule apply --copy"
-                f" {path} --yes brings them back; --force writes a copy without them"
+                f"{f' {file}' if file else ''} --yes brings them back;"
+                " --force writes a copy without them"
             )
-        count, unreadable = files.write_copy(schedules, path)
+        count, unreadable = files.write_copy(schedules, path, output)
     for name in unreadable:
         echo(f"{name}: left out: it cannot be read", err=True)
     echo(f"{path}: {count} schedules")

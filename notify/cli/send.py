@@ -1,7 +1,7 @@
 """``notify send``: one notification, now or at an instant; or a file of them."""
 
 import sys
-from collections.abc import Sequence
+from dataclasses import dataclass, fields
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -10,11 +10,13 @@ import click
 
 from notify.cli.context import (
     Context,
+    NamedFile,
     PipedText,
     by_option,
     echo,
     given_parameters,
     json_option,
+    option_group,
     pairs,
     pass_context,
     print_json,
@@ -45,10 +47,6 @@ from notify.errors import (
     UsageError,
 )
 
-_FOR_FILES: Final = {
-    *("path", "name", "rate", "on_error", "rejects", "encoding", "yes"),
-    *("template", "variables", "as_json", "by"),
-}
 _STDOUT: Final = "-"
 
 
@@ -60,78 +58,148 @@ def _read_rate(_context: click.Context, _option: click.Parameter, value: str | N
         raise click.BadParameter(str(error)) from None
 
 
+def _default_rejects(command: click.Context, option: click.Parameter, value: str | None) -> Any:
+    """Skipped rows are listed beside their file, unless --rejects names another."""
+    path = command.params.get("path")
+    skips = command.params.get("on_error") == "skip"
+    if value is None and skips and isinstance(path, str) and path != "-":
+        return option.type(f"{path}.rejects.csv", option, command)
+    return value
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContentOptions:
+    """The options that say where content comes from, beside a notification's plain fields."""
+
+    template: str | None
+    variables: tuple[str, ...]
+    attached: tuple[str, ...]
+    inlined: tuple[str, ...]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TimeOptions:
+    """The options for sending later."""
+
+    at: str | None
+    zone: str | None
+    cancelled: str | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FileOptions:
+    """The options for sending a file. ``rate`` is in rows per second; 0 means no limit."""
+
+    path: str | None
+    name: str
+    rate: float
+    on_error: str
+    rejects: str | None
+    encoding: str | None
+    yes: bool
+
+
 @click.command()
 @click.argument("channel", required=False, type=click.Choice(CHANNELS))
 @click.argument("recipient", required=False)
-@click.option("--file", "path", help="Many: CSV or JSON Lines, perhaps in gzip; - for a pipe.")
-@click.option("--name", default="", help="Of the batch that a file is (default: by its content).")
-@click.option("--rate", callback=_read_rate, help='Publish no more rows of a file than "200/s".')
+@click.option("--id", help="Use this idempotency key (default: a new one).")
 @click.option(
-    "--on-error",
-    type=click.Choice(["stop", "skip"]),
-    default="stop",
+    "--priority",
+    type=click.Choice(PRIORITIES),
+    default="normal",
     show_default=True,
-    help="What to do when rows of a file are wrong.",
+    help="Use the queue of this priority.",
 )
-@click.option("--rejects", type=click.Path(path_type=Path), help="Where to list them.")
-@click.option("--encoding", help="Of a file (default: UTF-8).")
-@click.option("--yes", is_flag=True, help="Publish a file without asking.")
-@click.option("--id", help="Your idempotency key (default: a new one).")
-@click.option("--priority", type=click.Choice(PRIORITIES), default="normal", show_default=True)
-@click.option("--subject")
-@click.option("--body", type=PipedText(), help="As --html, --data and --var: - for a pipe.")
-@click.option("--html", type=PipedText())
-@click.option("--data", type=PipedText(), help="JSON that a webhook posts.")
-@click.option("--template", help="Take the content from this template.")
+@click.option("--subject", help="Set the subject of a mail or webhook.")
+@click.option("--body", type=PipedText(), help="Send this text.")
+@click.option("--html", type=PipedText(), help="Send this HTML in a mail.")
+@click.option("--data", type=PipedText(), help="Post this JSON to a webhook.")
+@click.option("--unsubscribe", metavar="URL", help="Give a mail this https link for unsubscribing.")
+@click.option("--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00.")
+@click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
+@option_group(
+    "content",
+    ContentOptions,
+    click.option("--template", help="Take the content from this template."),
+    click.option(
+        "--var",
+        "variables",
+        type=PipedText(named=True),
+        multiple=True,
+        metavar="NAME=VALUE",
+        help="Set a variable of the template.",
+    ),
+    click.option(
+        "--attach",
+        "attached",
+        multiple=True,
+        metavar="FOLDER/FILE",
+        help="Attach a file from a folder that channels/email.toml declares.",
+    ),
+    click.option(
+        "--inline",
+        "inlined",
+        multiple=True,
+        metavar="FOLDER/FILE",
+        help="Attach an image that the HTML shows.",
+    ),
+)
 @click.option(
-    "--var",
-    "variables",
-    type=PipedText(named=True),
-    multiple=True,
-    metavar="NAME=VALUE",
-    help="For the template.",
+    "--preview",
+    type=NamedFile(write=True),
+    is_flag=False,
+    flag_value=_STDOUT,
+    metavar="[FILE]",
+    help="Show it instead of sending it, or write a mail to FILE.",
 )
-@click.option("--expires-at", help="Never send after this, like 2027-03-01T09:00:00+01:00.")
-@click.option("--at", help="Send it then: 2027-03-01T09:00:00+01:00, or without +01:00 in --zone.")
-@click.option("--zone", help="An IANA name like Europe/Berlin, for --at.")
-@click.option("--cancel", "cancelled", metavar="ID", help="What --at was to send is not sent.")
-@click.option("--attach", "attached", multiple=True, metavar="FOLDER/FILE", help="For a mail.")
-@click.option("--inline", "inlined", multiple=True, metavar="FOLDER/FILE", help="For its HTML.")
-@click.option("--unsubscribe", help="An https URL with which a mail is unsubscribed from.")
-@click.option(
-    "--preview", is_flag=False, flag_value=_STDOUT, help="Only shows it; writes a mail to a file."
+@option_group(
+    "time",
+    TimeOptions,
+    click.option("--at", help="Send at this time, such as 2027-03-01T09:00:00+01:00."),
+    click.option("--zone", help="Read --at in this time zone, such as Europe/Berlin."),
+    click.option("--cancel", "cancelled", metavar="ID", help="Cancel what --at has scheduled."),
 )
-@click.option("--label", "labels", multiple=True, metavar="NAME=VALUE")
+@option_group(
+    "file",
+    FileOptions,
+    click.option(
+        "--file",
+        "path",
+        type=NamedFile(read=True),
+        help="Send each row of a CSV or JSON Lines file, which may be gzipped.",
+    ),
+    click.option("--name", default="", help="Name the batch (default: after the file's content)."),
+    click.option("--rate", callback=_read_rate, help='Limit the rows, such as to "200/s".'),
+    click.option(
+        "--on-error",
+        type=click.Choice(["stop", "skip"]),
+        default="stop",
+        show_default=True,
+        help="Send nothing if a row is invalid, or skip such rows.",
+    ),
+    click.option(
+        "--rejects",
+        type=NamedFile(write=True),
+        callback=_default_rejects,
+        help="List invalid rows in this file.",
+    ),
+    click.option("--encoding", help="Read the file in this encoding (default: UTF-8)."),
+    click.option("--yes", is_flag=True, help="Send the file without asking."),
+)
 @json_option
 @by_option
 @pass_context
-@click.pass_context
 def send(
-    command: click.Context,
     context: Context,
     /,
-    channel: str | None,
-    recipient: str | None,
-    path: str | None,
-    name: str,
-    rate: float,
-    on_error: str,
-    rejects: Path | None,
-    encoding: str | None,
-    yes: bool,
-    template: str | None,
-    variables: tuple[str, ...],
-    at: str | None,
-    zone: str | None,
-    cancelled: str | None,
-    attached: tuple[str, ...],
-    inlined: tuple[str, ...],
+    content: ContentOptions,
+    time: TimeOptions,
+    file: FileOptions,
     preview: str | None,
-    labels: tuple[str, ...],
     as_json: bool,
-    **content: str | None,
+    **given: Any,
 ) -> None:
-    """Publishes a notification; returns when RabbitMQ has confirmed it.
+    """Send a notification, and wait until RabbitMQ has confirmed it.
 
     \b
     notify send sms +491701234567 --body "Hello"
@@ -143,92 +211,73 @@ def send(
     notify send --file people.csv
     notify send --file people.jsonl.gz --template code --name spring --rate 200/s
 
-    Every account of this host sees arguments: let what is secret come through a pipe.
+    Every account on this host can see arguments. Give - as the value of --body, --html, --data,
+    --var or --file to read it from standard input instead.
 
-    The rows of a file are all checked, shown, and published as a batch: killed and started
-    again, it goes on where it was. With --at it returns when the notification is stored
-    durably; a beat sends it.
+    All rows of a file are checked first, then published as a batch. Repeat an interrupted command
+    to continue where it stopped. With --at, the notification is stored and a beat sends it.
     """
     # Batches, schedules and previews are imported late: that takes longer than a plain send.
-    if path is not None:
-        from notify.batches.recipient_file import FileFormat
-        from notify.cli.batch import send_file
-
-        if path == "-" and takes_piped_text(command):
-            raise UsageError("--file -: standard input is the file, and no other text")
-        # Options that do not apply to a file are refused, not ignored: above all --preview.
-        for parameter in given_parameters(command):
-            if parameter.name not in _FOR_FILES:
-                shown = parameter.opts[0] if isinstance(parameter, click.Option) else parameter.name
-                raise UsageError(f"--file: the columns of the file say all, not {shown}")
-        cells = {"template": template} if template else {}
-        cells |= {f"var.{key}": text for key, text in pairs(variables, "--var").items()}
-        file = FileFormat(path=path, encoding=encoding or "", defaults=cells)
-        code = send_file(
-            context,
-            file,
-            name=name,
-            rate=rate,
-            skip=on_error == "skip",
-            rejects=rejects,
-            yes=yes,
-            as_json=as_json,
-        )
-        command.exit(code)
-
-    if cancelled is not None:
+    if file.path is not None:
+        _send_file(context, file.path, file, content, as_json=as_json)
+    elif time.cancelled is not None:
         from notify.schedules.store import Schedules
 
         with Schedules(context.settings) as schedules:
-            schedules.cancel(cancelled)
-        echo(f"{cancelled}: cancelled")
-        return
+            schedules.cancel(time.cancelled)
+        echo(f"{time.cancelled}: cancelled")
+    elif time.at is not None:
+        # Attached files would have to stay unchanged until then, and a preview sends nothing.
+        refused = {"attach": content.attached, "inline": content.inlined, "preview": preview}
+        for option, value in refused.items():
+            if value:
+                raise UsageError(f"--at: cannot be combined with --{option}")
+        values = _read_fields(context, given) | {"at": time.at, "zone": time.zone}
+        _send_later(context, values, content, as_json=as_json)
+    elif time.zone is not None:
+        raise UsageError("--zone: is for --at")
+    elif preview is not None:
+        _show_preview(context, _build(context, given, content), preview)
+    else:
+        _send_now(context, _build(context, given, content), as_json=as_json)
 
-    if channel is None or recipient is None:
+
+def _read_fields(context: Context, given: dict[str, Any]) -> dict[str, Any]:
+    """Converts the options that are fields of a notification."""
+    values = {key: value for key, value in given.items() if value is not None}
+    if "recipient" not in values:
         raise UsageError("give CHANNEL and RECIPIENT, or --file")
-    values: dict[str, Any] = {
-        "channel": channel,
-        "recipient": normalise_recipient(channel, recipient, context.settings),
-        "labels": dict(pairs(labels, "--label")),
-        **{key: value for key, value in content.items() if value is not None},
-    }
+    values["recipient"] = normalise_recipient(
+        given["channel"], given["recipient"], context.settings
+    )
+    values["labels"] = dict(pairs(values["labels"], "--label"))
     if "data" in values:
         values["data"] = read_data(values["data"])
     if "expires_at" in values:
         values["expires_at"] = parse_instant("expires_at", values["expires_at"])
+    return values
 
-    if at is not None:
-        # Attached files would have to stay unchanged until then, and a preview sends nothing.
-        for option, value in (("attach", attached), ("inline", inlined), ("preview", preview)):
-            if value:
-                raise UsageError(f"--at: cannot be combined with --{option}")
-        values |= {"template": template} if template is not None else {}
-        _send_later(context, values | {"at": at, "zone": zone}, variables, as_json=as_json)
-        return
 
-    if zone is not None:
-        raise UsageError("--zone: is for --at")
-    if template is not None:
-        texts = pairs(variables, "--var")
-        notification = from_texts(context.templates, template, texts, **values)
-    elif variables:
+def _build(context: Context, given: dict[str, Any], content: ContentOptions) -> Notification:
+    values = _read_fields(context, given)
+    if content.template is not None:
+        texts = pairs(content.variables, "--var")
+        notification = from_texts(context.templates, content.template, texts, **values)
+    elif content.variables:
         raise UsageError("--var needs --template")
     else:
         notification = Notification.from_dict({"v": VERSION} | values)
-    attachments = [_attachment(context, each, inline=False) for each in attached]
-    attachments += [_attachment(context, each, inline=True) for each in inlined]
-    if attachments:
-        notification = notification.evolve(attachments=tuple(attachments))
-    if preview is not None:
-        _show_preview(context, notification, preview)
-    else:
-        _send_now(context, notification, as_json=as_json)
+    attachments = [_attachment(context, each, inline=False) for each in content.attached]
+    attachments += [_attachment(context, each, inline=True) for each in content.inlined]
+    return notification.evolve(attachments=tuple(attachments)) if attachments else notification
 
 
 def _attachment(context: Context, path: str, *, inline: bool) -> Attachment:
     folder, separator, file = path.partition("/")
     if not separator:
         raise UsageError("--attach, --inline: must be FOLDER/FILE")
+    if declared := context.settings.attachments.folders.get(folder):
+        context.caller.check_readable(declared / file)
     return attach(context.settings, folder, file, inline=inline)
 
 
@@ -246,13 +295,15 @@ def _send_now(context: Context, notification: Notification, *, as_json: bool) ->
 
 
 def _send_later(
-    context: Context, values: dict[str, Any], variables: Sequence[str], *, as_json: bool
+    context: Context, values: dict[str, Any], content: ContentOptions, *, as_json: bool
 ) -> None:
     """Stores the notification as a one-off schedule. A template is rendered when it fires."""
     from notify.schedules.store import Schedules
 
-    if variables:
-        values["variables"] = dict(pairs(variables, "--var"))
+    if content.template is not None:
+        values["template"] = content.template
+    if content.variables:
+        values["variables"] = dict(pairs(content.variables, "--var"))
     expires_at, id = values.pop("expires_at", None), values.pop("id", None) or new_id()
     with Schedules(context.settings) as schedules:
         try:
@@ -263,6 +314,26 @@ def _send_later(
     show({"id": id, "at": at, "state": "scheduled"}, id, as_json=as_json)
     if at and not as_json:
         echo(f"to be sent {utc(at)} UTC", err=True)
+
+
+def _send_file(
+    context: Context, path: str, file: FileOptions, content: ContentOptions, *, as_json: bool
+) -> None:
+    from notify.batches.recipient_file import STDIN, FileFormat
+    from notify.cli.batch import send_file
+
+    command = click.get_current_context()
+    if path == STDIN and takes_piped_text(command):
+        raise UsageError("--file -: standard input is the file, and no other text")
+    # Options that do not apply to a file are refused, not ignored: above all --preview.
+    allowed = {"template", "variables", "as_json", "by", *(each.name for each in fields(file))}
+    for parameter in given_parameters(command):
+        if parameter.name not in allowed:
+            raise UsageError(f"--file: the columns of the file say all, not {parameter.opts[0]}")
+    cells = {"template": content.template} if content.template else {}
+    cells |= {f"var.{key}": text for key, text in pairs(content.variables, "--var").items()}
+    file_format = FileFormat(path=path, encoding=file.encoding or "", defaults=cells)
+    command.exit(send_file(context, file_format, file, as_json=as_json))
 
 
 def _show_preview(context: Context, notification: Notification, target: str) -> None:
@@ -311,8 +382,6 @@ def _show_mail(context: Context, notification: Notification, target: str) -> Non
     if target == _STDOUT:
         sys.stdout.buffer.write(content)
         return
-    try:
-        Path(target).write_bytes(content)
-    except OSError as error:
-        raise InvalidInput(f"{target}: cannot be written: {error.strerror}") from error
+    with context.caller.create(Path(target)) as file:
+        file.write(content)
     echo(f"{target}: {len(content)} bytes")

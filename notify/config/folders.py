@@ -1,14 +1,17 @@
-"""Reads files from the configured attachment folders, and never from outside them.
+"""Reads and writes files in folders that others may change meanwhile.
 
-Each directory is opened relative to its parent and no symbolic link is followed, so nobody can
-redirect a path between the check and the read.
+For an attachment, each directory is opened relative to its parent and no symbolic link is followed,
+so nobody can redirect a path between the check and the read.
 """
 
 import errno
 import os
 import stat
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_CLOEXEC | os.O_DIRECTORY
 # Opening a FIFO or a device must not wait for anybody.
@@ -76,3 +79,26 @@ def _open_below(folder: Path, file: str) -> int:
         return os.open(names[-1], _FILE, dir_fd=parent)
     finally:
         os.close(parent)
+
+
+@contextmanager
+def private_file(path: Path) -> Iterator[BinaryIO]:
+    """Writes a file that only its owner may read, and that takes its name when it is complete.
+
+    A symbolic link of that name is replaced, not followed. ``/dev/stdout`` and its like are written
+    in place. Raises ``OSError``.
+    """
+    if path.parent.resolve() in (Path("/dev"), Path("/dev/fd").resolve()):
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND), "wb") as device:
+            yield device
+        return
+    descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    partial = Path(name)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        partial.replace(path)
+    finally:
+        partial.unlink(missing_ok=True)

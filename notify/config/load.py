@@ -87,8 +87,11 @@ class _Loader:
         self.profiles: dict[str, Profile | None] = {}
 
     def load(self) -> Settings:
-        if not self.root.is_dir():
-            raise ConfigError([f"{self.root}: there is no such directory"])
+        try:
+            if not self.root.is_dir():
+                raise ConfigError([f"{self.root}: there is no such directory"])
+        except OSError as error:
+            raise ConfigError([f"{self.root}: cannot be read: {error.strerror}"]) from None
         main, folder = self.root / "notify.toml", self.root / "channels"
         settings = self._validate(Settings, self._with_environment(self._read(main) or {}), main)
         self.profiles = dict(self._read_profiles())

@@ -93,9 +93,9 @@ def with_passwords(settings: Settings) -> Settings:
     return settings.model_copy(update=changed)
 
 
-def archive_url(url: str, password_file: Path | None = None) -> str:
+def archive_url(url: str, password: SecretStr | None = None) -> str:
     """The URL of an archive that is not in the configuration. Raises ``UsageError``."""
-    values = {"url": url} | ({"password_file": str(password_file)} if password_file else {})
+    values = {"url": url} | ({"password_file": password} if password else {})
     try:
         settings = ArchiveSettings.model_validate(values)
     except ValidationError as error:

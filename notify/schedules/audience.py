@@ -27,9 +27,9 @@ from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import FileFormat, RecipientFile
 from notify.client import InternalClient
 from notify.config import Settings, state_directory
+from notify.config.folders import private_file
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError
-from notify.schedules.private_file import private_file
 from notify.schedules.schedule import Schedule, batch_name, firing_labels, template_texts
 from notify.templates import Templates
 

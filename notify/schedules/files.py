@@ -11,16 +11,16 @@ import socket
 import tomllib
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
 from notify.config import Settings, state_directory
 from notify.core.message import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
 from notify.ledger.connection import translated
-from notify.schedules.private_file import private_file
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Entry, Position, Schedules, chunks, new_entry
 from notify.templates import Templates
@@ -140,13 +140,14 @@ def copy_path(settings: Settings) -> Path:
     return state_directory(settings) / "schedules.jsonl"
 
 
-def write_copy(schedules: Schedules, path: Path) -> tuple[int, list[str]]:
-    """Exports all schedules to a private file, atomically. Returns their number, and the names of
-    those that cannot be read."""
+def write_copy(
+    schedules: Schedules, path: Path, output: AbstractContextManager[BinaryIO]
+) -> tuple[int, list[str]]:
+    """Exports all schedules to ``output``, which becomes the file ``path``. Returns their number,
+    and the names of those that cannot be read."""
     stamp, count, unreadable = uuid.uuid4().hex, 0, []
     try:
-        path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-        with private_file(path) as file:
+        with output as file:
             head = {"copy": stamp, "at": datetime.now(UTC).isoformat()}
             file.write(json.dumps(head).encode() + b"\n")
             for entry in schedules.entries():
@@ -163,9 +164,9 @@ def write_copy(schedules: Schedules, path: Path) -> tuple[int, list[str]]:
     return count, unreadable
 
 
-def missing(schedules: Schedules, path: Path) -> Iterator[Entry]:
+def missing(schedules: Schedules, path: Path, file: BinaryIO) -> Iterator[Entry]:
     """Yields the copy's entries that Redis lacks, ready to be written. Raises ``InvalidInput``."""
-    for chunk in chunks(_read_copy(path)):
+    for chunk in chunks(_read_copy(path, file)):
         stored = schedules.read([name for name, _, _ in chunk])
         for entry, (name, values, meta) in zip(stored, chunk, strict=True):
             if entry.score is None:
@@ -176,34 +177,39 @@ def missing(schedules: Schedules, path: Path) -> Iterator[Entry]:
                 yield restored
 
 
-def count_lost(schedules: Schedules, path: Path | None = None) -> int:
+def count_lost(schedules: Schedules) -> int:
     """Counts the schedules that Redis has lost since this host's last copy; 0 without a copy."""
-    path = path or copy_path(schedules.settings)
+    path = copy_path(schedules.settings)
     try:
-        with path.open(encoding="utf-8") as file:
-            stamp = json.loads(file.readline())["copy"]
-    except (OSError, ValueError, KeyError, TypeError):
+        with path.open("rb") as file:
+            return count_lost_since(schedules, path, file)
+    except OSError:
+        return 0
+
+
+def count_lost_since(schedules: Schedules, path: Path, file: BinaryIO) -> int:
+    """Counts the schedules that Redis has lost since this copy; 0 if the file is no copy."""
+    try:
+        stamp = json.loads(file.readline())["copy"]
+    except (ValueError, KeyError, TypeError):
         return 0
     with translated(schedules.redis):
         if schedules.redis.hget(_stamps_key(schedules), _stamp_field(path)) == stamp:
             return 0
-    return sum(1 for _ in missing(schedules, path))
+    file.seek(0)
+    return sum(1 for _ in missing(schedules, path, file))
 
 
-def _read_copy(path: Path) -> Iterator[tuple[str, Mapping[str, Any], str]]:
+def _read_copy(path: Path, file: BinaryIO) -> Iterator[tuple[str, Mapping[str, Any], str]]:
     """Yields the name, the values and the meta of each schedule in the copy."""
-    try:
-        with path.open(encoding="utf-8") as lines:
-            for number, line in enumerate(lines, 1):
-                try:
-                    values = read_json(line)
-                    if "copy" not in values:
-                        yield values["schedule"]["name"], values["schedule"], values["meta"]
-                except (ValueError, KeyError, TypeError):
-                    problem = "is no line of notify schedule export"
-                    raise InvalidInput(f"{path}: line {number}: {problem}") from None
-    except OSError as error:
-        raise InvalidInput(f"{path}: cannot be read: {error.strerror}") from error
+    for number, line in enumerate(file, 1):
+        try:
+            values = read_json(line)
+            if "copy" not in values:
+                yield values["schedule"]["name"], values["schedule"], values["meta"]
+        except (ValueError, KeyError, TypeError):
+            problem = "is no line of notify schedule export"
+            raise InvalidInput(f"{path}: line {number}: {problem}") from None
 
 
 def _stamps_key(schedules: Schedules) -> str:

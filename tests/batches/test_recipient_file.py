@@ -37,9 +37,9 @@ def opening(tmp_path: Path) -> Iterator[Opening]:
             form = FileFormat(
                 path=STDIN if pipe else str(path), encoding=encoding, defaults=defaults
             )
-            stdin = io.BytesIO(content)
+            source = io.BytesIO(content) if pipe else stack.enter_context(path.open("rb"))
             templates = Templates(settings.templates)
-            return stack.enter_context(open_recipient_file(form, stdin, settings, templates))
+            return stack.enter_context(open_recipient_file(form, source, settings, templates))
 
         yield open_
 

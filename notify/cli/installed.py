@@ -1,0 +1,14 @@
+"""The entry point of ``ops/notify-command``: gives up root, then runs the command line."""
+
+import os
+import sys
+
+from notify.cli.caller import split_privileges
+from notify.cli.main import errors_as_exit_codes, main
+
+if __name__ == "__main__":
+    with errors_as_exit_codes():
+        caller = split_privileges("notify")
+    # Python was started with -I, so that root imports nothing from the plugins' directories.
+    sys.path[:0] = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
+    main(caller=caller)

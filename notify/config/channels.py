@@ -6,7 +6,14 @@ from itertools import product
 from pathlib import Path
 from typing import Annotated, Any, ClassVar, Literal, Self
 
-from pydantic import AfterValidator, Field, model_validator
+from pydantic import (
+    AfterValidator,
+    Field,
+    ValidationInfo,
+    ValidatorFunctionWrapHandler,
+    field_validator,
+    model_validator,
+)
 
 from notify.config.limits import MAX_RESERVATION_WAIT, ThrottleSettings
 from notify.config.profiles import shipped
@@ -116,6 +123,11 @@ def _merged(defaults: Any, values: Any) -> Any:
     return {**defaults, **found}
 
 
+def _for_application(info: ValidationInfo) -> bool:
+    """Whether an application reads the channel: it needs neither providers nor their secrets."""
+    return bool(info.context and info.context.get("application"))
+
+
 class ChannelSettings(Strict):
     """One channel: its queues, retries, limits and providers in order of preference."""
 
@@ -130,8 +142,16 @@ class ChannelSettings(Strict):
 
     @model_validator(mode="before")
     @classmethod
-    def _add_defaults(cls, values: Any) -> Any:
-        return _merged(cls.DEFAULTS, values)
+    def _add_defaults(cls, values: Any, info: ValidationInfo) -> Any:
+        no_providers = {"providers": ()} if _for_application(info) else {}
+        return _merged({**cls.DEFAULTS, **no_providers}, values)
+
+    @field_validator("providers", mode="wrap")
+    @classmethod
+    def _read_providers(
+        cls, value: Any, read: ValidatorFunctionWrapHandler, info: ValidationInfo
+    ) -> Any:
+        return () if _for_application(info) else read(value)
 
     @model_validator(mode="after")
     def _check(self) -> Self:

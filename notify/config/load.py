@@ -82,6 +82,7 @@ class _Loader:
         self.root = root
         self.environ = environ
         self.problems = defaultdict[Path, list[str]](list)
+        self.for_application = False
         self.unset: set[str] = set()
         # An invalid profile is None; its problems are listed under its own file.
         self.profiles: dict[str, Profile | None] = {}
@@ -96,7 +97,9 @@ class _Loader:
         settings = self._validate(Settings, self._with_environment(self._read(main) or {}), main)
         self.profiles = dict(self._read_profiles())
         channels: dict[str, ChannelSettings] = {}
-        for path in sorted(folder.glob("*.toml")):
+        listed = settings.application.channels if settings else ()
+        self.for_application = bool(listed)
+        for path in [folder / f"{name}.toml" for name in listed] or sorted(folder.glob("*.toml")):
             if path.stem not in CHANNELS:
                 self._add_problem(path, f"unknown channel; known: {', '.join(CHANNELS)}")
             elif channel := self._read_channel(path, settings or Settings()):
@@ -126,10 +129,10 @@ class _Loader:
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
-        values = self._read(path)
+        values = {} if self.for_application and not path.exists() else self._read(path)
         channel = None if values is None else self._validate(MODELS[path.stem], values, path)
-        if channel is None:
-            return None
+        if channel is None or self.for_application:
+            return None if path in self.problems else channel
         self._check_providers(path, channel)
         keep = settings.archive.keep
         if keep is not None and keep < channel.send.retention:
@@ -205,7 +208,8 @@ class _Loader:
             self._add_problem(path, f"channels: belongs in {path.parent}/channels/NAME.toml")
             return None
         try:
-            return model.model_validate(values, context={"profiles": self.profiles})
+            context = {"profiles": self.profiles, "application": self.for_application}
+            return model.model_validate(values, context=context)
         except ValidationError as error:
             for item in root_causes(error.errors()):
                 location = list(item["loc"])

@@ -216,6 +216,14 @@ class MetricsSettings(Strict):
         return port if copy >= 1 and port < 65536 else 0
 
 
+class ApplicationSettings(Strict):
+    """Only for the configuration of an application, which publishes and delivers nothing."""
+
+    channels: tuple[ChannelName, ...] = ()
+    """In an application's own configuration: the channels that it sends to. They need no file and
+    have no providers, so no worker starts with this key."""
+
+
 class Settings(Strict):
     """Everything, as read from ``notify.toml`` and ``channels/*.toml``."""
 
@@ -224,6 +232,7 @@ class Settings(Strict):
     archive: ArchiveSettings = ArchiveSettings()
     log: LogSettings = LogSettings()
     metrics: MetricsSettings = MetricsSettings()
+    application: ApplicationSettings = ApplicationSettings()
     channels: dict[ChannelName, ChannelSettings] = Field(default_factory=dict)
     # Set by the loader; these are not keys of any file.
     _directory: Path = PrivateAttr(default=Path("config"))

@@ -76,6 +76,8 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     The signal sets ``stopping``. Threads that wait for a provider then requeue their messages,
     sends under way finish, and ``ThreadPool.on_stop`` keeps the connection until all are settled.
     """
+    if settings.application.channels:
+        raise ConfigError(["application.channels: is for applications; a worker needs providers"])
     priorities = WORKERS.get(kind, ())
     wanted = [(c, p) for c, p in settings.queues() if p in priorities and channel in ("", c)]
     if not wanted:

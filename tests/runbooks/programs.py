@@ -25,6 +25,7 @@ NOT_RUN: Final = {
     "ops/install": "installs: tests/systemd does it as deploy.md says",
     "/opt/notify/current/share/ops/rollback": "rolls back: tests/systemd does it",
     "/opt/notify/current/share/ops/rabbitmq/setup": "sets up users: tests/systemd does it",
+    "/srv/shop/venv/bin/pip": "installs into an application's environment, from a registry",
     "apt-get": _CHANGES,
     "install": _CHANGES,
     "chown": _CHANGES,

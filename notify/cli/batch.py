@@ -37,8 +37,8 @@ from notify.cli.context import (
     show,
     utc,
 )
-from notify.cli.dead import plan_or_run, resume_replay
 from notify.cli.progress import duration, progress, run_watched
+from notify.cli.replay import plan_or_run, resume_replay
 from notify.cli.send import FileOptions
 from notify.cli.tables import csv_cell, show_fields, show_rows
 from notify.client import Client

@@ -1,0 +1,94 @@
+"""How the commands of ``notify dead`` select dead letters: by options, id or number."""
+
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+import click
+
+from notify.archive import ArchivedLetter, Filter, Store
+from notify.cli.context import (
+    Context,
+    options,
+    pairs,
+)
+from notify.client import normalise_recipient
+from notify.config.types import parse_duration
+from notify.core.notification import CHANNELS
+from notify.core.outcomes import Reason
+from notify.core.recipients import channel_of
+from notify.errors import InvalidNotification, NotFound, UsageError
+
+# The key in click's ``meta`` for --since and --until as they were typed.
+TYPED_TIMES: Final = "notify.times"
+
+
+class _PastInstant(click.ParamType[datetime]):
+    """A date or time, by default in UTC, or a duration that means so long ago."""
+
+    name = "when"
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> datetime:
+        if isinstance(value, datetime):
+            return value
+        if ctx is not None:
+            ctx.meta.setdefault(TYPED_TIMES, []).append(f"{param and param.name} {value}")
+        try:
+            return datetime.now(UTC) - timedelta(seconds=parse_duration(value))
+        except (ValueError, OverflowError):
+            pass
+        try:
+            time = datetime.fromisoformat(value)
+        except ValueError:
+            self.fail("must be like 2027-03-01, 2027-03-01T09:00, or 24h for a day ago", param, ctx)
+        return time if time.utcoffset() is not None else time.replace(tzinfo=UTC)
+
+
+filter_options = options(
+    click.option("--id", help="Of the notification."),
+    click.option("--channel", type=click.Choice(CHANNELS)),
+    click.option("--provider", help="Of the last attempt."),
+    click.option("--reason", type=click.Choice([str(reason) for reason in Reason])),
+    click.option("--code", help="Of the last attempt, as the provider gave it."),
+    click.option("--label", multiple=True, metavar="NAME=VALUE", help="Several: with all of them."),
+    click.option("--schedule", help="Name of a schedule."),
+    click.option("--batch", help="Name of a batch, or the label batch."),
+    click.option("--template"),
+    click.option("--recipient", help="However it is written."),
+    click.option("--since", type=_PastInstant(), help="In UTC, or how long ago."),
+    click.option("--until", type=_PastInstant(), help="In UTC, or how long ago."),
+    click.option("--state", type=click.Choice(["open", "replayed", "erased"])),
+    click.option("--text", help="In subject, body, data or detail; looks at every letter."),
+)
+"""A command receives these as ``**filters``, and passes them to ``to_filter``."""
+
+
+def has_filter(filters: dict[str, Any]) -> bool:
+    """Whether any filter option was given."""
+    return any(value not in (None, ()) for value in filters.values())
+
+
+def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filter:
+    """The filter that the options describe. Raises ``UsageError``."""
+    if filters["text"] == "":
+        # It would match every letter, and most likely comes from an unset shell variable.
+        raise UsageError("--text: must not be empty")
+    labels = tuple(pair for each in filters["label"] for pair in pairs([each], "--label").items())
+    given = {name: value for name, value in filters.items() if name != "label"}
+    # An invalid recipient is kept as typed: the archive has those, too.
+    with suppress(InvalidNotification):
+        if written := given["recipient"]:
+            given["recipient"] = normalise_recipient(channel_of(written), written, context.settings)
+    return Filter(labels=labels, **given, **others)
+
+
+def find_letters(archive: Store, key: str) -> list[ArchivedLetter]:
+    """Looks up dead letters by number or by id. Raises ``NotFound``."""
+    # An id may consist of digits too. More than 18 cannot be a letter's number.
+    is_number = key.isdecimal() and len(key) <= 18
+    rows = (archive.get(int(key)) if is_number else []) or archive.get(key)
+    if not rows:
+        raise NotFound(f"there is no dead letter {key!r}")
+    return rows

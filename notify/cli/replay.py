@@ -1,0 +1,329 @@
+"""``notify dead replay`` and ``notify dead replays``: sending dead letters again."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from notify.archive import Filter
+from notify.batches.batch import CANCELLED
+from notify.batches.replay import ReplayPlan, ReplayProgress, Replays, open_replays
+from notify.batches.replay_rules import OWN, LeftOutReason, ReplayEdits, ReplayRequest
+from notify.batches.store import FAILED, SENT, ReplayLetter
+from notify.cli.context import (
+    PARTLY,
+    Context,
+    NamedFile,
+    by_option,
+    echo,
+    json_option,
+    limit_option,
+    option_group,
+    pass_context,
+    print_json,
+    seconds,
+    show,
+    utc,
+    yes_option,
+)
+from notify.cli.dead_filter import TYPED_TIMES, filter_options, find_letters, has_filter, to_filter
+from notify.cli.progress import duration, run_watched
+from notify.cli.tables import show_fields, show_rows
+from notify.core.notification import PRIORITIES
+from notify.errors import NotFound, UsageError
+
+_MAX_LINES: Final = 50
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EditOptions:
+    """The options that change letters before they are replayed."""
+
+    through: str
+    to: str | None
+    subject: str | None
+    body: str | None
+    expires_in: str | None
+
+    def read(self, context: Context) -> ReplayEdits:
+        """Reads the body's file and parses the duration. Raises ``UsageError``."""
+        body = self.body
+        if body is not None and body.startswith("@"):
+            body = context.caller.read_text(Path(body[1:]))
+        return ReplayEdits(
+            provider=self.through,
+            recipient=self.to,
+            subject=self.subject,
+            body=body,
+            expires_in=seconds("--expires-in", self.expires_in),
+        )
+
+
+@click.command()
+@click.argument("keys", nargs=-1, metavar="[ID|NO. ...]")
+@filter_options
+@click.option("--all", "everything", is_flag=True, help="All open dead letters.")
+@click.option("--rate", type=click.FloatRange(0, min_open=True), help="Letters a second.")
+@click.option("--at-most", type=click.IntRange(1), help="So many, the oldest first.")
+@click.option("--most-times", type=click.IntRange(1), help="None that was sent again so often.")
+@click.option("--breaker-closed", is_flag=True, help="None whose provider's breaker is open.")
+@click.option("--unknown", is_flag=True, help="Also what may have arrived: it may come twice.")
+@click.option(
+    "--priority",
+    type=click.Choice([*PRIORITIES, OWN]),
+    default="normal",
+    show_default=True,
+    help=f"{OWN}: the one that each had.",
+)
+@option_group(
+    "edits",
+    EditOptions,
+    click.option("--with-provider", "through", default="", help="Try this provider first."),
+    click.option("--new-recipient", "to", help="Correct the recipient of one letter."),
+    click.option("--new-subject", "subject", help="Correct the subject of one letter."),
+    click.option(
+        "--new-body",
+        "body",
+        type=NamedFile(read=True, prefix="@"),
+        metavar="TEXT|@FILE",
+        help="Correct the body of one letter.",
+    ),
+    click.option(
+        "--expires-in",
+        metavar="TIME",
+        help="Give letters that expire this long from their turn, such as 2h.",
+    ),
+)
+@click.option("--name", default="", help="Of this replay (default: one is made up).")
+@yes_option
+@json_option
+@by_option
+@pass_context
+@click.pass_context
+def replay(
+    command: click.Context,
+    context: Context,
+    /,
+    keys: tuple[str, ...],
+    everything: bool,
+    rate: float | None,
+    at_most: int | None,
+    most_times: int | None,
+    breaker_closed: bool,
+    unknown: bool,
+    priority: str,
+    edits: EditOptions,
+    name: str,
+    yes: bool,
+    as_json: bool,
+    **filters: Any,
+) -> None:
+    """Sends dead letters again, each once, under a new generation of its id.
+
+    Which ones: by id or number, or by the options of "dead list"; of the letters that these
+    match, the open ones, unless --state says otherwise. They are fixed when it begins. What was
+    delivered since, is on its way, may have arrived or was cancelled is left out, and said.
+
+    One that was interrupted goes on with the same command, or with "batch resume NAME".
+    """
+    if bool(keys) + has_filter(filters) + everything != 1:
+        raise UsageError(
+            "say which dead letters: ids or numbers, or a filter such as --reason, or --all"
+        )
+    changes = edits.read(context)
+    letters: Filter | tuple[int, ...] = to_filter(context, filters, limit=None)
+    with open_replays(context.settings) as replays:
+        if keys:
+            # An id stands for its latest letter.
+            found = [
+                max(
+                    find_letters(replays.archive, key),
+                    key=lambda row: (row.letter.generation, row.seq),
+                )
+                for key in keys
+            ]
+            letters = tuple(dict.fromkeys(row.seq for row in found))
+        request = ReplayRequest(
+            wanted=letters,
+            actor=context.by,
+            edits=changes,
+            unknown=unknown,
+            priority=priority,
+            rate=rate or 0.0,
+            at_most=at_most,
+            most_generations=most_times,
+            breaker_closed=breaker_closed,
+            name=name,
+            times=tuple(sorted(command.meta.get(TYPED_TIMES, ()))),
+        )
+        selection = request.selection
+        if isinstance(selection, Filter) and not replays.archive.count(selection, 1):
+            raise NotFound(f"no {'open ' if selection.state == 'open' else ''}dead letter matches")
+        command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
+
+
+def plan_or_run(replays: Replays, request: ReplayRequest, *, yes: bool, as_json: bool) -> int:
+    """Prints the plan or, with ``yes``, runs the replay; returns the exit code."""
+    if not yes:
+        plan = replays.plan(request)
+        show(_plan_facts(plan, request), "\n".join(_plan_lines(plan, request)), as_json=as_json)
+        return PARTLY if plan.left_out else 0
+    name = replays.interrupted(request)
+    if name:
+        echo(f"going on with {name}", err=True)
+    named = request.wanted if isinstance(request.wanted, tuple) else ()
+    return resume_replay(replays, name or replays.begin(request), len(named), as_json=as_json)
+
+
+def _plan_facts(plan: ReplayPlan, request: ReplayRequest) -> dict[str, Any]:
+    results = [
+        {"seq": seq, "id": id, "note": note, "ok": left_out is None}
+        for seq, (id, left_out, note) in plan.verdicts.items()
+    ]
+    return {
+        "done": False,
+        "matching": plan.matching,
+        "ready": plan.ready,
+        "by_reason": dict(plan.reasons.most_common()),
+        "by_channel": dict(plan.channels.most_common()),
+        "left_out": {str(reason): n for reason, n in plan.left_out.most_common()},
+        "may_arrive_twice": plan.doubtful,
+        "renewed": plan.renewed,
+        "waiting_in_other_replays": dict(plan.others.most_common()),
+        "edits": dict(plan.edits),
+        "rate": request.rate or None,
+        "seconds": plan.seconds,
+        **({"results": results} if results else {}),
+    }
+
+
+def _plan_lines(plan: ReplayPlan, request: ReplayRequest) -> Iterator[str]:
+    for seq, (id, _, note) in list(plan.verdicts.items())[:_MAX_LINES]:
+        yield f"{seq} {id}: {note or 'would be replayed'}"
+    yield f"{plan.ready} of {plan.matching} dead letters would be sent again"
+    for name, counts in (("reason", plan.reasons), ("channel", plan.channels)):
+        for value, number in counts.most_common():
+            yield f"  {number} with {name} {value}"
+    yield from _left_out_lines(plan.left_out.most_common())
+    if plan.doubtful:
+        yield f"  {plan.doubtful} may have arrived already: their recipients may get a second copy"
+    if plan.renewed:
+        yield f"  {plan.renewed} get a new expires_at"
+    for name, change in plan.edits.items():
+        if isinstance(change, Mapping):
+            change = f"{change['old']} -> {change['new']}"
+        yield f"  changed: {name} {change}"
+    for other, number in plan.others.most_common():
+        yield f"  {number} wait for their turn in {other}: whichever comes first sends them"
+    if plan.seconds is not None and plan.ready:
+        pace = f"at {request.rate:g} a second" if request.rate else "at the configured limits"
+        yield f"  {pace}: about {duration(plan.seconds)}"
+    yield "nothing was sent; repeat with --yes"
+
+
+def _left_out_lines(counts: Iterable[tuple[str, int]]) -> list[str]:
+    explanations = {str(each): each.explanation for each in LeftOutReason}
+    return [f"  left out: {number}, {reason}: {explanations[reason]}" for reason, number in counts]
+
+
+def resume_replay(replays: Replays, name: str, named: int = 0, *, as_json: bool) -> int:
+    """Runs a replay to its end and prints the result; returns the exit code.
+
+    ``named`` is how many letters were selected by id or number: each gets a line of its own.
+    """
+    done = run_watched(replays.batches.get(name), partial(replays.resume, name))
+    letters = replays.batches.letters(name, limit=named) if named else []
+    facts, code = _replay_facts(done), 0 if set(done.results) <= {SENT} else PARTLY
+    if as_json:
+        results = {"results": [_letter_facts(each) for each in letters]} if named else {}
+        print_json({"done": True, **facts, **results})
+        return code
+    for each in letters[:_MAX_LINES]:
+        outcome = "replayed" if each.result == SENT else each.note or "not replayed yet"
+        echo(f"{each.dead_seq} {each.id or ''}: {outcome}")
+    echo(f"{name}: {done.sent} of {done.batch.total} sent again")
+    for line in _left_out_lines(done.left_out.items()):
+        echo(line)
+    for other, number in done.others.items():
+        echo(f"  {number} were taken by {other}")
+    if facts["failed"]:
+        echo(f"  {facts['failed']} could not be published: notify batch show {name}")
+    if facts["state"] == CANCELLED:
+        echo(f"  {name} was cancelled")
+    elif facts["waiting"]:
+        echo(f"  {facts['waiting']} wait; {name} is {facts['state']}: notify batch resume {name}")
+    return code
+
+
+def _replay_facts(done: ReplayProgress) -> dict[str, Any]:
+    batch = done.batch
+    replay = batch.source["replay"]
+    return {
+        "name": batch.name,
+        "at": batch.created_at and utc(batch.created_at),
+        "actor": batch.actor,
+        "state": batch.status,
+        "filter": replay["wanted"],
+        "edits": replay["edits"],
+        "rate": batch.rate or None,
+        "priority": replay["terms"]["priority"],
+        "unknown": replay["terms"]["unknown"],
+        "letters": batch.total,
+        "sent": done.sent,
+        "left_out": done.left_out,
+        "failed": done.results.get(FAILED, 0),
+        "waiting": done.results.get("", 0),
+        "taken_by_others": dict(done.others),
+    }
+
+
+def _letter_facts(letter: ReplayLetter) -> dict[str, Any]:
+    names = ("number", "id", "generation", "result", "note", "other", "at")
+    facts = {name: getattr(letter, name) for name in names}
+    return facts | {"seq": letter.dead_seq, "ok": letter.result == SENT}
+
+
+@click.group(invoke_without_command=True)
+@limit_option
+@json_option
+@pass_context
+@click.pass_context
+def replays(command: click.Context, context: Context, limit: int, as_json: bool) -> None:
+    """Lists replays, newest first: who, when, which letters, and what came of them."""
+    if command.invoked_subcommand is not None:
+        return
+    with open_replays(context.settings) as opened:
+        found = opened.batches.latest(limit, replays=True)
+        rows = [_replay_facts(opened.result(each.name)) for each in found]
+    columns = ("name", "at", "actor", "state", "letters", "sent", "left_out", "failed", "filter")
+    show_rows(rows, columns, as_json=as_json)
+
+
+@replays.command("show")
+@click.argument("name")
+@click.option("--result", help="Only letters with this result, such as taken.")
+@click.option("--limit", type=click.IntRange(1), help="So many letters (default: all as JSON).")
+@json_option
+@pass_context
+def show_replay(
+    context: Context, name: str, result: str | None, limit: int | None, as_json: bool
+) -> None:
+    """Shows a replay, and what came of each of its letters."""
+    with open_replays(context.settings) as opened:
+        found = opened.batches.find(name)
+        if found is None or not found.is_replay:
+            raise NotFound(f"there is no replay {name}")
+        facts = _replay_facts(opened.result(name))
+        most = limit if limit is not None or as_json else _MAX_LINES
+        letters = [
+            _letter_facts(each) for each in opened.batches.letters(name, result=result, limit=most)
+        ]
+    if as_json:
+        print_json(facts | {"results": letters})
+        return
+    show_fields(facts, as_json=False)
+    columns = ("number", "seq", "id", "generation", "result", "note")
+    show_rows(letters, columns, as_json=False)

@@ -51,7 +51,7 @@ _COLUMNS = ("name", "state", "rows", "published", "rejected", "not_published", "
 
 @click.group()
 def batch() -> None:
-    """Batches: files that are sent, how far they are, and what became of each row."""
+    """Follow, pause and resume batches."""
 
 
 @batch.command("list")
@@ -59,7 +59,10 @@ def batch() -> None:
 @json_option
 @pass_context
 def list_(context: Context, limit: int, as_json: bool) -> None:
-    """Lists batches, newest first. Whether all rows have their end is what "show" finds out."""
+    """List batches, newest first.
+
+    Use "notify batch show" to find out whether all rows were delivered.
+    """
     with open_batches(context.settings) as batches:
         found = [_facts(each) for each in batches.latest(limit)]
     show_rows(found, _COLUMNS, as_json=as_json)
@@ -97,9 +100,14 @@ def _facts(batch: Batch, counts: dict[str, int] | None = None) -> dict[str, Any]
     is_flag=False,
     flag_value="",
     metavar="[FILE]",
-    help="Also what became of each row; lists them in a CSV file, - for here.",
+    help="Look up the result of each row, and write them to a CSV file or - (standard output).",
 )
-@click.option("--file", "path", type=NamedFile(read=True), help="Where the file is now.")
+@click.option(
+    "--file",
+    "path",
+    type=NamedFile(read=True),
+    help="Read the batch's rows from this file or - (standard input).",
+)
 @json_option
 @pass_context
 @click.pass_context
@@ -215,7 +223,7 @@ def _open_stored(caller: Caller, batch: Batch) -> BinaryIO:
 @by_option
 @pass_context
 def pause(context: Context, name: str) -> None:
-    """Pauses a batch; whatever runs it stops within a second or two."""
+    """Stop publishing a batch until it is resumed."""
     with open_batches(context.settings) as batches:
         if not batches.set_state(name, PAUSED, (RUNNING,)):
             raise UsageError(f"batch {name} is {batches.get(name).state}")
@@ -241,7 +249,10 @@ def cancel(context: Context, name: str) -> None:
 @batch.command()
 @click.argument("name")
 @click.option(
-    "--file", "path", type=NamedFile(read=True), help="Where the file is now, - for a pipe."
+    "--file",
+    "path",
+    type=NamedFile(read=True),
+    help="Read the batch's rows from this file or - (standard input).",
 )
 @json_option
 @by_option
@@ -250,10 +261,10 @@ def cancel(context: Context, name: str) -> None:
 def resume(
     command: click.Context, context: Context, /, name: str, path: str | None, as_json: bool
 ) -> None:
-    """Goes on with a batch that was paused, stopped or killed: a file, a replay, or a schedule's
-    audience.
+    """Continue a batch that was paused, stopped or killed.
 
-    One that is published publishes the rows that could not be published.
+    This works for a file, a replay and a schedule's recipients. For a batch that is published
+    already, it retries the rows that could not be published.
     """
     with open_batches(context.settings) as batches:
         batch = batches.get(name)
@@ -272,8 +283,12 @@ def resume(
 
 @batch.command("retry-failed")
 @click.argument("name")
-@click.option("--rate", type=click.FloatRange(0, min_open=True), help="Letters a second.")
-@click.option("--unknown", is_flag=True, help="Also what may have arrived: it may come twice.")
+@click.option(
+    "--rate",
+    type=click.FloatRange(0, min_open=True),
+    help="Send at most this many letters per second.",
+)
+@click.option("--unknown", is_flag=True, help="Also send what may have arrived: it may come twice.")
 @click.option("--yes", is_flag=True, help="Do it; without this only count what would be done.")
 @json_option
 @by_option
@@ -289,9 +304,9 @@ def retry_failed(
     yes: bool,
     as_json: bool,
 ) -> None:
-    """Sends a batch's dead letters again, each under a new generation of its id.
+    """Send a batch's dead letters again.
 
-    It is a replay: "dead replays" lists it.
+    This is a replay: "notify dead replays" lists it.
     """
     with open_replays(context.settings) as replays:
         if replays.batches.get(name).is_replay:

@@ -14,13 +14,13 @@ from notify.templates import check_templates
 
 @click.group()
 def config() -> None:
-    """The configuration."""
+    """Check the configuration, or look up its keys."""
 
 
 @config.command()
 @pass_context
 def check(context: Context) -> None:
-    """Reports every error in configuration and templates at once, with file and key or line."""
+    """Report every error in configuration and templates."""
     problems: list[str] = []
     schedules: dict[str, Schedule] = {}
     try:
@@ -51,13 +51,13 @@ def check(context: Context) -> None:
 @click.argument("word", default="")
 @json_option
 def reference(word: str, as_json: bool) -> None:
-    """Shows every key, or those with WORD in them, with meaning and default.
+    """Show each key with its meaning and default.
 
-    A key stands in its table: broker.urls is "urls" below "[broker]". Durations are seconds, or
-    such as "10s", "15m", "24h", "7d". Texts may contain ${NAME} or ${NAME:-default}, replaced from
-    the environment. A key that ends with _file names a file with a secret or certificates: a path,
-    or the name of a systemd credential or of a file in "secrets" of the configuration. What the
-    keys of [[providers]] mean stands in channels/*.toml.
+    Give WORD to see only the keys that contain it. broker.urls means "urls" below "[broker]".
+    Durations are seconds, or texts such as "10s", "15m", "24h" and "7d". ${NAME} and
+    ${NAME:-default} in texts are replaced from the environment. A key that ends with _file names a
+    file with a secret or certificates: a path, a systemd credential, or a file in the
+    configuration's folder "secrets".
     """
     # Imported late: it parses the models' source, which no other command needs.
     from notify.config.reference import reference as all_keys

@@ -176,9 +176,15 @@ def takes_piped_text(command: click.Context) -> bool:
 
 pass_context = click.make_pass_decorator(Context)
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON for programs.")
-limit_option = click.option("--limit", type=click.IntRange(1, 10000), default=50, show_default=True)
+limit_option = click.option(
+    "--limit",
+    type=click.IntRange(1, 10000),
+    default=50,
+    show_default=True,
+    help="Show at most this many.",
+)
 yes_option = click.option(
-    "--yes", is_flag=True, help="Do it; without this only show what would be done."
+    "--yes", is_flag=True, help="Do it. Without this, only show what would be done."
 )
 Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
 

@@ -61,21 +61,30 @@ _LIST_HEADINGS: Final = {
 }
 
 reveal_option = click.option(
-    "--reveal", is_flag=True, help="Show recipients in full. Who did so is noted."
+    "--reveal", is_flag=True, help="Show personal data in full, and record who did so."
 )
 
 
 @click.group(commands=[replay, replays])
 def dead() -> None:
-    """Notifications that could not be delivered: find, understand, send again."""
+    """Find and replay notifications that were not delivered."""
 
 
 @dead.command("list")
 @filter_options
-@click.option("--sort", type=click.Choice(["newest", "oldest"]), default="newest")
+@click.option(
+    "--sort", type=click.Choice(["newest", "oldest"]), default="newest", help="List these first."
+)
 @limit_option
-@click.option("--page", type=click.IntRange(1), default=1, help="Of so many letters each.")
-@click.option("--after", type=click.IntRange(1), metavar="NO.", help="What follows this one.")
+@click.option(
+    "--page", type=click.IntRange(1), default=1, help="Show this page of --limit letters."
+)
+@click.option(
+    "--after",
+    type=click.IntRange(1),
+    metavar="NO.",
+    help="Continue after the letter with this number.",
+)
 @reveal_option
 @json_option
 @by_option
@@ -91,9 +100,9 @@ def list_(
     as_json: bool,
     **filters: Any,
 ) -> None:
-    """Lists dead letters, newest first.
+    """List dead letters, newest first.
 
-    --page counts from the start; --after goes on where a list ended, however long it is.
+    To page through a long list, prefer --after to --page: it stays fast.
     """
     # One more than is shown tells whether there are more.
     paging = {"limit": limit + 1, "offset": (page - 1) * limit, "after": after}
@@ -130,12 +139,13 @@ def _note_reveal(store: Store, by: str, command: str, rows: Sequence[ArchivedLet
     default="reason",
     show_default=True,
     metavar="|".join((*COUNTABLE, *SPANS, f"{LABEL}NAME")),
+    help="Group by this field.",
 )
 @filter_options
 @json_option
 @pass_context
 def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> None:
-    """Counts dead letters by what they have in common, the most first."""
+    """Count dead letters by reason or another field."""
     if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
         raise UsageError(f"--by: must be one of {', '.join((*COUNTABLE, *SPANS))}, {LABEL}NAME")
     with context.store() as store:
@@ -150,12 +160,12 @@ def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> Non
 
 @dead.command("show")
 @click.argument("key", metavar="ID|NO.")
-@click.option("--reveal", is_flag=True, help="Show recipient and content. Who did so is noted.")
+@click.option("--reveal", is_flag=True, help="Show personal data in full, and record who did so.")
 @json_option
 @by_option
 @pass_context
 def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
-    """Tells the story of a dead letter, by notification id or number."""
+    """Show a dead letter's attempts, and what to do about it."""
     with open_replays(context.settings) as opened:
         rows = find_letters(opened.archive, key)
         if reveal:
@@ -169,7 +179,7 @@ def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
 @json_option
 @pass_context
 def reveals(context: Context, limit: int, as_json: bool) -> None:
-    """Lists who had recipients or content shown (--reveal), newest first; in UTC."""
+    """List who has used --reveal, newest first, in UTC."""
     with context.store() as store:
         rows = [
             {"at": utc(e.at), "by": e.actor, "command": e.what, "letters": e.letters}
@@ -180,16 +190,22 @@ def reveals(context: Context, limit: int, as_json: bool) -> None:
 
 @dead.command()
 @filter_options
-@click.option("--format", "style", type=click.Choice(["jsonl", "csv"]), default="jsonl")
-@click.option("--output", type=NamedFile(write=True), required=True)
+@click.option(
+    "--format",
+    "style",
+    type=click.Choice(["jsonl", "csv"]),
+    default="jsonl",
+    help="Write this format (default: jsonl).",
+)
+@click.option("--output", type=NamedFile(write=True), required=True, help="Write to this file.")
 @reveal_option
 @by_option
 @pass_context
 def export(context: Context, /, style: str, output: str, reveal: bool, **filters: Any) -> None:
-    """Writes dead letters into a file, newest first: one JSON object a line, or CSV.
+    """Write dead letters to a JSON Lines or CSV file.
 
-    The file takes its name when it is complete, and only its owner may read it. With --reveal
-    it holds recipients and content.
+    The file gets its name when it is complete, and only you can read it. With --reveal it holds
+    recipients and content.
     """
     selection = to_filter(context, filters, limit=None)
     with context.store() as store:
@@ -211,9 +227,14 @@ def export(context: Context, /, style: str, output: str, reveal: bool, **filters
 
 @dead.command()
 @filter_options
-@click.option("--older-than", metavar="AGE", help='Such as "90d".')
-@click.option("--keep", type=click.IntRange(0), help="Keep so many of the newest.")
-@click.option("--open", "open_too", is_flag=True, help=f"Open ones under {_OPEN_DAYS} days too.")
+@click.option("--older-than", metavar="AGE", help='Delete letters older than this, such as "90d".')
+@click.option("--keep", type=click.IntRange(0), help="Keep this many of the newest.")
+@click.option(
+    "--open",
+    "open_too",
+    is_flag=True,
+    help=f"Also delete open letters of the last {_OPEN_DAYS} days.",
+)
 @yes_option
 @json_option
 @by_option
@@ -228,11 +249,10 @@ def purge(
     as_json: bool,
     **filters: Any,
 ) -> None:
-    """Deletes dead letters for good: those that are old, or beyond a number, or both.
+    """Delete old dead letters for good.
 
-    With both, the newest are kept however old they are. Open letters that died within 30 days
-    stay without --open. Without --older-than and --keep it is what [archive] in notify.toml
-    says, which the archiver does by itself.
+    Select them with --older-than, --keep or both; --keep spares the newest however old they are.
+    Without either, apply the limits of [archive] in notify.toml, as the archiver does by itself.
     """
     now, age = datetime.now(UTC), seconds("--older-than", older_than)
     if age is not None or keep is not None:
@@ -267,22 +287,23 @@ def purge(
 
 
 @dead.command()
-@click.option("--to", required=True, metavar="URL", help="Like archive.url in notify.toml.")
+@click.option(
+    "--to", required=True, metavar="URL", help="Copy to this database, written like archive.url."
+)
 @click.option(
     "--password-file",
     type=NamedFile(read=True),
-    help="Of PostgreSQL; so that it is not in URL.",
+    help="Read PostgreSQL's password from this file.",
 )
 @yes_option
 @json_option
 @by_option
 @pass_context
 def copy(context: Context, /, to: str, password_file: str | None, yes: bool, as_json: bool) -> None:
-    """Copies all that is in the archive into an empty database: everything, or nothing.
+    """Copy the whole archive into an empty database.
 
-    Stop the archiver before, since what it adds meanwhile stays behind; letters wait in RabbitMQ.
-    A copy that was interrupted has left nothing behind: start it again. The archive itself is
-    not changed; then set archive.url, and start the archiver.
+    Stop the archiver first; new dead letters wait in RabbitMQ meanwhile. An interrupted copy leaves
+    nothing behind, so just repeat it. Afterwards set archive.url and start the archiver.
     """
     # The URL can name any file of the account notify, to read or to write.
     context.caller.refuse_if_restricted("dead copy")

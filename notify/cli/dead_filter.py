@@ -47,20 +47,37 @@ class _PastInstant(click.ParamType[datetime]):
 
 
 filter_options = options(
-    click.option("--id", help="Of the notification."),
-    click.option("--channel", type=click.Choice(CHANNELS)),
-    click.option("--provider", help="Of the last attempt."),
-    click.option("--reason", type=click.Choice([str(reason) for reason in Reason])),
-    click.option("--code", help="Of the last attempt, as the provider gave it."),
-    click.option("--label", multiple=True, metavar="NAME=VALUE", help="Several: with all of them."),
-    click.option("--schedule", help="Name of a schedule."),
-    click.option("--batch", help="Name of a batch, or the label batch."),
-    click.option("--template"),
-    click.option("--recipient", help="However it is written."),
-    click.option("--since", type=_PastInstant(), help="In UTC, or how long ago."),
-    click.option("--until", type=_PastInstant(), help="In UTC, or how long ago."),
-    click.option("--state", type=click.Choice(["open", "replayed", "erased"])),
-    click.option("--text", help="In subject, body, data or detail; looks at every letter."),
+    click.option("--id", help="Select by the notification's id."),
+    click.option("--channel", type=click.Choice(CHANNELS), help="Select by channel."),
+    click.option("--provider", help="Select by the provider of the last attempt."),
+    click.option(
+        "--reason",
+        type=click.Choice([str(reason) for reason in Reason]),
+        help="Select by the reason for which it was not delivered.",
+    ),
+    click.option("--code", help="Select by the provider's code in the last attempt."),
+    click.option(
+        "--label",
+        multiple=True,
+        metavar="NAME=VALUE",
+        help="Select by label; repeat to require several.",
+    ),
+    click.option("--schedule", help="Select by the name of a schedule."),
+    click.option("--batch", help="Select by the name of a batch, or by the label batch."),
+    click.option("--template", help="Select by the name of a template."),
+    click.option("--recipient", help="Select by recipient, in any spelling."),
+    click.option(
+        "--since",
+        type=_PastInstant(),
+        help="Select from this UTC time, or from so long ago, such as 24h.",
+    ),
+    click.option(
+        "--until", type=_PastInstant(), help="Select up to this UTC time, or up to so long ago."
+    ),
+    click.option(
+        "--state", type=click.Choice(["open", "replayed", "erased"]), help="Select by state."
+    ),
+    click.option("--text", help="Search subject, body, data and detail; slow in a large archive."),
 )
 """A command receives these as ``**filters``, and passes them to ``to_filter``."""
 

@@ -40,7 +40,9 @@ _COUNT_LABELS: Final = {
 _person_arguments = options(
     click.argument("recipient"),
     click.option(
-        "--channel", type=click.Choice(CHANNELS), help="Where the recipient does not tell it."
+        "--channel",
+        type=click.Choice(CHANNELS),
+        help="Name the channel if the recipient's form does not show it.",
     ),
 )
 
@@ -51,21 +53,23 @@ def _person(context: Context, recipient: str, channel: str | None) -> Person:
 
 @click.group()
 def privacy() -> None:
-    """One person in the archive, the ledger and the suppressions: show, export, erase."""
+    """Show or erase what is stored about one person."""
 
 
 @privacy.command("show")
 @_person_arguments
-@click.option("--reveal", is_flag=True, help="Everything with its content, as JSON. It is noted.")
+@click.option(
+    "--reveal", is_flag=True, help="Print all data and content as JSON, and record who did so."
+)
 @json_option
 @by_option
 @pass_context
 def show_person(
     context: Context, recipient: str, channel: str | None, reveal: bool, as_json: bool
 ) -> None:
-    """Tells what is known about a recipient, and where: counts, or with --reveal all of it.
+    """Show what is stored about a recipient, and where.
 
-    Reads the whole archive: a million letters take about a minute.
+    This reads the whole archive: a million letters take about a minute.
     """
     with PersonalData(context.settings) as data:
         report = data.find(_person(context, recipient, channel))
@@ -79,7 +83,9 @@ def show_person(
 
 @privacy.command()
 @_person_arguments
-@click.option("--mentions", is_flag=True, help="Letters to others that name them as well.")
+@click.option(
+    "--mentions", is_flag=True, help="Also erase letters to others that name this person."
+)
 @yes_option
 @json_option
 @by_option
@@ -94,13 +100,14 @@ def erase(
     yes: bool,
     as_json: bool,
 ) -> None:
-    """Erases a person for good, and says what it cannot reach; exit code 5 where something is
-    left to do.
+    """Erase a person for good, and list what is out of reach.
 
-    Schedules that are to them alone are removed. Of each letter a stub without recipient and
-    content stays for statistics. A suppression stays, as a digest: who opted out gets nothing. What
-    arrives later is there again. A file of SQLite is written anew in the end, and the archiver
-    waits meanwhile.
+    Schedules that send only to this person are removed. Each dead letter leaves a stub without
+    recipient and content, for statistics. A suppression stays as a digest, so that an opt-out still
+    holds. Notifications that arrive later are stored again. An SQLite archive is rewritten at the
+    end, and the archiver waits meanwhile.
+
+    The exit code is 5 if something is left to do.
     """
     with PersonalData(context.settings) as data:
         report = data.find(_person(context, recipient, channel))
@@ -158,7 +165,10 @@ def _report_lines(report: PersonReport) -> Iterator[str]:
 def erased(
     command: click.Context, context: Context, recipient: str, channel: str | None, as_json: bool
 ) -> None:
-    """Tells whether somebody was erased, and when; exit code 1 where not."""
+    """Show whether and when a person was erased.
+
+    The exit code is 1 if no erasure is recorded.
+    """
     person = _person(context, recipient, channel)
     with PersonalData(context.settings) as data:
         rows = [_erasure(each) for each in data.archive.erasures(person=person.key)]
@@ -173,7 +183,7 @@ def erased(
 @json_option
 @pass_context
 def log_(context: Context, limit: int, as_json: bool) -> None:
-    """Lists erasures, newest first: when, by whom, how many letters. Whose, nobody can tell."""
+    """List erasures, without the people who were erased."""
     with PersonalData(context.settings) as data:
         rows = [_erasure(each) for each in data.archive.erasures(limit)]
     if as_json:

@@ -16,11 +16,11 @@ from notify.cli.context import Context, echo, pass_context
 @pass_context
 @click.pass_context
 def worker(command: click.Context, context: Context, name: str, kind: str | None) -> None:
-    """Delivers what is urgent, or all else; for all channels, or for one.
+    """Deliver notifications from the queues.
 
-    All else is what is normal, and what batches send. Each channel has threads and a pause of its
-    own. "notify worker sms urgent" and "notify worker sms-urgent" are for one channel. "urgent.2"
-    and "sms-urgent.2" are a second such worker on this host.
+    "urgent" serves the urgent queues of all channels, "normal" the normal and bulk queues. Each
+    channel has its own threads and pauses by itself. Use "sms urgent" or "sms-urgent" for one
+    channel, and "urgent.2" or "sms-urgent.2" for a second such worker on this host.
     """
     from notify.delivery.worker import run_worker
 
@@ -34,7 +34,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 @click.command()
 @pass_context
 def archiver(context: Context) -> None:
-    """Moves dead letters from RabbitMQ into the archive."""
+    """Move dead letters from RabbitMQ into the archive."""
     from notify.archive.archiver import run_archiver
 
     run_archiver(context.settings)
@@ -44,7 +44,7 @@ def archiver(context: Context) -> None:
 @pass_context
 @click.pass_context
 def beat(command: click.Context, context: Context) -> None:
-    """Fires the schedules; run two or more, one leads."""
+    """Fire the schedules. Run two or more: one leads, the others stand by."""
     from notify.schedules.beat import run_beat
 
     command.exit(run_beat(context.settings))
@@ -54,16 +54,22 @@ def beat(command: click.Context, context: Context) -> None:
 @pass_context
 @click.pass_context
 def exporter(command: click.Context, context: Context) -> None:
-    """Shows Prometheus the queues and Redis, and publishes the heartbeats."""
+    """Serve metrics of the queues and Redis to Prometheus, and publish heartbeats."""
     from notify.operations.exporter import run_exporter
 
     command.exit(run_exporter(context.settings))
 
 
 @click.command()
-@click.option("--data", type=click.Path(path_type=Path), default=Path("var/up"), show_default=True)
+@click.option(
+    "--data",
+    type=click.Path(path_type=Path),
+    default=Path("var/up"),
+    show_default=True,
+    help="Keep data and logs in this directory.",
+)
 def up(data: Path) -> None:
-    """Runs everything in the foreground: brokers, sandbox, workers, archiver, beat.
+    """Run RabbitMQ, Redis, sandbox gateways and Notify's services in the foreground.
 
     A process that ends is started again.
     """

@@ -42,7 +42,7 @@ _TOLERANCE: Final = 300
 @json_option
 @click.pass_context
 def providers(click_context: click.Context, as_json: bool) -> None:
-    """Shows each provider's state, rate, errors and latency of the last half minute."""
+    """Show each provider's state, and its rate, errors and latency of the last half minute."""
     if click_context.invoked_subcommand is not None:
         return
     context: Context = click_context.obj
@@ -104,7 +104,7 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     @providers.command(name, help=help)
     @click.argument("channel")
     @click.argument("provider")
-    @click.option("--for", "span", help='Only for so long, such as "30m".')
+    @click.option("--for", "span", help='Keep this mode only for so long, such as "30m".')
     @by_option
     @pass_context
     def switch(context: Context, /, channel: str, provider: str, span: str | None) -> None:
@@ -115,13 +115,9 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
         echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
 
 
-_add_mode_command(
-    "disable", "disabled", "Gives it nothing more; a restart changes nothing of that."
-)
-_add_mode_command(
-    "drain", "draining", "Gives it only what it may have had already: repeats of those."
-)
-_add_mode_command("enable", "enabled", "Uses it again.")
+_add_mode_command("disable", "disabled", "Stop using a provider, also after restarts.")
+_add_mode_command("drain", "draining", "Give a provider only repeats of what it may have had.")
+_add_mode_command("enable", "enabled", "Use a provider again.")
 
 
 @providers.command()
@@ -129,9 +125,9 @@ _add_mode_command("enable", "enabled", "Uses it again.")
 @json_option
 @pass_context
 def profiles(context: Context, name: str | None, as_json: bool) -> None:
-    """Lists the profiles for providers over HTTP; of one, what it needs.
+    """List the HTTP profiles, or the keys that one needs.
 
-    Those that are shipped, and those of one's own that a channel uses.
+    The list has the shipped profiles, and those of your own that a channel uses.
     """
     used = {
         provider.profile.name: provider.profile
@@ -171,11 +167,17 @@ def profiles(context: Context, name: str | None, as_json: bool) -> None:
 
 @providers.command("test")
 @click.argument("name")
-@click.option("--channel", help="Needed where two channels have a provider of that name.")
-@click.option("--to", "recipient", required=True, help="A phone number, an address or a URL.")
-@click.option("--subject", help="For an email or a webhook.")
-@click.option("--body", type=PipedText(), default="This is a test of Notify.", show_default=True)
-@click.option("--data", type=PipedText(), help="JSON that a webhook posts instead of a body.")
+@click.option("--channel", help="Name the channel if several have a provider of this name.")
+@click.option("--to", "recipient", required=True, help="Send to this phone number, address or URL.")
+@click.option("--subject", help="Set the subject of a mail or webhook.")
+@click.option(
+    "--body",
+    type=PipedText(),
+    default="This is a test of Notify.",
+    show_default=True,
+    help="Send this text.",
+)
+@click.option("--data", type=PipedText(), help="Post this JSON to a webhook, instead of a text.")
 @click.option("--yes", is_flag=True, help="Send it; without this the request is only shown.")
 @by_option
 @pass_context
@@ -192,9 +194,9 @@ def test(
     data: str | None,
     yes: bool,
 ) -> None:
-    """Sends one real message, outside of queues and ledger.
+    """Send one real message straight through a provider.
 
-    Shows request and answer without secrets, and what the answer means.
+    It bypasses the queues and the ledger. Request and answer are shown without secrets.
     """
     channel, settings = _find_provider(context, name, channel)
     recipient = normalise_recipient(channel, recipient, context.settings)
@@ -270,27 +272,27 @@ def _test_send(
     "--secret-file",
     type=NamedFile(read=True),
     required=True,
-    help="The file with the secret, in base64.",
+    help="Read the base64 secret from this file.",
 )
 @click.option(
     "--tolerance",
     type=click.IntRange(1),
     default=_TOLERANCE,
     show_default=True,
-    help="How many seconds old or early it may be.",
+    help="Accept a timestamp that is off by this many seconds.",
 )
-@click.option("--id", required=True, help="The header webhook-id.")
-@click.option("--timestamp", required=True, help="The header webhook-timestamp.")
-@click.option("--signature", required=True, help="The header webhook-signature.")
+@click.option("--id", required=True, help="Give the header webhook-id.")
+@click.option("--timestamp", required=True, help="Give the header webhook-timestamp.")
+@click.option("--signature", required=True, help="Give the header webhook-signature.")
 @pass_context
 @click.pass_context
 def verify_webhook(
     command: click.Context, context: Context, /, secret_file: str, tolerance: int, **headers: str
 ) -> None:
-    """For receivers: checks the webhook whose body, byte for byte, is on standard input.
+    """Check the signature of a webhook that you received.
 
-    It is signed as https://www.standardwebhooks.com says. Exit code 0 when it may be believed, 1
-    when not, with the reason.
+    Pass its body, byte for byte, on standard input. Signatures follow
+    https://www.standardwebhooks.com. The exit code is 0 if it is valid, and 1 if not.
     """
     from notify.providers.standard_webhooks import rejection_reason
 

@@ -65,18 +65,26 @@ class EditOptions:
 @click.command()
 @click.argument("keys", nargs=-1, metavar="[ID|NO. ...]")
 @filter_options
-@click.option("--all", "everything", is_flag=True, help="All open dead letters.")
-@click.option("--rate", type=click.FloatRange(0, min_open=True), help="Letters a second.")
-@click.option("--at-most", type=click.IntRange(1), help="So many, the oldest first.")
-@click.option("--most-times", type=click.IntRange(1), help="None that was sent again so often.")
-@click.option("--breaker-closed", is_flag=True, help="None whose provider's breaker is open.")
-@click.option("--unknown", is_flag=True, help="Also what may have arrived: it may come twice.")
+@click.option("--all", "everything", is_flag=True, help="Select all open dead letters.")
+@click.option(
+    "--rate",
+    type=click.FloatRange(0, min_open=True),
+    help="Send at most this many letters per second.",
+)
+@click.option("--at-most", type=click.IntRange(1), help="Send at most this many, oldest first.")
+@click.option(
+    "--most-times", type=click.IntRange(1), help="Leave out letters that were replayed this often."
+)
+@click.option(
+    "--breaker-closed", is_flag=True, help="Leave out letters whose provider's breaker is open."
+)
+@click.option("--unknown", is_flag=True, help="Also send what may have arrived: it may come twice.")
 @click.option(
     "--priority",
     type=click.Choice([*PRIORITIES, OWN]),
     default="normal",
     show_default=True,
-    help=f"{OWN}: the one that each had.",
+    help=f"Send with this priority; {OWN} keeps that of each letter.",
 )
 @option_group(
     "edits",
@@ -97,7 +105,7 @@ class EditOptions:
         help="Give letters that expire this long from their turn, such as 2h.",
     ),
 )
-@click.option("--name", default="", help="Of this replay (default: one is made up).")
+@click.option("--name", default="", help="Name the replay (default: a generated name).")
 @yes_option
 @json_option
 @by_option
@@ -121,13 +129,13 @@ def replay(
     as_json: bool,
     **filters: Any,
 ) -> None:
-    """Sends dead letters again, each once, under a new generation of its id.
+    """Send dead letters again, each once.
 
-    Which ones: by id or number, or by the options of "dead list"; of the letters that these
-    match, the open ones, unless --state says otherwise. They are fixed when it begins. What was
-    delivered since, is on its way, may have arrived or was cancelled is left out, and said.
+    Select them by id or number, with the filters of "dead list", or with --all. Filters match open
+    letters unless --state is given, and the selection is fixed at the start. Letters that were
+    delivered since, are on their way, may have arrived or were cancelled are left out and reported.
 
-    One that was interrupted goes on with the same command, or with "batch resume NAME".
+    To continue an interrupted replay, repeat the command or run "notify batch resume NAME".
     """
     if bool(keys) + has_filter(filters) + everything != 1:
         raise UsageError(
@@ -292,7 +300,7 @@ def _letter_facts(letter: ReplayLetter) -> dict[str, Any]:
 @pass_context
 @click.pass_context
 def replays(command: click.Context, context: Context, limit: int, as_json: bool) -> None:
-    """Lists replays, newest first: who, when, which letters, and what came of them."""
+    """List replays and their results, newest first."""
     if command.invoked_subcommand is not None:
         return
     with open_replays(context.settings) as opened:
@@ -304,14 +312,18 @@ def replays(command: click.Context, context: Context, limit: int, as_json: bool)
 
 @replays.command("show")
 @click.argument("name")
-@click.option("--result", help="Only letters with this result, such as taken.")
-@click.option("--limit", type=click.IntRange(1), help="So many letters (default: all as JSON).")
+@click.option("--result", help="Show only letters with this result, such as taken.")
+@click.option(
+    "--limit",
+    type=click.IntRange(1),
+    help=f"Show at most this many letters (default: {_MAX_LINES}; all with --json).",
+)
 @json_option
 @pass_context
 def show_replay(
     context: Context, name: str, result: str | None, limit: int | None, as_json: bool
 ) -> None:
-    """Shows a replay, and what came of each of its letters."""
+    """Show a replay, and the result for each of its letters."""
     with open_replays(context.settings) as opened:
         found = opened.batches.find(name)
         if found is None or not found.is_replay:

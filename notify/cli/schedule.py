@@ -38,41 +38,64 @@ from notify.schedules.schedule import Schedule, validation_problems
 from notify.schedules.store import Entry, Schedules
 
 when_options = options(
-    click.option("--cron", help='Five fields, or "@daily"; of day and weekday either is enough.'),
-    click.option("--every", help='Such as "30s" or "1h"; counted from --start.'),
-    click.option("--at", help="Once, such as 2027-03-01T09:00:00+01:00."),
-    click.option("--zone", help="An IANA name like Europe/Berlin (default: UTC)."),
-    click.option("--start", help="Nothing before: an instant, or a day in the zone."),
-    click.option("--end", help="Nothing after; a day is the last one."),
-    click.option("--exclude", multiple=True, metavar="DATE", help="Not on this day."),
-    click.option("--quiet", multiple=True, metavar="SPAN", help='Like "SAT,SUN 00:00-24:00".'),
-    click.option("--quiet-policy", type=click.Choice(["defer", "skip"])),
-    click.option("--jitter", help="Put off by up to this, always by as much for the same one."),
+    click.option("--cron", help='Fire by a cron expression: five fields, or such as "@daily".'),
+    click.option("--every", help='Fire at this interval from --start, such as "30s" or "1h".'),
+    click.option("--at", help="Fire once, such as at 2027-03-01T09:00:00+01:00."),
+    click.option("--zone", help="Use this time zone, such as Europe/Berlin (default: UTC)."),
+    click.option("--start", help="Fire nothing before this time or day."),
+    click.option("--end", help="Fire nothing after this time or day."),
+    click.option("--exclude", multiple=True, metavar="DATE", help="Skip this day."),
+    click.option(
+        "--quiet",
+        multiple=True,
+        metavar="SPAN",
+        help='Set quiet hours, such as "SAT,SUN 00:00-24:00".',
+    ),
+    click.option(
+        "--quiet-policy",
+        type=click.Choice(["defer", "skip"]),
+        help="Defer or skip a firing in quiet hours.",
+    ),
+    click.option("--jitter", help="Delay each firing by a repeatable amount, up to this long."),
 )
 content_options = options(
     click.argument("channel", required=False, type=click.Choice(CHANNELS)),
     click.argument("recipient", required=False),
-    click.option("--file", help="Recipients: CSV or JSON Lines, read when it fires."),
-    click.option("--encoding", help="Of the file (default: UTF-8)."),
-    click.option("--python", help="Recipients: package.module:function."),
-    click.option("--spread", help="Over this time the recipients are distributed."),
-    click.option("--priority", type=click.Choice(PRIORITIES)),
-    click.option("--subject"),
-    click.option("--body", type=PipedText()),
-    click.option("--html", type=PipedText()),
-    click.option("--data", type=PipedText(), help="JSON that a webhook posts."),
-    click.option("--template", help="Rendered each time it fires."),
-    click.option("--var", "variables", multiple=True, metavar="NAME=VALUE"),
-    click.option("--label", "labels", multiple=True, metavar="NAME=VALUE"),
-    click.option("--unsubscribe", help="An https URL, for a mail."),
-    click.option("--expires-after", help="Not sent later than this after its planned instant."),
-    click.option("--misfire", type=click.Choice(["skip", "run-latest", "run-all"])),
-    click.option("--grace", help="How late is not too late."),
-    click.option("--cap", type=int, help="Of run-all: no more than the last so many."),
-    click.option("--note", help="One line for people."),
+    click.option(
+        "--file", help="Read the recipients from this CSV or JSON Lines file at each firing."
+    ),
+    click.option("--encoding", help="Read the file in this encoding (default: UTF-8)."),
+    click.option("--python", help="Get the recipients from package.module:function."),
+    click.option("--spread", help="Spread the recipients over this long."),
+    click.option(
+        "--priority", type=click.Choice(PRIORITIES), help="Use the queue of this priority."
+    ),
+    click.option("--subject", help="Set the subject of a mail or webhook."),
+    click.option("--body", type=PipedText(), help="Send this text."),
+    click.option("--html", type=PipedText(), help="Send this HTML in a mail."),
+    click.option("--data", type=PipedText(), help="Post this JSON to a webhook."),
+    click.option("--template", help="Render this template at each firing."),
+    click.option(
+        "--var",
+        "variables",
+        multiple=True,
+        metavar="NAME=VALUE",
+        help="Set a variable of the template.",
+    ),
+    click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."),
+    click.option("--unsubscribe", help="Give a mail this https link for unsubscribing."),
+    click.option("--expires-after", help="Never send later than this after the planned time."),
+    click.option(
+        "--misfire",
+        type=click.Choice(["skip", "run-latest", "run-all"]),
+        help="Choose what happens to missed firings.",
+    ),
+    click.option("--grace", help="Accept a firing that is up to this late."),
+    click.option("--cap", type=int, help="Limit run-all to this many of the latest firings."),
+    click.option("--note", help="Describe the schedule in one line."),
 )
 reveal_option = click.option(
-    "--reveal", is_flag=True, help="Show recipients and content. Who did so is noted."
+    "--reveal", is_flag=True, help="Show recipients and content, and record who did so."
 )
 
 
@@ -110,20 +133,30 @@ def _check_audience(caller: Caller, file: str | None, function: str | None) -> N
 
 @click.group()
 def schedule() -> None:
-    """Notifications that are sent at certain times."""
+    """Manage notifications that are sent at set times."""
 
 
 @schedule.command("list")
-@click.option("--prefix", default="", help="Of the name.")
-@click.option("--state", type=click.Choice(["active", "paused", "ended", "quarantined"]))
-@click.option("--origin", type=click.Choice(["command", "file", "once"]))
-@click.option("--limit", type=click.IntRange(1), default=50, show_default=True)
+@click.option("--prefix", default="", help="Select names that start with this.")
+@click.option(
+    "--state",
+    type=click.Choice(["active", "paused", "ended", "quarantined"]),
+    help="Select by state.",
+)
+@click.option(
+    "--origin",
+    type=click.Choice(["command", "file", "once"]),
+    help="Select by how the schedule was made.",
+)
+@click.option(
+    "--limit", type=click.IntRange(1), default=50, show_default=True, help="Show at most this many."
+)
 @json_option
 @pass_context
 def list_(
     context: Context, prefix: str, state: str | None, origin: str | None, limit: int, as_json: bool
 ) -> None:
-    """Lists schedules, soonest first; then those that rest."""
+    """List schedules, the next to fire first."""
     with Schedules(context.settings) as schedules:
         wanted = (
             _facts(each)
@@ -165,7 +198,7 @@ def _local(instant: datetime, schedule: Schedule) -> str:
 @by_option
 @pass_context
 def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
-    """Shows a schedule: what it says, what is next, and what became of the last twenty firings."""
+    """Show a schedule with its next and its last firings."""
     with Schedules(context.settings) as schedules:
         entry = schedules.get(name)
     if reveal:
@@ -214,8 +247,15 @@ def _preview_rows(schedule: Schedule, after: datetime, count: int) -> list[dict[
 @schedule.command()
 @click.argument("name", required=False)
 @when_options
-@click.option("-n", "--number", type=click.IntRange(1, 1000), default=10, show_default=True)
-@click.option("--from", "since", help="From this instant on (default: now).")
+@click.option(
+    "-n",
+    "--number",
+    type=click.IntRange(1, 1000),
+    default=10,
+    show_default=True,
+    help="Show this many firings.",
+)
+@click.option("--from", "since", help="Start at this time (default: now).")
 @json_option
 @pass_context
 def preview(
@@ -227,10 +267,11 @@ def preview(
     as_json: bool,
     **when: Any,
 ) -> None:
-    """Shows what NAME, or what the options say, plans next: on the clock of its zone.
+    """Show when a schedule would fire, in its time zone.
 
-    Marked are changes of the clock, quiet hours, exclusions, and what a jitter puts off. Of a day
-    of the month and a weekday either is enough: "0 9 13 * FRI" is each 13th and each Friday.
+    Give NAME, or try out options. Clock changes, quiet hours, exclusions and jitter are marked. If
+    --cron has a day of the month and a weekday, either is enough: "0 9 13 * FRI" fires on each 13th
+    and on each Friday.
     """
     after = _instant("--from", since) if since else datetime.now(UTC)
     values = _schedule_values(context.caller, when)
@@ -273,12 +314,14 @@ def _instant(option: str, text: str) -> datetime:
 @click.argument("name")
 @content_options
 @when_options
-@click.option("--paused", is_flag=True, help="It rests until it is resumed.")
+@click.option("--paused", is_flag=True, help="Add it as paused.")
 @json_option
 @by_option
 @pass_context
 def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
-    """Stores a schedule: CHANNEL and RECIPIENT, --file or --python; and --cron, --every or --at.
+    """Add a schedule.
+
+    Give CHANNEL and one of RECIPIENT, --file and --python; and one of --cron, --every and --at.
 
     \b
     notify schedule add standup email team@example.com --subject Stand-up --body "In 15 minutes" \\
@@ -297,17 +340,17 @@ def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
 @click.argument("name")
 @content_options
 @when_options
-@click.option("--clear", multiple=True, metavar="KEY", help="Takes something away, like quiet.")
+@click.option("--clear", multiple=True, metavar="KEY", help="Remove a setting, such as quiet.")
 @json_option
 @by_option
 @pass_context
 def edit(
     context: Context, /, name: str, clear: tuple[str, ...], as_json: bool, **given: Any
 ) -> None:
-    """Changes what the options say, and nothing else of a schedule.
+    """Change the given options of a schedule.
 
-    What is due already is fired all the same, with the new content; with other times than
-    before, nothing is fired for the past.
+    A firing that is already due is sent with the new content. If you change the times, nothing is
+    fired for the past.
     """
     changes = _schedule_values(context.caller, given)
     if not changes and not clear:
@@ -335,7 +378,7 @@ def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict
 @by_option
 @pass_context
 def pause(context: Context, names: tuple[str, ...]) -> None:
-    """It fires nothing until it is resumed, and makes up for nothing then."""
+    """Pause schedules; missed firings are not made up for."""
     with Schedules(context.settings) as schedules:
         for name in names:
             schedules.pause(name)
@@ -347,7 +390,7 @@ def pause(context: Context, names: tuple[str, ...]) -> None:
 @by_option
 @pass_context
 def resume(context: Context, names: tuple[str, ...]) -> None:
-    """It fires from its next planned instant on; also what was set aside, once it is mended."""
+    """Resume paused or quarantined schedules."""
     with Schedules(context.settings) as schedules:
         for name in names:
             schedules.resume(name)
@@ -360,7 +403,7 @@ def resume(context: Context, names: tuple[str, ...]) -> None:
 @by_option
 @pass_context
 def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
-    """Removes schedules; what they have published already is delivered."""
+    """Remove schedules; what they have published is still sent."""
     with Schedules(context.settings) as schedules:
         for name in names:
             entry = schedules.get(name)
@@ -379,7 +422,7 @@ def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
     is_flag=False,
     flag_value="",
     metavar="[FILE]",
-    help="Bring back what Redis has lost of what export has written.",
+    help="Restore lost schedules from FILE (default: this host's last export).",
 )
 @yes_option
 @json_option
@@ -389,10 +432,11 @@ def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
 def apply_(
     command: click.Context, context: Context, copy: str | None, yes: bool, as_json: bool
 ) -> None:
-    """Makes what came from config/schedules/*.toml what that says now.
+    """Store the schedules of the configuration's files.
 
-    What commands and programs have stored is left alone. With --copy, schedules that Redis has lost
-    go on where they were when "notify schedule export" wrote them down.
+    This adds, changes and removes schedules to match schedules/*.toml. Those that a command or a
+    program has stored are left alone. With --copy, restore instead what Redis has lost since
+    "notify schedule export".
     """
     skipped: list[str] = []
     with Schedules(context.settings) as schedules:
@@ -437,15 +481,17 @@ def _lost_entries(caller: Caller, schedules: Schedules, copy: str) -> list[Entry
 
 @schedule.command()
 @click.argument("file", required=False, type=NamedFile(read=True, write=True), metavar="[FILE]")
-@click.option("--force", is_flag=True, help="Although Redis has lost what the copy there has.")
+@click.option(
+    "--force", is_flag=True, help="Overwrite a copy that has schedules which Redis has lost."
+)
 @by_option
 @pass_context
 @click.pass_context
 def export(command: click.Context, context: Context, file: str | None, force: bool) -> None:
-    """Writes a copy of all schedules, from which "notify schedule apply --copy" brings them back.
+    """Back up all schedules, for "schedule apply --copy".
 
-    notify-schedules.timer does so every quarter of an hour, beside the archive in SQLite or in the
-    state directory. It has recipients and content: only its owner may read it.
+    notify-schedules.timer does this every 15 minutes, into the state directory. The copy holds
+    recipients and content, so only its owner can read it.
     """
     with Schedules(context.settings) as schedules:
         if file is None:
@@ -475,10 +521,10 @@ def export(command: click.Context, context: Context, file: str | None, force: bo
 @click.option(
     "--planned",
     metavar="INSTANT|last",
-    help="In place of the beat: that planned instant, or the last one until now.",
+    help="Fire this planned instant, or the latest one, in place of the beat.",
 )
-@click.option("--early", is_flag=True, help="Although that instant is yet to come.")
-@click.option("--yes", is_flag=True, help="Once more, without --planned: do it.")
+@click.option("--early", is_flag=True, help="Allow a planned instant in the future.")
+@click.option("--yes", is_flag=True, help="Send once more; not needed with --planned.")
 @json_option
 @by_option
 @pass_context
@@ -493,12 +539,15 @@ def fire(
     yes: bool,
     as_json: bool,
 ) -> None:
-    """Fires a schedule now, beside its plan; or, with --planned, in place of the beat.
+    """Fire a schedule now.
 
-    Without --planned each call sends once more: a dry run until --yes. With it, an instant is
-    fired once, whoever else does so, and everything up to it is over: exit code 0 also where
-    that one was fired before, 1 where it was passed over, or something later was fired.
-    What is for many is a batch, which runs here: 5 where rows were left out.
+    Without --planned, each call with --yes sends once more, in addition to the plan.
+
+    With --planned, the command takes the place of the beat: that instant is fired once, whoever
+    else tries, and earlier ones are passed over. The exit code is 0 also if it was fired before,
+    and 1 if it was passed over or a later one was fired.
+
+    A schedule with many recipients runs here as a batch; the exit code is 5 if rows were left out.
     """
     from notify.client import InternalClient
     from notify.schedules.firing import fire_now

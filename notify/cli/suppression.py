@@ -25,22 +25,23 @@ _COLUMNS = ("since", "channel", "recipient", "key", "reason", "source", "by")
 
 @click.group()
 def suppression() -> None:
-    """Recipients that get nothing: opt-outs, addresses that do not exist, URLs that only fail.
+    """Manage the recipients who must get nothing.
 
-    They are added when a provider says so, and removed here only. What is sent to one of them
-    is archived as "suppressed", or as "endpoint_disabled" for the URL of a webhook.
+    Opt-outs, addresses that do not exist and URLs that only fail are added automatically, and
+    removed only here. A notification to one of them is archived as "suppressed" or, for a webhook,
+    as "endpoint_disabled".
     """
 
 
 @suppression.command("list")
-@click.option("--channel", type=click.Choice(CHANNELS))
+@click.option("--channel", type=click.Choice(CHANNELS), help="Select by channel.")
 @limit_option
-@click.option("--reveal", is_flag=True, help="Show recipients in full.")
+@click.option("--reveal", is_flag=True, help="Show recipients in full, and record who did so.")
 @json_option
 @by_option
 @pass_context
 def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_json: bool) -> None:
-    """Lists suppressions, newest first."""
+    """List suppressions, newest first."""
     channels = CHANNELS if channel is None else (channel,)
     with context.suppressions() as stored:
         found = [each for name in channels for each in stored.page(name, limit=limit)]
@@ -69,11 +70,13 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
 @suppression.command()
 @click.argument("channel", type=click.Choice(CHANNELS))
 @click.argument("recipient")
-@click.option("--reason", default="requested", show_default=True, help="A word, to be shown.")
+@click.option(
+    "--reason", default="requested", show_default=True, help="Record this word as the reason."
+)
 @by_option
 @pass_context
 def add(context: Context, channel: str, recipient: str, reason: str) -> None:
-    """Sends nothing more to a recipient through this channel."""
+    """Stop sending to a recipient on one channel."""
     recipient = normalise_recipient(channel, recipient, context.settings)
     with context.suppressions() as stored:
         new = stored.add(channel, recipient, reason=reason, source="operator", by=context.by)
@@ -86,9 +89,9 @@ def add(context: Context, channel: str, recipient: str, reason: str) -> None:
 @by_option
 @pass_context
 def remove(context: Context, channel: str, recipient: str) -> None:
-    """Sends to a recipient again. Gateways keep lists of their own.
+    """Allow sending to a recipient again.
 
-    What was archived meanwhile is not sent: see notify dead replay.
+    Gateways keep their own lists. Use "notify dead replay" to send what was archived meanwhile.
     """
     # A number that is no longer valid may still be on the list.
     with suppress(InvalidNotification):
@@ -101,14 +104,14 @@ def remove(context: Context, channel: str, recipient: str) -> None:
 
 @suppression.command()
 @limit_option
-@click.option("--reveal", is_flag=True, help="Show URLs in full.")
+@click.option("--reveal", is_flag=True, help="Show recipients in full, and record who did so.")
 @json_option
 @by_option
 @pass_context
 def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
-    """Lists URLs of webhooks that only fail, before they are given up.
+    """List failing webhook URLs that are not suppressed yet.
 
-    One that asked for patience, or gives no answer, is left alone for so many seconds more.
+    "left alone for" is the seconds until a busy or silent receiver is tried again.
     """
     with context.suppressions() as stored:
         found = stored.failing("webhook", limit=limit)

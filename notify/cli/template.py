@@ -13,14 +13,14 @@ from notify.templates import Template, Variable
 
 @click.group()
 def template() -> None:
-    """Content from files below the configuration's templates/."""
+    """List and preview the templates in the configuration's folder "templates"."""
 
 
 @template.command("list")
 @json_option
 @pass_context
 def list_(context: Context, as_json: bool) -> None:
-    """Lists the templates with their channels and versions."""
+    """List the templates with their channels and versions."""
     templates = [context.templates.get(name) for name in context.templates.names()]
     if as_json:
         print_json([_facts(each) for each in templates])
@@ -34,7 +34,7 @@ def list_(context: Context, as_json: bool) -> None:
 @json_option
 @pass_context
 def show_template(context: Context, name: str, as_json: bool) -> None:
-    """Shows what a template is for, and its variables."""
+    """Show a template's purpose and variables."""
     template = context.templates.get(name)
     if as_json:
         print_json(_facts(template))
@@ -51,8 +51,10 @@ def show_template(context: Context, name: str, as_json: bool) -> None:
 @template.command()
 @click.argument("name")
 @click.option("--sample", is_flag=True, help="Use the samples for what --var does not give.")
-@click.option("--channel", type=click.Choice(CHANNELS), help="Only this one (default: all).")
-@click.option("--var", "variables", multiple=True, metavar="NAME=VALUE")
+@click.option(
+    "--channel", type=click.Choice(CHANNELS), help="Render only this channel (default: all)."
+)
+@click.option("--var", "variables", multiple=True, metavar="NAME=VALUE", help="Set a variable.")
 @json_option
 @pass_context
 def render(
@@ -63,7 +65,7 @@ def render(
     variables: tuple[str, ...],
     as_json: bool,
 ) -> None:
-    """Shows what would be sent; nothing is.
+    """Show what a template produces, without sending it.
 
     \b
     notify template render welcome --sample

@@ -39,7 +39,7 @@ from notify.cli.context import (
 )
 from notify.cli.progress import duration, progress, run_watched
 from notify.cli.replay import plan_or_run, resume_replay
-from notify.cli.send import FileOptions
+from notify.cli.send_options import FileOptions
 from notify.cli.tables import csv_cell, show_fields, show_rows
 from notify.client import Client
 from notify.config import Settings

@@ -42,7 +42,7 @@ def loaded(script: str) -> set[str]:
 def test_the_help_loads_no_command() -> None:
     found = loaded("from notify.cli.main import cli\ncli.main(['--help'], standalone_mode=False)\n")
     ours = {name for name in found if name.startswith("notify.cli.")}
-    assert ours == {"notify.cli.context", "notify.cli.main"}
+    assert ours == {"notify.cli.caller", "notify.cli.context", "notify.cli.main"}
 
 
 def test_one_notification_loads_neither_the_archive_nor_the_schedules() -> None:

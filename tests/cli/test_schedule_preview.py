@@ -25,4 +25,4 @@ def test_friday_the_thirteenth(offline: Callable[..., Ran]) -> None:
     )
     assert "of day of month and weekday either is enough" in shown.out
     assert [line[:10] for line in shown.out.splitlines()[-2:]] == ["2027-03-12", "2027-03-13"]
-    assert "either is enough" in offline("schedule", "preview", "--help").out
+    assert "either is enough" in " ".join(offline("schedule", "preview", "--help").out.split())

@@ -1,0 +1,129 @@
+"""The groups of options of ``notify send``, each with the value that the command receives."""
+
+from dataclasses import dataclass
+from typing import Any
+
+import click
+
+from notify.cli.context import (
+    NamedFile,
+    PipedText,
+    option_group,
+)
+from notify.config.limits import parse_rate
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ContentOptions:
+    """The options that say where content comes from, beside a notification's plain fields."""
+
+    template: str | None
+    variables: tuple[str, ...]
+    attached: tuple[str, ...]
+    inlined: tuple[str, ...]
+
+
+content_options = option_group(
+    "content",
+    ContentOptions,
+    click.option("--template", help="Take the content from this template."),
+    click.option(
+        "--var",
+        "variables",
+        type=PipedText(named=True),
+        multiple=True,
+        metavar="NAME=VALUE",
+        help="Set a variable of the template.",
+    ),
+    click.option(
+        "--attach",
+        "attached",
+        multiple=True,
+        metavar="FOLDER/FILE",
+        help="Attach a file from a folder that channels/email.toml declares.",
+    ),
+    click.option(
+        "--inline",
+        "inlined",
+        multiple=True,
+        metavar="FOLDER/FILE",
+        help="Attach an image that the HTML shows.",
+    ),
+)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TimeOptions:
+    """The options for sending later."""
+
+    at: str | None
+    zone: str | None
+    cancelled: str | None
+
+
+time_options = option_group(
+    "time",
+    TimeOptions,
+    click.option("--at", help="Send at this time, such as 2027-03-01T09:00:00+01:00."),
+    click.option("--zone", help="Read --at in this time zone, such as Europe/Berlin."),
+    click.option("--cancel", "cancelled", metavar="ID", help="Cancel what --at has scheduled."),
+)
+
+
+def _read_rate(_context: click.Context, _option: click.Parameter, value: str | None) -> float:
+    """Rows per second, 0 where there is no limit."""
+    try:
+        return parse_rate(value) if value else 0.0
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def _default_rejects(command: click.Context, option: click.Parameter, value: str | None) -> Any:
+    """Skipped rows are listed beside their file, unless --rejects names another."""
+    path = command.params.get("path")
+    skips = command.params.get("on_error") == "skip"
+    if value is None and skips and isinstance(path, str) and path != "-":
+        return option.type(f"{path}.rejects.csv", option, command)
+    return value
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FileOptions:
+    """The options for sending a file. ``rate`` is in rows per second; 0 means no limit."""
+
+    path: str | None
+    name: str
+    rate: float
+    on_error: str
+    rejects: str | None
+    encoding: str | None
+    yes: bool
+
+
+file_options = option_group(
+    "file",
+    FileOptions,
+    click.option(
+        "--file",
+        "path",
+        type=NamedFile(read=True),
+        help="Send each row of a CSV or JSON Lines file, which may be gzipped.",
+    ),
+    click.option("--name", default="", help="Name the batch (default: after the file's content)."),
+    click.option("--rate", callback=_read_rate, help='Limit the rows, such as to "200/s".'),
+    click.option(
+        "--on-error",
+        type=click.Choice(["stop", "skip"]),
+        default="stop",
+        show_default=True,
+        help="Send nothing if a row is invalid, or skip such rows.",
+    ),
+    click.option(
+        "--rejects",
+        type=NamedFile(write=True),
+        callback=_default_rejects,
+        help="List invalid rows in this file.",
+    ),
+    click.option("--encoding", help="Read the file in this encoding (default: UTF-8)."),
+    click.option("--yes", is_flag=True, help="Send the file without asking."),
+)

@@ -31,6 +31,7 @@ NOT_RUN: Final = {
     "chown": _CHANGES,
     "chmod": _CHANGES,
     "cp": _CHANGES,
+    "echo": _CHANGES,
     "head": "writes a secret",
     "printf": "sets a password of Redis",
     "export": "sets a variable of the shell",

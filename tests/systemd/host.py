@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.systemd.machine import Machine
+from tests.systemd.runbook import first_step
 from tests.waiting import eventually
 
 _ROOT: Final = Path(__file__).parents[2]
@@ -18,15 +19,8 @@ UNITS: Final = (
     "notify-worker@urgent",
     "notify-worker@normal",
 )
-RECEIVED: Final = "/var/lib/sandbox/received"
-_SANDBOX: Final = f"""
-[Service]
-StateDirectory=sandbox
-ExecStart=/opt/notify/current/bin/python -m notify.testing.sandbox \\
-  --http-port 8025 --record {RECEIVED}
-[Install]
-WantedBy=multi-user.target
-"""
+RECEIVED: Final = "/var/lib/notify/received.jsonl"
+SANDBOX: Final = "sandbox-gateway"
 
 
 class Host:
@@ -60,9 +54,18 @@ class Host:
         said = [self.shell(f"cd {directory} && {line}") for line in lines]
         return "".join(said)
 
+    def as_ada(self, script: str, *, check: bool = True) -> str:
+        """Runs a shell script as the user ada in her home directory; returns what it prints."""
+        return self.run("runuser", "--login", "ada", "--command", script, check=check)
+
     def start_sandbox(self) -> None:
-        self.machine.write("/etc/systemd/system/sandbox.service", _SANDBOX)
-        self.run("systemctl", "enable", "--quiet", "--now", "sandbox")
+        """Starts the sandbox as the index says, and keeps its unit across stops and reboots."""
+        self.follow(first_step(3)[:1])
+        self.shell(
+            f"cd /etc/systemd/system && cp /run/systemd/transient/{SANDBOX}.service . &&"
+            f" ln -s ../{SANDBOX}.service multi-user.target.wants/"
+        )
+        eventually(lambda: self.shell("ss -Hltn sport = :8025"), "the sandbox listens", seconds=60)
 
     # --- units ---------------------------------------------------------------------------------
 

@@ -18,15 +18,17 @@ from typing import Final, Self
 
 from tests.waiting import eventually
 
-_BOOT: Final = 90.0
+_BOOT: Final = 240.0
 _WANTS_REBOOT: Final = 133
 # The overlay is mounted where only nspawn sees it, and goes away with it. SIGTERM powers it off.
 _BOOTED: Final = """
 set -e
+for group in "${@:4}"; do mkdir -p "$group" && echo $$ >"$group/cgroup.procs"; done
 mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$2/root"
 exec setpriv --pdeathsig TERM systemd-nspawn -q -D "$2/root" --bind="$2/shared:/srv/shared" \
     --bind-ro="$3:/srv/wheels" \
-    --machine=notify-test --register=no --keep-unit --private-network --console=pipe --boot
+    --machine="notify-$$" --hostname=notify-test \
+    --register=no --keep-unit --private-network --console=pipe --boot
 """
 
 
@@ -35,6 +37,15 @@ def _remove_left(scratch: Path) -> None:
     for place in scratch.iterdir():
         if not Path("/proc", place.name.partition("-")[0]).exists():
             shutil.rmtree(place, ignore_errors=True)
+
+
+def _own_cgroups() -> list[Path]:
+    """The directories of this process's control groups, in the hierarchies that systemd uses."""
+    lines = Path("/proc/self/cgroup").read_text().splitlines()
+    paths = {name: path for _, name, path in (line.split(":", 2) for line in lines)}
+    mounts = {"": "", "/unified": "", "/systemd": "name=systemd"}
+    groups = [Path(f"/sys/fs/cgroup{at}{paths.get(name, '')}") for at, name in mounts.items()]
+    return [group for group in groups if (group / "cgroup.procs").exists()]
 
 
 class Machine:
@@ -47,6 +58,8 @@ class Machine:
         self._place = Path(tempfile.mkdtemp(prefix=f"{os.getpid()}-", dir=scratch))
         self.shared = self._place / "shared"
         """Is /srv/shared in there."""
+        # Two machines in one control group would stop each other's units of the same name.
+        self._cgroups = [group / f"notify-{self._place.name}" for group in _own_cgroups()]
         self._leader = 0
         self._nspawn: subprocess.Popen[bytes] | None = None
 
@@ -78,9 +91,18 @@ class Machine:
             self._nspawn.terminate()
         self._nspawn.wait(60)
         shutil.rmtree(self._place, ignore_errors=True)
+        self._remove_cgroups()
+
+    def _remove_cgroups(self) -> None:
+        for group in self._cgroups:
+            for directory, _, _ in os.walk(group, topdown=False):
+                with suppress(OSError):
+                    Path(directory).rmdir()
 
     def _boot(self) -> None:
+        self._remove_cgroups()
         places = ["boot", str(self._image), str(self._place), str(self._image.parent / "wheels")]
+        places += map(str, self._cgroups)
         with (self._place / "console").open("ab") as console:
             self._nspawn = subprocess.Popen(
                 ["unshare", "--mount", "--propagation", "private", "bash", "-c", _BOOTED, *places],

@@ -13,3 +13,13 @@ def commands(name: str, part: str) -> list[str]:
     lines = [line.strip() for line in found.splitlines() if line.startswith("    ")]
     assert lines, f"{name}: {part}: no command"
     return lines
+
+
+def first_step(number: int) -> list[str]:
+    """The commands of one step of "From a bare machine to a delivered notification".
+
+    Without apt-get: the image has those packages, and no network.
+    """
+    text = (_RUNBOOKS / "README.md").read_text(encoding="utf-8").partition("## From a bare")[2]
+    step = re.split(r"^\d\. ", text.partition("\n## ")[0], flags=re.MULTILINE)[number]
+    return re.findall(r"^ {8}(?!apt-get)(.+)", step, re.MULTILINE)

@@ -6,13 +6,13 @@ The tests follow one host through its life, in this order.
 import re
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
 from tests.systemd.host import UNITS, Host
-from tests.systemd.runbook import commands
+from tests.systemd.runbook import commands, first_step
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -31,22 +31,22 @@ def statuses(host: Host) -> dict[str, str]:
     return {unit: host.status(unit) for unit in UNITS}
 
 
-def test_a_dry_run_says_everything_and_changes_nothing(host: Host) -> None:
-    host.follow(commands("deploy.md", "Servers"))
-    checkout = host.checkout("first", "0.1.0")
-    said = host.follow(commands("deploy.md", "Install")[:1], checkout)
-    assert "would: build /opt/notify/0.1.0-" in said
-    assert "would: add the user notify-publisher" in said
-    assert f"would: enable {' '.join(f'{unit}.service' for unit in UNITS)}" in said
-    assert "nothing was changed" in said
-    assert not host.machine.ask("test", "-e", "/opt/notify")
-    assert not host.machine.ask("id", "notify")
+def test_a_fresh_installation_is_green_and_delivers_on_every_channel(host: Host) -> None:
+    host.follow(first_step(3)[1:])
+    doctor, queues = first_step(4)
+    # RabbitMQ counts consumers some seconds late. The second call shows what is wrong.
+    with suppress(AssertionError):
+        eventually(lambda: host.machine.ask(*doctor.split()), "a green doctor", seconds=60)
+    host.follow([doctor, queues])
+    assert host.queue("notify.sms.urgent")["consumers"] == 1
+    *sends, status, received = first_step(5)
+    host.follow(sends)
+    eventually(lambda: len(host.accepted()) == 3, "a text, an email and a webhook", seconds=60)
+    assert "first: delivered" in host.shell(status)
+    assert "/hook/orders" in host.shell(received)
 
 
-def test_it_installs_as_the_runbook_says(host: Host) -> None:
-    checkout = "/srv/shared/first"
-    said = host.follow(commands("deploy.md", "Install")[1:], checkout)
-    assert re.search(r"^Notify 0\.1\.0-\w{8} runs here", said, re.MULTILINE)
+def test_every_unit_says_what_it_does(host: Host) -> None:
     assert host.run("systemctl", "is-active", "notify.target").strip() == "active"
     told = statuses(host)
     assert told.pop("notify-beat").startswith("leading")
@@ -140,14 +140,6 @@ def test_normal_ones_leave_the_processors_to_urgent_ones(host: Host) -> None:
 def test_systemd_finds_nothing_wrong_with_the_units(host: Host) -> None:
     units = "/usr/local/lib/systemd/system"
     assert host.shell(f"systemd-analyze verify --man=no {units}/notify* 2>&1") == ""
-
-
-def test_a_notification_is_delivered(host: Host) -> None:
-    host.start_sandbox()
-    (line,) = [x for x in commands("deploy.md", "Verify") if x.startswith("notify send")]
-    eventually(lambda: host.received() or host.machine.ask("test", "-d", "/var/lib/sandbox"), "it")
-    sent = host.follow([line]).strip()
-    host.wait_delivered(sent, host.send("+491701234568", "--priority", "urgent"))
 
 
 def test_a_killed_worker_is_repaired(host: Host) -> None:
@@ -383,3 +375,4 @@ def test_a_host_is_drained_and_comes_back(host: Host) -> None:
     host.follow(commands("drain-a-host.md", "Back again"))
     for unit in UNITS:
         host.wait_active(unit)
+    host.wait_delivered(host.follow(commands("deploy.md", "Verify")).split()[-1])

@@ -120,7 +120,7 @@ class _GatewayHandler(BaseHTTPRequestHandler):
             elif path == "/sms" or path.startswith("/hook/"):
                 self._receive(path)
             else:
-                raise _BadRequest(HTTPStatus.NOT_FOUND, f"no {path}")
+                raise _BadRequest(HTTPStatus.NOT_FOUND, "texts go to /sms, webhooks to /hook/NAME")
         except _BadRequest as refusal:
             self.send_error(refusal.status, str(refusal))
         except InvalidInput as error:

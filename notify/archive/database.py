@@ -96,7 +96,13 @@ class Database:
         with self.writing() as connection:
             # Migrating a million letters takes minutes, and other processes wait that long.
             disable_timeouts(connection)
-            migrations.upgrade(connection)
+            migrations.migrate(connection, "upgrade", migrations.NEWEST)
+
+    def downgrade(self, schema: int) -> None:
+        """Migrate back to the schema of an earlier release, in one transaction."""
+        with self.writing() as connection:
+            disable_timeouts(connection)
+            migrations.migrate(connection, "downgrade", schema)
 
     @contextmanager
     def reading(self) -> Iterator[Connection]:

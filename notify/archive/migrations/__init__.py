@@ -2,12 +2,12 @@
 
 Each release that changes a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``,
 and raises ``NEWEST``. The file spells out its changes instead of importing the tables, which later
-releases will change.
+releases will change. It also has a ``downgrade`` that keeps the rows, which ops/rollback runs.
 """
 
 from importlib.resources import files
 from threading import Lock
-from typing import Final
+from typing import Final, Literal
 
 from sqlalchemy import Connection, func, inspect, select, text
 
@@ -39,12 +39,19 @@ def check_version(connection: Connection) -> None:
         )
 
 
-def upgrade(connection: Connection) -> None:
-    """Migrate to the newest schema. The first process does the work while the others wait."""
+def migrate(connection: Connection, direction: Literal["upgrade", "downgrade"], to: int) -> None:
+    """Migrate to schema ``to``, if that lies in this direction.
+
+    The first process does the work while the others wait. Raises ``StoreUnavailable`` if the
+    archive's schema is newer than this program.
+    """
     if connection.dialect.name == "postgresql":
         connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
-    if (version(connection) or 0) < NEWEST:
-        # Alembic takes a while to load, and is needed once in the life of an archive.
+    found = version(connection) or 0
+    if found > NEWEST:
+        check_version(connection)
+    if found < to if direction == "upgrade" else found > to:
+        # Alembic takes a while to load, and is rarely needed.
         from alembic import command
         from alembic.config import Config
 
@@ -52,5 +59,4 @@ def upgrade(connection: Connection) -> None:
         config.set_main_option("script_location", str(files(__name__)).replace("%", "%%"))
         config.attributes["connection"] = connection
         with _one_at_a_time:
-            command.upgrade(config, str(NEWEST))
-    check_version(connection)
+            getattr(command, direction)(config, str(to))

@@ -1,4 +1,4 @@
-"""Run by Alembic, inside the transaction that ``upgrade`` has begun."""
+"""Run by Alembic, inside the transaction that ``migrate`` was given."""
 
 from alembic import context
 

@@ -1,0 +1,17 @@
+"""A migration as the next release might have it. Tests copy this file among the real ones."""
+
+import sqlalchemy as sa
+from alembic import op
+
+from notify.archive.migrations import NEWEST
+
+revision = str(NEWEST)
+down_revision = str(NEWEST - 1)
+
+
+def upgrade() -> None:
+    op.add_column("dead_letters", sa.Column("remark", sa.Text))
+
+
+def downgrade() -> None:
+    op.drop_column("dead_letters", "remark")

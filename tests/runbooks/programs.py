@@ -9,6 +9,7 @@ _SYSTEMD: Final = "needs a Debian that has booted: tests/systemd installs, resta
 _SERVER: Final = "changes, or asks, a system's own RabbitMQ; its subcommands are compared below"
 _MACHINE: Final = "looks at the machine itself, and may say anything"
 _CHANGES: Final = "changes the system"
+_PACKAGE: Final = "tests/systemd/test_package.py builds and installs the Debian package"
 _BACKUP: Final = "tests/runbooks/test_backups.py runs them on archives of its own"
 
 NOT_RUN: Final = {
@@ -26,6 +27,9 @@ NOT_RUN: Final = {
     "/opt/notify/current/share/ops/rollback": "rolls back: tests/systemd does it",
     "/opt/notify/current/share/ops/rabbitmq/setup": "sets up users: tests/systemd does it",
     "/srv/shop/venv/bin/pip": "installs into an application's environment, from a registry",
+    "ops/package": _PACKAGE,
+    "notify-install": _PACKAGE,
+    "dpkg": _PACKAGE,
     "apt-get": _CHANGES,
     "install": _CHANGES,
     "chown": _CHANGES,
@@ -36,7 +40,8 @@ NOT_RUN: Final = {
     "printf": "sets a password of Redis",
     "export": "sets a variable of the shell",
     "mv": _CHANGES,
-    "rm": _CHANGES,
+    "while": "waits for a snapshot of Redis: tests/systemd makes and restores one",
+    "redis-check-rdb": "checks a snapshot of Redis: tests/systemd makes and restores one",
     "sqlite3": _BACKUP,
     "pg_dump": _BACKUP,
     "pg_restore": _BACKUP,
@@ -58,7 +63,7 @@ NOT_RUN: Final = {
 }
 
 # Of redis-cli; the others are run.
-REDIS_CHANGES: Final = (("config", "set"), ("config", "rewrite"), ("del",))
+REDIS_CHANGES: Final = (("config", "set"), ("config", "rewrite"), ("del",), ("-e", "bgsave"))
 
 # Of notify; the others are run.
 NOTIFY_NOT_RUN: Final = {

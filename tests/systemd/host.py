@@ -11,7 +11,17 @@ from tests.systemd.runbook import first_step
 from tests.waiting import eventually
 
 _ROOT: Final = Path(__file__).parents[2]
-_SHIPPED: Final = ("notify", "systemd", "ops", "config", "pyproject.toml", "README.md", "LICENSE")
+_SHIPPED: Final = (
+    "notify",
+    "systemd",
+    "ops",
+    "config",
+    "pyproject.toml",
+    "README.md",
+    "LICENSE",
+    "CHANGELOG.md",
+    "tests/README.md",
+)
 UNITS: Final = (
     "notify-exporter",
     "notify-archiver",
@@ -34,7 +44,7 @@ class Host:
     def checkout(self, name: str, version: str) -> str:
         """A copy of this project as another version; its directory over there."""
         place = self.machine.shared / name
-        place.mkdir()
+        (place / "tests").mkdir(parents=True)
         for each in _SHIPPED:
             source = _ROOT / each
             if source.is_dir():
@@ -50,9 +60,19 @@ class Host:
         return f"/srv/shared/{name}"
 
     def follow(self, lines: list[str], directory: str = "/") -> str:
-        """Runs a runbook's commands one after the other; what they print."""
-        said = [self.shell(f"cd {directory} && {line}") for line in lines]
-        return "".join(said)
+        """Runs a runbook's commands in one shell, where each must succeed; what they print."""
+        return self.shell("\n".join(["set -e", f"cd {directory}", *lines]))
+
+    def version(self, link: str = "current") -> str:
+        return self.run("readlink", f"/opt/notify/{link}").strip()
+
+    def wait_green(self) -> None:
+        """Waits until the doctor has no warning: RabbitMQ counts consumers some seconds late."""
+        try:
+            eventually(lambda: self.machine.ask("notify", "doctor"), "a green doctor")
+        except AssertionError as error:
+            error.add_note(self.run("notify", "doctor", check=False))
+            raise
 
     def as_ada(self, script: str, *, check: bool = True) -> str:
         """Runs a shell script as the user ada in her home directory; returns what it prints."""
@@ -111,6 +131,21 @@ class Host:
             f"{len(ids)} notifications delivered",
             seconds=seconds,
         )
+
+    def archived(self) -> set[str]:
+        """The ids of the dead letters."""
+        return set(self.sql("SELECT id FROM dead_letters").split())
+
+    def sql(self, query: str) -> str:
+        archive = "/var/lib/notify/archive.sqlite3"
+        return self.run("sqlite3", "-readonly", "-cmd", ".timeout 10000", archive, query).strip()
+
+    def dead_letter(self, id: str) -> None:
+        """Sends a webhook to a private address, and waits until it is archived as refused."""
+        self.run(
+            "notify", "send", "webhook", f"http://10.0.0.1/{id}", "--data", '{"a": 1}', "--id", id
+        )
+        eventually(lambda: id in self.archived(), f"{id} is archived", seconds=60)
 
     def slow(self, recipient: str, seconds: float) -> None:
         """The gateway takes that long to answer for this recipient."""

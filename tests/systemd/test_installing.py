@@ -148,44 +148,56 @@ def test_units_of_other_versions_go_and_a_persons_own_stay(tmp_path: Path) -> No
     units.mkdir(parents=True)
     for name in ("notify-once.service", "notify-beat.service", "notify-backup.service"):
         (units / name).write_text("1")
+    (tmp_path / "opt/notify/2/share/systemd/notify-report.timer").write_text("2")
+    (units / "notify-report.timer").write_text("mine, before Notify had one of this name")
     subprocess.run(["bash", "-c", _UNITS, "units", str(tmp_path)], cwd=ROOT, check=True)
     found = {path.name: path.read_text() for path in units.iterdir()}
     assert found == {
         "notify-backup.service": "1",
         "notify-beat.service": "2",
+        "notify-report.timer": "mine, before Notify had one of this name",
         "notify.target": "2",
     }
 
 
-_GO_BACK = """
+# Each word of a history is one run of a script, without its services.
+_HISTORY = """
 source ops/install
-prefix=$1 yes=yes version=3
-configure() { :; }
-install_units() { :; }
-restart_one_by_one() { :; }
-switch_to 3
-go_back notify-beat.service
+root=$1 yes=yes
+for x in configure install_units install_command restart_one_by_one; do eval "$x() { :; }"; done
+killed() {
+    version=$1
+    mkdir -p "$root$prefix/$1" && touch "$root$prefix/$1"/.{complete,unproven}
+    switch_to "$1"
+}
+works() { killed "$1" && rm "$root$prefix/$1/.unproven" && forget_old_versions; }
+fails() { killed "$1" && ! (go_back unit); }
+rollback() { switch_to "$(link_name previous)"; }
+for run in $2; do (${run/:/ }) >&2; done
+echo "$(current_version),$(link_name previous),$(versions | sort | xargs)"
 """
 
 
-@pytest.mark.parametrize("previous", ["1", ""])
-def test_after_an_upgrade_that_failed_previous_is_what_it_was(
-    tmp_path: Path, previous: str
+@pytest.mark.parametrize(
+    ("history", "current_previous_kept"),
+    [
+        ("works:1 fails:2", "1,,1 2"),
+        ("works:1 works:2 fails:3", "2,1,1 2 3"),
+        ("works:1 works:2 fails:3 works:4", "4,2,1 2 4"),
+        ("works:1 works:2 killed:3 fails:3", "2,1,1 2 3"),
+        ("works:1 works:2 killed:3 fails:4", "2,1,1 2 3 4"),
+        ("works:1 works:2 killed:3 rollback", "2,1,1 2 3"),
+        ("works:1 works:2 rollback rollback", "2,1,1 2"),
+        ("works:1 works:2 rollback fails:2", "1,,1 2"),
+        ("works:1 works:2 works:3 works:4", "4,3,2 3 4"),
+        ("fails:1 works:2", "2,,2"),
+    ],
+)
+def test_the_way_back_always_leads_to_a_version_that_worked(
+    tmp_path: Path, history: str, current_previous_kept: str
 ) -> None:
-    """Else ops/rollback would lead to the version that runs, or to the one that does not."""
-    (tmp_path / "current").symlink_to("2")
-    if previous:
-        (tmp_path / "previous").symlink_to(previous)
-    ended = subprocess.run(
-        ["bash", "-c", _GO_BACK, "back", str(tmp_path)],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert (ended.returncode, "went back to 2" in ended.stderr) == (1, True)
-    links = {path.name: str(path.readlink()) for path in tmp_path.iterdir()}
-    assert links == {"current": "2"} | ({"previous": previous} if previous else {})
+    command = ["bash", "-c", _HISTORY, "history", str(tmp_path), history]
+    assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current_previous_kept
 
 
 @pytest.mark.parametrize(
@@ -207,7 +219,7 @@ def test_what_cannot_be_is_said_at_once(arguments: list[str], said: str) -> None
 
 
 def test_help_is_the_text_at_the_top() -> None:
-    for program in ("ops/install", "ops/rollback", "ops/rabbitmq/setup"):
+    for program in ("ops/install", "ops/rollback", "ops/uninstall", "ops/rabbitmq/setup"):
         ended = subprocess.run(
             [program, "--help"], cwd=ROOT, capture_output=True, text=True, check=True
         )

@@ -4,13 +4,16 @@ The tests follow one host through its life, in this order.
 """
 
 import re
+import shutil
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from notify.archive.migrations import NEWEST
+from tests.archive import next_schema
 from tests.systemd.host import UNITS, Host
 from tests.systemd.runbook import commands, first_step
 from tests.waiting import eventually
@@ -23,21 +26,14 @@ MAIN = "/etc/notify/notify.toml"
 SMS = "/etc/notify/channels/sms.toml"
 
 
-def current(host: Host) -> str:
-    return host.run("readlink", "/opt/notify/current").strip()
-
-
 def statuses(host: Host) -> dict[str, str]:
     return {unit: host.status(unit) for unit in UNITS}
 
 
 def test_a_fresh_installation_is_green_and_delivers_on_every_channel(host: Host) -> None:
     host.follow(first_step(3)[1:])
-    doctor, queues = first_step(4)
-    # RabbitMQ counts consumers some seconds late. The second call shows what is wrong.
-    with suppress(AssertionError):
-        eventually(lambda: host.machine.ask(*doctor.split()), "a green doctor", seconds=60)
-    host.follow([doctor, queues])
+    host.wait_green()
+    host.follow(first_step(4))
     assert host.queue("notify.sms.urgent")["consumers"] == 1
     *sends, status, received = first_step(5)
     host.follow(sends)
@@ -53,6 +49,14 @@ def test_every_unit_says_what_it_does(host: Host) -> None:
     assert told.pop("notify-archiver") == "archiving from notify.dead"
     assert told.pop("notify-exporter") == "looking at RabbitMQ and Redis"
     assert set(told.values()) == {"consuming"}
+
+
+def test_the_host_names_its_build_and_keeps_the_wheel(host: Host) -> None:
+    build = host.run("notify", "--version").split()[-1]
+    assert re.fullmatch(r"0\.1\.0\+b\w{7}", build)
+    assert host.version().startswith(build)
+    wheels = host.as_ada("ls /opt/notify/current/dist").split()
+    assert wheels == [f"notify_pipeline-{build}-py3-none-any.whl"]
 
 
 def test_once_more_it_has_nothing_to_do(host: Host) -> None:
@@ -275,13 +279,14 @@ def install_broken(host: Host, checkout: str, like: str) -> str:
     Built by hand, as a copy: to build a third one takes as long as the two before.
     """
     module = "lib/python3*/site-packages/notify/delivery/worker.py"
-    found = re.search(r"would: build /opt/notify/(\S+)", host.run(f"{checkout}/ops/install"))
+    plan = host.run(f"{checkout}/ops/install", "--root", "/nowhere")
+    found = re.search(r"would: build /opt/notify/(\S+)", plan)
     assert found
     name = found[1]
     host.shell(
-        f"cd /opt/notify && cp -a {like} {name} && rm -rf {name}/share &&"
-        f" cp -a {checkout} {name}/share && sed -i 's,{like},{name},' {name}/bin/notify &&"
-        f" echo 'def run_worker(*_): return 1' | tee -a {name}/{module}"
+        f"cd /opt/notify && cp -al {like} {name} && sed -i 's,{like},{name},' {name}/bin/notify &&"
+        f" sed -i '$a def run_worker(*_, **__): raise RuntimeError(\"broken release\")'"
+        f" {name}/{module}"
     )
     return name
 
@@ -291,7 +296,7 @@ def load(host: Host) -> Iterator[None]:
     """Twenty notifications a second until the test is over."""
     script = (Path(__file__).parent / "load.py").read_text()
     host.machine.write("/var/lib/load/load.py", script)
-    python = f"/opt/notify/{current(host)}/bin/python"
+    python = f"/opt/notify/{host.version()}/bin/python"
     publisher = host.machine.start(
         "env",
         "NOTIFY_CONFIG=/etc/notify",
@@ -312,29 +317,50 @@ def load(host: Host) -> Iterator[None]:
 def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     host: Host, load: None
 ) -> None:
-    first = current(host)
+    """The upgrade changes the archive's schema, and the rollback takes that back."""
+    first = host.version()
+    schema = "SELECT version_num FROM alembic_version"
+    host.dead_letter("before-upgrade")
+    foreign = "/usr/local/lib/systemd/system/notify-backup.service"
+    host.machine.write(foreign, "[Service]\nExecStart=sleep infinity\n")
+    host.run("systemctl", "start", "notify-backup")
+    foreign_pid = host.pid("notify-backup")
     # What was edited stays, and what was not is renewed.
     host.shell(f"sed -i 's/^concurrency = 8/concurrency = 9/' {SMS}")
     checkout = host.checkout("second", "0.1.1")
-    with (host.machine.shared / "second/config/notify.toml").open("a") as shipped:
-        shipped.write("# of 0.1.1\n")
-    said = host.follow(commands("deploy.md", "Upgrade"), checkout)
-    second = current(host)
+    migrations = "notify/archive/migrations"
+    shutil.copy(next_schema.__file__, host.machine.shared / "second" / migrations / "versions")
+    host.shell(
+        f"cd {checkout} && echo '# of 0.1.1' >>config/notify.toml &&"
+        f" sed -i '/^NEWEST/s/{NEWEST}/{NEWEST + 1}/' {migrations}/__init__.py"
+    )
+    said = host.follow(commands("deploy.md", "Upgrade")[1:], checkout)
+    second = host.version()
     assert "# of 0.1.1" in host.machine.read("/etc/notify/notify.toml")
-    assert second.startswith("0.1.1-")
+    assert second.startswith("0.1.1+")
     assert f"Notify {second} runs here" in said
     assert "concurrency = 9" in host.machine.read(SMS)
+    assert host.sql(schema) == str(NEWEST + 1)
+    assert int(host.run("sqlite3", f"/var/lib/notify/schema-{NEWEST}.bak", schema)) == NEWEST
+    host.dead_letter("after-upgrade")
 
     checkout = host.checkout("third", "0.1.2")
     third = install_broken(host, checkout, second)
     ended = host.machine.call([f"{checkout}/ops/install", "--yes"])
     assert ended.returncode == 1, ended.stdout
     assert f"switch /opt/notify/current to {third}" in ended.stdout
-    assert f"went back to {second}" in ended.stdout
-    assert current(host) == second
+    assert "RuntimeError: broken release" in ended.stdout
+    assert f"went back to {second}; all that is enabled runs it" in ended.stdout
+    assert (host.version(), host.version("previous")) == (second, first)
 
-    host.shell(f"/opt/notify/current/share/ops/rollback {first} --yes")
-    assert current(host) == first
+    for part in ("Diagnosis", "Mitigation", "Verify"):
+        host.follow(commands("roll-back.md", part))
+    assert (host.version(), host.version("previous")) == (first, second)
+    assert host.sql(schema) == str(NEWEST)
+    host.dead_letter("after-rollback")
+    assert host.archived() >= {"before-upgrade", "after-upgrade"}
+    assert host.pid("notify-backup") == foreign_pid
+    host.shell(f"systemctl stop notify-backup && rm {foreign}")
     assert "# of 0.1.1" not in host.machine.read("/etc/notify/notify.toml")
     for unit in UNITS:
         host.wait_active(unit)
@@ -350,12 +376,42 @@ def test_what_was_published_meanwhile_arrived_once(host: Host) -> None:
     assert host.queue("notify.dead")["ready"] == 0
 
 
-def test_the_runbook_rolls_forward_again(host: Host) -> None:
-    before = current(host)
-    host.follow(commands("roll-back.md", "Diagnosis"))
-    host.follow(commands("roll-back.md", "Mitigation"))
-    assert current(host) != before
-    host.follow(commands("roll-back.md", "Verify"))
+def test_the_next_installation_removes_the_version_that_failed_and_no_other(host: Host) -> None:
+    said = host.run("/opt/notify/current/share/ops/install", "--yes")
+    assert re.findall(r"remove the version ([\d.]+)", said) == ["0.1.2"]
+
+
+def test_the_archive_and_redis_come_back_from_backups(host: Host) -> None:
+    def follow(part: str) -> str:
+        lines = commands("restore-from-backup.md", part)
+        return host.follow([x for x in lines if not x.startswith(("pg_", "notify doctor"))])
+
+    schedule = "notify schedule add {} sms +491701234574 --body Hello --every 24h"
+    host.dead_letter("before-backup")
+    host.wait_delivered(host.send("+491701234574", "--id", "sent-before-backup"))
+    host.run("notify", "suppression", "add", "sms", "+491701234575")
+    host.shell(schedule.format("in-backup"))
+    follow("Make backups")
+    letters = host.archived()
+    host.dead_letter("after-backup")
+    host.shell(schedule.format("in-copy"))
+    host.run("systemctl", "start", "notify-schedules")
+    host.shell('REDISCLI_AUTH="$(cat /etc/notify/secrets/redis-password)" redis-cli -e flushall')
+
+    assert "RDB looks OK" in follow("Diagnosis")
+    follow("Mitigation")
+    verified = follow("Verify")
+    assert "in-backup" in verified
+    assert "in-copy" in verified
+    assert host.archived() == letters
+    replaced = "sqlite3 /var/lib/notify/replaced.*/archive.sqlite3 'SELECT id FROM dead_letters'"
+    assert "after-backup" in host.shell(replaced)
+    assert "+491701234575" in host.run("notify", "suppression", "list", "--reveal")
+    host.send("+491701234574", "--id", "sent-before-backup")
+    host.wait_delivered(host.send("+491701234574"))
+    host.dead_letter("after-restore")
+    assert host.accepted()["sent-before-backup"] == 1
+    host.wait_green()
 
 
 def test_a_reboot_comes_back_by_itself(host: Host) -> None:

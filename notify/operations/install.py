@@ -1,0 +1,66 @@
+"""What ops/install and ops/rollback ask of a version: ``python -m notify.operations.install STEP``.
+
+The scripts of one version run these steps in other versions, so their names and arguments stay.
+"""
+
+import argparse
+import os
+import sqlite3
+import sys
+from contextlib import closing
+from pathlib import Path
+
+from notify.archive import migrations
+from notify.archive.database import Database, translated
+from notify.config import Settings, load_settings
+from notify.delivery.provision import ledger
+from notify.errors import NotifyError
+
+
+def back_up(archive: Database) -> None:
+    """Copy an SQLite archive to ``schema-N.bak`` beside it. Raises ``StoreUnavailable``."""
+    path = Path(archive.url.database or "")
+    if archive.dialect != "sqlite" or not path.exists():
+        return
+    with archive.reading() as connection:
+        backup = path.with_name(f"schema-{migrations.version(connection) or 0}.bak")
+    partial = backup.with_suffix(".partial")
+    with translated(), closing(sqlite3.connect(path)) as source:
+        try:
+            with closing(sqlite3.connect(partial)) as copy:
+                source.backup(copy)
+            partial.replace(backup)
+        finally:
+            partial.unlink(missing_ok=True)
+    sys.stdout.write(f"a copy of the archive is in {backup}\n")
+
+
+def run(options: argparse.Namespace, settings: Settings) -> list[str]:
+    """Run one step and return the problems that it finds. Raises ``NotifyError``."""
+    if options.step == "check-redis":
+        return [f"Redis: {problem}" for problem in ledger(settings).check()]
+    with closing(Database(settings.archive.url)) as archive:
+        if options.step == "archive-dialect":
+            sys.stdout.write(f"{archive.dialect}\n")
+        else:
+            back_up(archive)
+        if options.step == "downgrade-archive":
+            archive.downgrade(options.schema)
+    return []
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    steps = parser.add_subparsers(dest="step", required=True)
+    for step in ("check-redis", "archive-dialect", "back-up-archive"):
+        steps.add_parser(step)
+    steps.add_parser("downgrade-archive").add_argument("schema", type=int)
+    os.umask(0o027)
+    try:
+        sys.exit("\n".join(run(parser.parse_args(), load_settings())) or 0)
+    except NotifyError as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main()

@@ -13,7 +13,7 @@ from typing import Any
 
 HERE = Path(__file__).parent
 SOURCE = {"type": "prometheus", "uid": "${datasource}"}
-WIDE, HIGH, ROW = 24, 8, 3
+WIDE, HIGH = 24, 8
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -27,8 +27,11 @@ class Panel:
     kind: str = "timeseries"
 
 
-def quantile(share: str, name: str, by: str, where: str = "") -> str:
-    rate = f"rate({name}_bucket{{{where}}}[$__rate_interval])"
+def quantile(
+    share: str, name: str, by: str, where: str = "", over: str = "$__rate_interval"
+) -> str:
+    """Rare events need a longer time ``over`` which they are counted, or their line has gaps."""
+    rate = f"rate({name}_bucket{{{where}}}[{over}])"
     return f"histogram_quantile({share}, sum by (le, {by}) ({rate}))".replace("{}", "")
 
 
@@ -36,6 +39,8 @@ def rate(name: str, by: str, where: str = "") -> str:
     return f"sum by ({by}) (rate({name}{{{where}}}[$__rate_interval]))".replace("{}", "")
 
 
+LAST_HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
+UNCONFIRMED = rate("notify_publishes_total", "process, outcome", 'outcome!="confirmed"')
 QUEUE = "{{channel}} {{priority}}"
 OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
     (
@@ -49,11 +54,13 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Since the last heartbeat",
-                good="Saw teeth below 75 s for every queue. That of batches may wait behind one.",
+                good="Saw teeth below 90 s for every queue. That of batches may wait behind one.",
                 queries=[
                     (
-                        "time() - max by (channel, priority)"
-                        " (notify_heartbeat_last_success_timestamp_seconds)",
+                        # The timestamp is 0 before the first: count from the exporter's start then.
+                        f"time() - (max by (channel, priority) ({LAST_HEARTBEAT} > 0)"
+                        f" or min by (channel, priority) ({LAST_HEARTBEAT}"
+                        " + on (job, instance) group_left () process_start_time_seconds))",
                         QUEUE,
                     )
                 ],
@@ -71,7 +78,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="ops",
             ),
             Panel(
-                title="Urgent: from publishing to delivery, 95 of 100",
+                title="Urgent: from publishing to delivery, p95",
                 good="Around a second, or what the provider takes.",
                 queries=[
                     (
@@ -145,6 +152,10 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 good="Zero: whatever is held back cannot leave its queue.",
                 queries=[
                     (
+                        'sum(max by (queue) (notify_queue_messages{state="held_back"}))',
+                        "all held back",
+                    ),
+                    (
                         'max by (queue) (notify_queue_messages{state="held_back"}) > 0',
                         "{{queue}} held back",
                     ),
@@ -155,10 +166,8 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 title="Publishes that were not confirmed, per second",
                 good="Zero.",
                 queries=[
-                    (
-                        rate("notify_publishes_total", "process, outcome", 'outcome!="confirmed"'),
-                        "{{process}} {{outcome}}",
-                    )
+                    (f"sum({UNCONFIRMED})", "all"),
+                    (f"{UNCONFIRMED} > 0", "{{process}} {{outcome}}"),
                 ],
             ),
         ),
@@ -176,15 +185,13 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 ],
             ),
             Panel(
-                title="Redis: share of its memory in use",
-                good="Below 70 %, and level over days.",
+                title="Redis: memory",
+                good="Level over days, and below 70 % of maxmemory if that is set.",
                 queries=[
-                    (
-                        "max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0))",
-                        "used",
-                    )
+                    ("max(notify_redis_memory_used_bytes)", "used"),
+                    ("max(notify_redis_memory_max_bytes > 0)", "maxmemory"),
                 ],
-                unit="percentunit",
+                unit="bytes",
             ),
             Panel(
                 title="Redis: keys, evictions, replicas",
@@ -212,7 +219,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
         "Archive",
         (
             Panel(
-                title="From death to archive, 95 of 100",
+                title="From death to archive, p95",
                 good="Below a second.",
                 queries=[(quantile("0.95", "notify_archive_lag_seconds", "process"), "lag")],
                 unit="s",
@@ -226,7 +233,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 ],
             ),
             Panel(
-                title="One commit, 95 of 100",
+                title="One commit, p95",
                 good="Tens of milliseconds.",
                 queries=[(quantile("0.95", "notify_archive_commit_seconds", "process"), "commit")],
                 unit="s",
@@ -254,9 +261,11 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 queries=[("sum(notify_beat_leading)", "leading")],
             ),
             Panel(
-                title="Late by, 95 of 100",
+                title="Late by, p95",
                 good="Below two seconds.",
-                queries=[(quantile("0.95", "notify_schedule_lag_seconds", "job"), "lag")],
+                queries=[
+                    (quantile("0.95", "notify_schedule_lag_seconds", "job", over="5m"), "lag")
+                ],
                 unit="s",
             ),
             Panel(
@@ -329,15 +338,15 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
                         f"{{{{priority}}}} {name}",
                     )
                     for share, name in (
-                        ("0.5", "half"),
-                        ("0.95", "95 of 100"),
-                        ("0.99", "99 of 100"),
+                        ("0.5", "p50"),
+                        ("0.95", "p95"),
+                        ("0.99", "p99"),
                     )
                 ],
                 unit="s",
             ),
             Panel(
-                title="Wait in the queue, 95 of 100",
+                title="Wait in the queue, p95",
                 good="Below a second, but for batches.",
                 queries=[
                     (
@@ -348,7 +357,7 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="s",
             ),
             Panel(
-                title="Wait for a turn (limits), 95 of 100",
+                title="Wait for rate limits, p95",
                 good="Near zero, or what your limits ask for during a batch.",
                 queries=[
                     (quantile("0.95", "notify_turn_seconds", "priority", WHERE), "{{priority}}")
@@ -356,7 +365,7 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="s",
             ),
             Panel(
-                title="One attempt by provider, 95 of 100",
+                title="One attempt by provider, p95",
                 good="Far below send.deadline.",
                 queries=[
                     (
@@ -369,11 +378,11 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="s",
             ),
             Panel(
-                title="Heartbeats, 95 of 100",
+                title="Heartbeats, p95",
                 good="Well below a second.",
                 queries=[
                     (
-                        quantile("0.95", "notify_heartbeat_seconds", "priority", WHERE),
+                        quantile("0.95", "notify_heartbeat_seconds", "priority", WHERE, over="5m"),
                         "{{priority}}",
                     )
                 ],
@@ -502,11 +511,14 @@ def panels(rows: Sequence[tuple[str, Sequence[Panel]]]) -> list[dict[str, Any]]:
             | {"gridPos": {"x": 0, "y": y, "w": WIDE, "h": 1}}
         )
         y += 1
-        for place, each in enumerate(row):
-            width = WIDE // ROW
-            where = {"x": place % ROW * width, "y": y + place // ROW * HIGH, "w": width, "h": HIGH}
-            found.append(panel(each, len(found) + 1, where))
-        y += (len(row) + ROW - 1) // ROW * HIGH
+        columns = 4 if len(row) % 4 == 0 else 3
+        for first in range(0, len(row), columns):
+            line = row[first : first + columns]
+            width = WIDE // len(line)
+            for column, each in enumerate(line):
+                where = {"x": column * width, "y": y, "w": width, "h": HIGH}
+                found.append(panel(each, len(found) + 1, where))
+            y += HIGH
     return found
 
 

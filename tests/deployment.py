@@ -266,8 +266,19 @@ class Deployment:
         """That of a user with the rights that ops/rabbitmq/setup gives ``notify-publisher``."""
         setup = (ROOT / "ops/rabbitmq/setup").read_text(encoding="utf-8")
         rights = re.findall(r"^ *give notify-publisher .*? '(.*)' '(.*)' '(.*)'$", setup, re.M)
-        may = dict(zip(("configure", "write", "read"), *rights, strict=True))
-        parts, name = urlsplit(self.vhost_url), f"publisher-{self.prefix}"
+        return self._user_url("publisher", *rights)
+
+    def worker_url(self) -> str:
+        """The same for ``notify-worker``, as whom the installed command line connects."""
+        variables = (ROOT / "ops/rabbitmq/setup").read_text(encoding="utf-8").partition("main()")[0]
+        script = variables + 'echo "$worker_configure" "$worker_write" "$worker_read"'
+        return self._user_url(
+            "worker", subprocess.check_output(["bash", "-c", script], text=True).split()
+        )
+
+    def _user_url(self, role: str, rights: Iterable[str]) -> str:
+        may = dict(zip(("configure", "write", "read"), rights, strict=True))
+        parts, name = urlsplit(self.vhost_url), f"{role}-{self.prefix}"
         for path, body in (
             (f"users/{name}", {"password": name, "tags": ""}),
             (f"permissions/{parts.path[1:]}/{name}", may),

@@ -23,6 +23,7 @@ from notify.ledger import Ledger
 
 DELIVERED: Final = "delivered"
 WAITING: Final = "waiting"
+SENDING: Final = "sending"
 DEAD: Final = "dead"
 CANCELLED: Final = "cancelled"
 UNKNOWN: Final = "unknown"
@@ -73,7 +74,7 @@ def count_outcomes(
         published = batch.changed_at or datetime.now(UTC)
         forgotten = datetime.now(UTC) - published > timedelta(seconds=retention)
         counts[FORGOTTEN if forgotten else WAITING] = waiting
-    if not counts[WAITING] and batch.state == PUBLISHED and not batch.failed:
+    if not counts[WAITING] + counts[SENDING] and batch.state == PUBLISHED and not batch.failed:
         batches.set_state(batch.name, FINISHED, (PUBLISHED,))
     return counts
 
@@ -156,8 +157,7 @@ def _look_up(
         elif record is None:
             yield NOT_FOUND, ""
         else:
-            final = {"dead": DEAD, "unknown": UNKNOWN}
-            yield final.get(record.state, WAITING), ""
+            yield record.state, ""  # waiting, sending, dead or unknown
 
 
 def _pages(items: Iterable[_T]) -> Iterator[list[_T]]:

@@ -75,8 +75,9 @@ def publish_with(client: Client, name: str) -> Send:
     def for_batch(notification: Notification) -> Notification:
         if notification.priority not in ("urgent", PRIORITY):
             notification = notification.evolve(priority=PRIORITY)
-        # An id that begins with the batch's name needs no label.
-        if notification.id.startswith(f"{name}:") or BATCH in notification.labels:
+        # An id that consists of the batch's name and a number needs no label.
+        prefix, _, number = notification.id.rpartition(":")
+        if (prefix == name and number.isdecimal()) or BATCH in notification.labels:
             return notification
         return labelled(notification, BATCH, name)
 

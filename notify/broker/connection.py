@@ -71,6 +71,7 @@ class Connection:
         """By delivery tag: key, exchange and message."""
         self.unconfirmed_bytes = 0
         self._tag = 0
+        self._fetched: list[Any] = []
         self._returned: dict[str, str] = {}
         self._channel: Any = None
         self._loop = IOLoop()
@@ -114,6 +115,9 @@ class Connection:
         self._channel = connection.channel(on_open_callback=opened.append)
         self._channel.add_on_close_callback(self._on_closed)
         self._channel.add_on_return_callback(self._on_return)
+        self._channel.add_callback(
+            lambda _: self._fetched.append(None), [pika.spec.Basic.GetEmpty], one_shot=False
+        )
         self._wait_for(opened, deadline)
         self.call("confirm_delivery", self._on_confirm, deadline=deadline)
 
@@ -138,6 +142,29 @@ class Connection:
             getattr(self._channel, method)(*arguments, callback=answers.append, **options)
         self._wait_for(answers, deadline)
         return answers[0].method
+
+    def get(self, queue: str, *, deadline: float) -> tuple[int, Message] | None:
+        """Fetches the first ready message with its delivery tag, or None if there is none.
+
+        RabbitMQ keeps the message until ``acknowledge``. Raises ``BrokerUnavailable``.
+        """
+        if self.lost is None:
+            self._channel.basic_get(queue, lambda _, *delivery: self._fetched.append(delivery))
+        self._wait_for(self._fetched, deadline)
+        if (delivery := self._fetched.pop()) is None:
+            return None
+        method, properties, body = delivery
+        values = {name: value for name, value in vars(properties).items() if value is not None}
+        headers = values.pop("headers", {})
+        message = Message(
+            body=body, headers=headers, properties=values, routing_key=method.routing_key
+        )
+        return method.delivery_tag, message
+
+    def acknowledge(self, tag: int) -> None:
+        """Removes a fetched message from its queue. If the connection is lost, it stays there."""
+        if self.lost is None:
+            self._channel.basic_ack(tag)
 
     def _wait_for(self, answers: list[Any], deadline: float) -> None:
         while not answers:

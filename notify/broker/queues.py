@@ -7,6 +7,7 @@ seconds old.
 import time
 from collections.abc import Sequence
 from contextlib import closing
+from typing import NamedTuple
 
 from pika.exceptions import ChannelClosedByBroker
 
@@ -61,15 +62,26 @@ def reach(broker: BrokerSettings) -> BrokerSettings:
         return broker.starting_with(connection.url)
 
 
+class QueueCounts(NamedTuple):
+    ready: int
+    consumers: int
+
+
+def count_queues(broker: BrokerSettings, queues: Sequence[str]) -> dict[str, QueueCounts]:
+    """Counts each queue now. Raises ``BrokerUnavailable``, also if one of them is missing."""
+    counts = {}
+    with closing(connect(broker)) as connection:
+        for name in queues:
+            deadline = time.monotonic() + broker.connect_timeout
+            reply = connection.call("queue_declare", name, passive=True, deadline=deadline)
+            counts[name] = QueueCounts(reply.message_count, reply.consumer_count)
+    return counts
+
+
 def consumers(broker: BrokerSettings, queues: Sequence[str]) -> dict[str, int]:
     """How many consumers each queue has. Raises ``BrokerUnavailable``."""
-    with closing(connect(broker)) as connection:
-        deadline = time.monotonic() + broker.connect_timeout
-        replies = {
-            name: connection.call("queue_declare", name, passive=True, deadline=deadline)
-            for name in queues
-        }
-    return {name: int(reply.consumer_count) for name, reply in replies.items()}
+    counts = count_queues(broker, queues)
+    return {name: each.consumers for name, each in counts.items()}
 
 
 class QueueDepth:

@@ -14,7 +14,6 @@ import click
 from notify.archive import Filter
 from notify.batches import Batch, Row, check_name, open_batches
 from notify.batches.batch import CANCELLED, FINISHED, PAUSED, RUNNING
-from notify.batches.cancelling import cancel_batch
 from notify.batches.engine import run
 from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
 from notify.batches.preview import BatchPreview, estimate, preview
@@ -35,7 +34,6 @@ from notify.cli.context import (
     limit_option,
     pass_context,
     show,
-    utc,
 )
 from notify.cli.progress import duration, progress, run_watched
 from notify.cli.replay import plan_or_run, resume_replay
@@ -43,6 +41,7 @@ from notify.cli.send_options import FileOptions
 from notify.cli.tables import csv_cell, show_fields, show_rows
 from notify.client import Client
 from notify.config import Settings
+from notify.core.times import utc
 from notify.errors import InvalidInput, LedgerUnavailable, UsageError
 from notify.schedules.audience import firing_of, open_audience, run_audience
 
@@ -228,22 +227,6 @@ def pause(context: Context, name: str) -> None:
         if not batches.set_state(name, PAUSED, (RUNNING,)):
             raise UsageError(f"batch {name} is {batches.get(name).state}")
     echo(f"{name}: paused")
-
-
-@batch.command()
-@click.argument("name")
-@by_option
-@pass_context
-def cancel(context: Context, name: str) -> None:
-    """Ends a batch for good: what waits in a queue is archived as cancelled, and not sent.
-
-    "dead replay --batch NAME --reason cancelled" sends it all the same.
-    """
-    with open_replays(context.settings) as replays:
-        running = cancel_batch(replays, name)
-    echo(f"{name}: cancelled")
-    if running:
-        echo(f"it runs still {running}: if that is gone, repeat this in a minute")
 
 
 @batch.command()

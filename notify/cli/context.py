@@ -8,7 +8,6 @@ import syslog
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import fields
-from datetime import UTC, datetime
 from functools import cached_property, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -45,7 +44,7 @@ _PIPED: Final = "notify.piped"
 _MAX_BY: Final = 64
 # Options and arguments whose values hold neither personal data nor secrets.
 _PUBLIC: Final = {
-    *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template", "cancel"),
+    *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template"),
     *("channel", "provider", "with-provider", "code", "file", "output"),
     *("for", "since", "until", "older-than", "at", "cron", "every", "zone", "planned"),
 }
@@ -283,11 +282,6 @@ def show(facts: Any, text: str, *, as_json: bool) -> None:
         print_json(facts)
     else:
         echo(text)
-
-
-def utc(time: datetime) -> str:
-    """Formats a time the way all commands show it."""
-    return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S}"
 
 
 def seconds(option: str, text: str | None) -> float | None:

@@ -26,7 +26,6 @@ from notify.cli.context import (
     print_json,
     seconds,
     show,
-    utc,
     yes_option,
 )
 from notify.cli.dead_filter import filter_options, find_letters, has_filter, to_filter
@@ -34,6 +33,7 @@ from notify.cli.progress import progress
 from notify.cli.replay import replay, replays
 from notify.cli.tables import csv_cell, print_table, show_rows
 from notify.config import archive_url
+from notify.core.times import utc
 from notify.errors import ConfigError, UsageError
 from notify.operations.dead_letters import (
     CSV_COLUMNS,

@@ -22,6 +22,8 @@ _EPILOG = """
 Every option can also be set in the environment: NOTIFY_CONFIG for --config, and
 NOTIFY_COMMAND_OPTION for an option of a command, such as NOTIFY_SEND_PRIORITY.
 
+Times are in UTC unless they show an offset.
+
 Exit codes: 0 done, 1 failed, 2 wrong usage, 3 configuration or topology,
 4 RabbitMQ, Redis or the archive unavailable, 5 partly done.
 """
@@ -35,6 +37,8 @@ _SECTIONS: Final = {
         "queues": ("queues", "Show what is waiting, for how long, and for which workers."),
         "providers": ("providers", "Show the providers' health; disable, enable or test one."),
         "doctor": ("doctor", "Check the whole installation and say what is wrong."),
+        "cancel": ("cancel", "Stop notifications that have not been sent yet."),
+        "retry": ("retry", "Send now what is waiting for a retry."),
         "dead": ("dead", "Find and replay notifications that were not delivered."),
         "batch": ("batch", "Follow, pause and resume batches."),
         "suppression": ("suppression", "Manage the recipients who must get nothing."),

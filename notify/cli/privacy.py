@@ -17,11 +17,11 @@ from notify.cli.context import (
     pass_context,
     print_json,
     show,
-    utc,
     yes_option,
 )
 from notify.cli.tables import print_table
 from notify.core.notification import CHANNELS
+from notify.core.times import utc
 from notify.operations.person import Person, parse_person
 from notify.operations.privacy import (
     UNREACHABLE,

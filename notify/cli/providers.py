@@ -26,6 +26,7 @@ from notify.config.profiles import shipped, shipped_names
 from notify.config.types import read_signing_secret
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
+from notify.core.times import utc
 from notify.errors import InvalidInput, NotFound, UsageError
 from notify.limits import Mode, ProviderAccount, ProviderState
 from notify.providers import build_provider
@@ -59,13 +60,13 @@ def providers(click_context: click.Context, as_json: bool) -> None:
 def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> dict[str, Any]:
     sends = state.ok + state.failed
     is_open = state.breaker == "open"
-    until = state.until.isoformat() if state.until else None
-    opened_at = state.opened_at.isoformat() if state.opened_at else None
+    until = utc(state.until) if state.until else None
+    opened_at = utc(state.opened_at) if state.opened_at else None
     notes = []
     if state.mode != "enabled":
-        notes.append(f"by {state.by or 'somebody'}{f' until {until}' if until else ''}")
+        notes.append(f"by {state.by or 'somebody'}{f' until {until} UTC' if until else ''}")
     if is_open:
-        notes.append(f"down since {opened_at}, tried in {state.retry_in:.0f} s")
+        notes.append(f"down since {opened_at} UTC, tried in {state.retry_in:.0f} s")
     if state.slowed:
         notes.append(f"it asked for less: {state.factor:.0%} of the rate")
     status: str = state.mode
@@ -79,9 +80,9 @@ def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> di
         "state": status,
         "mode": state.mode,
         "by": state.by,
-        "until": until,
+        "until": state.until and state.until.isoformat(),
         "breaker": state.breaker,
-        "open_since": opened_at,
+        "open_since": state.opened_at and state.opened_at.isoformat(),
         "tried_again_in": round(state.retry_in, 1) if is_open else None,
         "per_second": round(state.rate, 2),
         "limit_per_second": provider.limits.rate,

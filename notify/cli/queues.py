@@ -1,6 +1,12 @@
 """``notify queues``: what waits where, and the topology in RabbitMQ."""
 
+import time
+from collections.abc import Container
+from contextlib import suppress
 from dataclasses import asdict
+from datetime import UTC, datetime
+from functools import partial
+from typing import Final
 
 import click
 
@@ -16,39 +22,67 @@ from notify.cli.context import (
     show,
 )
 from notify.cli.tables import print_table
+from notify.core.times import utc
 from notify.delivery import provision
-from notify.operations.queues import ledger_alarms, queue_reports
+from notify.errors import Unavailable
+from notify.operations.queues import QueueOverview, delay_queues, read_queues
+
+_WATCH_EVERY: Final = 2.0
 
 
 @click.group(invoke_without_command=True)
+@click.option("--all", "everything", is_flag=True, help="Also show the empty delay queues.")
+@click.option("--watch", is_flag=True, help="Show it again every two seconds, until Ctrl-C.")
 @json_option
 @pass_context
 @click.pass_context
-def queues(command: click.Context, context: Context, as_json: bool) -> None:
-    """Shows ready, unacknowledged and waiting messages, consumers, and ages."""
+def queues(
+    command: click.Context, context: Context, everything: bool, watch: bool, as_json: bool
+) -> None:
+    """Show how many messages wait in each queue, for how long, and why a worker has paused.
+
+    "ready" messages wait for a worker, "unacked" ones are with a worker. JSON has all queues.
+    """
     if command.invoked_subcommand is not None:
         return
-    api = Management(context.settings.broker)
-    with context.ledger() as ledger:
-        reports = queue_reports(context.settings, api, ledger)
-        alarms = [*api.alarms(), *ledger_alarms(ledger.health())]
-    if as_json:
-        print_json({"queues": [asdict(each) for each in reports], "alarms": alarms})
+    optional = () if everything else delay_queues(context.settings)
+    show_overview = partial(_show_overview, hidden_if_empty=optional, as_json=as_json)
+    if not watch:
+        show_overview(read_queues(context.settings))
         return
-    rows = [
-        (
-            queue.name,
-            queue.ready,
-            queue.unacknowledged,
-            queue.consumers,
-            "" if queue.oldest_at_most is None else f"at most {queue.oldest_at_most:.0f} s",
-            f"{queue.held_back} cannot leave this queue" if queue.held_back else "",
-        )
-        for queue in reports
-    ]
-    print_table(["queue", "ready", "unacked", "consumers", "oldest", ""], rows)
-    for alarm in alarms:
-        echo(f"alarm: {alarm}")
+    with suppress(KeyboardInterrupt):
+        while True:
+            try:
+                overview = read_queues(context.settings)
+            except Unavailable as error:
+                click.clear()
+                echo(f"{utc(datetime.now(UTC))} UTC: {error}", err=True)
+            else:
+                click.clear()
+                show_overview(overview)
+            time.sleep(_WATCH_EVERY)
+
+
+def _show_overview(overview: QueueOverview, hidden_if_empty: Container[str], as_json: bool) -> None:
+    if as_json:
+        print_json(asdict(overview))
+        return
+    rows, problems = [], []
+    for queue in overview.queues:
+        if not queue.exists:
+            problems.append(f"{queue.name} is missing; run: notify queues declare")
+        elif queue.messages or queue.name not in hidden_if_empty:
+            age = "" if queue.oldest_at_most is None else f"at most {queue.oldest_at_most:.0f} s"
+            rows.append((queue.name, queue.ready, queue.unacknowledged, queue.consumers, age))
+        if queue.paused:
+            problems.append(f"{queue.name} is paused: {queue.paused}")
+        if queue.held_back:
+            problems.append(f"{queue.name}: {queue.held_back} cannot leave this queue")
+    print_table(["queue", "ready", "unacked", "consumers", "oldest"], rows)
+    lagging = "unacked" if overview.exact else "all numbers"
+    echo(f"as of {utc(overview.at)} UTC; {lagging} may be about 5 s older")
+    for line in (*problems, *(f"alarm: {alarm}" for alarm in overview.alarms)):
+        echo(line)
 
 
 @queues.command()

@@ -24,12 +24,12 @@ from notify.cli.context import (
     pass_context,
     print_json,
     read_data,
-    utc,
     yes_option,
 )
 from notify.cli.tables import show_fields, show_rows
 from notify.config.folders import private_file
 from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.times import utc
 from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
 from notify.schedules import files
 from notify.schedules.planning import preview as planned_next

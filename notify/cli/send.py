@@ -22,7 +22,6 @@ from notify.cli.context import (
     read_data,
     show,
     takes_piped_text,
-    utc,
 )
 from notify.cli.send_options import (
     ContentOptions,
@@ -45,6 +44,7 @@ from notify.core.notification import (
     parse_instant,
 )
 from notify.core.outcomes import DeliveryFailure
+from notify.core.times import utc
 from notify.errors import (
     BrokerUnavailable,
     InvalidInput,
@@ -119,12 +119,6 @@ def send(
     # Batches, schedules and previews are imported late: that takes longer than a plain send.
     if file.path is not None:
         _send_file(context, file.path, file, content, as_json=as_json)
-    elif time.cancelled is not None:
-        from notify.schedules.store import Schedules
-
-        with Schedules(context.settings) as schedules:
-            schedules.cancel(time.cancelled)
-        echo(f"{time.cancelled}: cancelled")
     elif time.at is not None:
         # Attached files would have to stay unchanged until then, and a preview sends nothing.
         refused = {"attach": content.attached, "inline": content.inlined, "preview": preview}

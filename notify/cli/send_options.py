@@ -58,7 +58,6 @@ class TimeOptions:
 
     at: str | None
     zone: str | None
-    cancelled: str | None
 
 
 time_options = option_group(
@@ -66,7 +65,6 @@ time_options = option_group(
     TimeOptions,
     click.option("--at", help="Send at this time, such as 2027-03-01T09:00:00+01:00."),
     click.option("--zone", help="Read --at in this time zone, such as Europe/Berlin."),
-    click.option("--cancel", "cancelled", metavar="ID", help="Cancel what --at has scheduled."),
 )
 
 

@@ -2,6 +2,7 @@
 
 import click
 
+from notify.batches.replay import open_replays
 from notify.cli.context import FAILED, Context, json_option, pass_context, show
 from notify.operations.status import format_status, read_status
 from notify.schedules.store import Schedules
@@ -15,13 +16,9 @@ from notify.schedules.store import Schedules
 def status(command: click.Context, context: Context, id: str, as_json: bool) -> None:
     """Tells what happened to a notification, or when it is to be sent.
 
-    Exit code 1 where nothing is known of it.
+    Exit code 1 if nothing is recorded of it; the queues in which it may wait are shown then.
     """
-    with (
-        context.ledger() as ledger,
-        context.store() as store,
-        Schedules(context.settings) as schedules,
-    ):
-        facts = read_status(id, ledger, store, schedules.scheduled(id))
+    with open_replays(context.settings) as replays, Schedules(context.settings) as schedules:
+        facts = read_status(id, replays, schedules)
     show(facts, format_status(facts), as_json=as_json)
     command.exit(FAILED if facts["state"] == "not found" else 0)

@@ -11,11 +11,11 @@ from notify.cli.context import (
     json_option,
     limit_option,
     pass_context,
-    utc,
 )
 from notify.cli.tables import show_rows
 from notify.client import normalise_recipient
 from notify.core.notification import CHANNELS
+from notify.core.times import utc
 from notify.errors import InvalidNotification, NotFound
 from notify.recipients import canonical
 from notify.telemetry.logs import mask

@@ -3,12 +3,14 @@
 import re
 import sys
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any, Final
 
 from rich.console import Console
 from rich.table import Table
 
 from notify.cli.context import echo, print_json
+from notify.core.times import utc
 from notify.telemetry.logs import legible
 
 # The characters that start a formula, full-width forms included, wherever a cell may begin: at the
@@ -54,6 +56,8 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[object]]) -> Non
 
 def _text(value: object) -> str:
     """Formats a value; mappings and lists are joined with commas."""
+    if isinstance(value, datetime):
+        return utc(value)
     if isinstance(value, Mapping):
         return ", ".join(f"{name}: {_text(part)}" for name, part in value.items())
     if isinstance(value, list | tuple):

@@ -73,9 +73,10 @@ class Envelope:
     heartbeat: bool = False
     """A heartbeat passes through the whole pipeline, but is not given to a provider."""
     rate_limited: int = 0
-    """How many attempts of this generation ended with a rate limit. They use up no retry."""
+    """How many attempts of this generation used up no retry: they ended with a rate limit, or were
+    made early. Older workers drop this and ``refusals``, and count every attempt."""
     refusals: int = 0
-    """How many of the latest attempts did so in a row. Older workers drop both counts."""
+    """How many of the latest attempts in a row ended with a rate limit."""
 
     @property
     def routing_key(self) -> str:

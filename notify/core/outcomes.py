@@ -152,6 +152,10 @@ Outcome = Receipt | DeliveryFailure
 
 DEFAULT_RETRY_DELAYS: Final = (5, 10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600)
 
+# The longest wait after a shared provider's fault, so that retries come soon when it is back. This
+# does not hammer the provider: while its breaker is open, they stay in the work queue.
+OUTAGE_DELAY: Final = 80
+
 # Greylisting servers want the same client back after some minutes; RFC 6647 section 2.1
 # speaks of delays from one minute to a day, five minutes being the common setting.
 MINIMUM_DELAY: Final = {Reason.GREYLISTED: 300.0}
@@ -182,10 +186,15 @@ class Delivered:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Retry:
-    """Try again in ``seconds``. A ``rate_limited`` attempt does not count for ``max_retries``."""
+    """Try again in ``seconds``.
+
+    The retry does not count for ``max_retries`` if the attempt was ``rate_limited``, or if it is
+    ``early``: sooner than the policy would have made it.
+    """
 
     seconds: float
     rate_limited: bool = False
+    early: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -209,11 +218,13 @@ def decide(
     now: datetime,
     random: float,
     refusals: int = 0,
+    outage_delay: float | None = None,
 ) -> Decision:
     """Decides what follows an attempt. ``random`` is uniform in [0, 1).
 
-    ``attempt`` counts from 1 and leaves out rate-limited attempts. ``refusals`` is the number of
-    rate-limited attempts directly before this one.
+    ``attempt`` counts from 1 and leaves out rate-limited and early attempts. ``refusals`` is the
+    number of rate-limited attempts directly before this one. ``outage_delay`` is the longest wait
+    after a fault of the provider, unless it asks for more or may have taken the notification.
     """
     if not isinstance(outcome, DeliveryFailure):
         return Delivered()
@@ -226,6 +237,12 @@ def decide(
         delay = _rate_limit_delay(policy, refusals + 1, random, outcome)
     else:
         delay = backoff(policy, attempt, random, outcome)
+    early, outage = False, isinstance(outcome, TemporaryFailure) and outcome.at_provider
+    if outage and outage_delay and _retry_after(policy, outcome) <= outage_delay < delay:
+        delay = outage_delay
+        # A retry is used up only when the policy's own delays would have passed.
+        due = sum(backoff(policy, n + 1, 0.5, outcome) for n in range(attempt))
+        early = (now - first_queued).total_seconds() + delay < due
     next_attempt = now + timedelta(seconds=delay)
     if expires_at is not None and next_attempt >= expires_at:
         return Dead(reason=Reason.EXPIRED, detail=f"last: {outcome.reason}")
@@ -236,7 +253,7 @@ def decide(
     too_late = next_attempt - first_queued > timedelta(seconds=policy.give_up_after)
     if retries_used_up or too_late:
         return Dead(reason=Reason.RETRIES_EXHAUSTED, detail=f"last: {outcome.reason}")
-    return Retry(seconds=delay, rate_limited=limited)
+    return Retry(seconds=delay, rate_limited=limited, early=early)
 
 
 def backoff(policy: RetryPolicy, attempt: int, random: float, failure: DeliveryFailure) -> float:

@@ -20,6 +20,7 @@ from notify.config import ChannelSettings
 from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
 from notify.core.outcomes import (
+    OUTAGE_DELAY,
     Dead,
     Delivered,
     DeliveryFailure,
@@ -112,6 +113,8 @@ class Pipeline:
         """The threads that hold a message because its next step cannot be made durable."""
         self._suppressions = suppressions
         self._retry_delays = retry_delays
+        short_delays = [each for each in retry_delays if each <= OUTAGE_DELAY]
+        self._outage_delay = max(short_delays, default=retry_delays[0])
         self._draw = draw
         self._outbox = Outbox(ledger, publisher, now, self._until_durable)
         self.adopt(settings)
@@ -187,6 +190,8 @@ class Pipeline:
     ) -> Reservation | PermanentFailure | Postponed:
         """Waits for a provider. Raises ``PauseQueue`` if the whole channel has none."""
         notification = envelope.notification
+        if cancellation := self.ledger.known_cancellation(envelope):
+            return PermanentFailure(Reason.CANCELLED, str(cancellation))
         if notification.expired(self.now()):
             return EXPIRED
         if wait := self.providers.throttled(notification):
@@ -355,6 +360,7 @@ class Pipeline:
             policy=self._policies[envelope.notification.priority],
             now=self.now(),
             random=self._draw(),
+            outage_delay=self._outage_delay if self.providers.is_shared(last.provider) else None,
         )
         if isinstance(decision, Delivered):
             return None
@@ -365,7 +371,7 @@ class Pipeline:
             seconds=delay_for(decision.seconds, self._retry_delays),
             # After an unknown outcome, only the same provider can recognise the repeat.
             provider=last.provider if isinstance(outcome, UnknownOutcome) else envelope.provider,
-            rate_limited=envelope.rate_limited + decision.rate_limited,
+            rate_limited=envelope.rate_limited + (decision.rate_limited or decision.early),
             refusals=envelope.refusals + 1 if decision.rate_limited else 0,
         )
 

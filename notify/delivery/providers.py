@@ -189,6 +189,10 @@ class Providers:
                 return None
         return "is more than any provider sends in a day"
 
+    def is_shared(self, name: str) -> bool:
+        """Returns whether the provider is a gateway, and not each recipient's own server."""
+        return name not in self._to_recipient
+
     def throttled(self, notification: Notification) -> float:
         """Counts the notification for its recipient and returns 0, or the seconds to wait.
 

@@ -1,54 +1,80 @@
-"""Cancellations: a short list in Redis of what must not be sent, although it waits in a queue.
+"""Cancellations: entries in Redis that keep notifications from being sent.
 
-A worker reads the list with every claim, in the same round trip. An entry covers only what was
-published before it, so a later batch of the same name is sent. It expires with the ledger's records
-of that time, because no notification waits longer than that.
+RabbitMQ cannot remove single messages from a queue. So a cancelled notification stays where it is,
+and the worker that gets it archives it. The worker looks up the notification's own selectors in the
+round trip of its claim, which costs the same however many cancellations there are.
+
+A cancellation covers only what was accepted before its time, so a corrected notification with the
+same label or template is sent.
 """
 
 import json
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass
-from datetime import datetime
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, fields
+from datetime import UTC, datetime
 from typing import Final, Self
 
 from notify.core.message import Envelope
 
+ID: Final = "id"
 BATCH: Final = "batch"
 REPLAY: Final = "replay"
+LABEL: Final = "label"
+TEMPLATE: Final = "template"
+SCHEDULE: Final = "schedule"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Cancellation:
-    """Cancels what the batch or replay (``kind``) named ``value`` published ``before`` then."""
+    """Cancels the notifications whose ``kind`` has this ``value``, if accepted ``before`` then.
+
+    The value of a label is ``NAME=VALUE``.
+    """
 
     kind: str
     value: str
     before: datetime
+    by: str = ""
+    keep_scheduled: bool = False
+    """Spares what ``send_at`` has stored for a later time."""
+    kept_until: int = 0
+    """When Redis may forget the cancellation, in epoch seconds."""
 
-    def matches(self, envelope: Envelope) -> bool:
-        """Returns whether this cancellation covers the message."""
-        if envelope.first_queued >= self.before:
+    @property
+    def selector(self) -> str:
+        """Such as "template welcome". There is at most one cancellation for each selector."""
+        return f"{self.kind} {self.value}"
+
+    def covers(self, envelope: Envelope) -> bool:
+        """Returns whether a message that has the selector is old enough to be cancelled."""
+        if envelope.first_queued < self.before:
+            return True
+        if envelope.generation > 1:  # somebody has replayed it since
             return False
-        id, labels = envelope.notification.id, envelope.notification.labels
-        if self.kind == BATCH:
-            batch, _, row = id.rpartition(":")
-            return (batch == self.value and row.isdecimal()) or labels.get(BATCH) == self.value
-        return self.kind == REPLAY and labels.get(REPLAY) == self.value
+        notification, labels = envelope.notification, envelope.notification.labels
+        if labels.get(SCHEDULE) == notification.id:  # stored by send_at
+            return not self.keep_scheduled and notification.created_at < self.before
+        # A firing that had begun goes on publishing for a moment. Its label is in UTC, too.
+        before = self.before.astimezone(UTC).isoformat()
+        return self.kind == SCHEDULE and labels.get("planned", before) < before
 
     def __str__(self) -> str:
-        return f"{self.kind} {self.value} was cancelled"
+        """The detail of the dead letters. It omits a label's value, which may name a person."""
+        by = f" by {self.by}" if self.by else ""
+        return f"{self.selector.partition('=')[0]} was cancelled{by}"
 
     def to_json(self) -> str:
         return json.dumps(asdict(self) | {"before": self.before.isoformat()}, sort_keys=True)
 
     @classmethod
     def from_json(cls, text: str) -> Self:
-        values: dict[str, str] = json.loads(text)
-        before = datetime.fromisoformat(values["before"])
-        return cls(kind=values["kind"], value=values["value"], before=before)
+        """Ignores fields that only another version of Notify knows."""
+        values = json.loads(text)
+        values["before"] = datetime.fromisoformat(values["before"])
+        return cls(**{each.name: values[each.name] for each in fields(cls) if each.name in values})
 
 
-def cancellation_reason(entries: Sequence[str], envelope: Envelope) -> str:
-    """Returns the reason of the first stored entry that covers the message, or an empty string."""
-    found = (each for each in map(Cancellation.from_json, entries) if each.matches(envelope))
-    return next(map(str, found), "")
+def covering(entries: Iterable[str | None], envelope: Envelope) -> Cancellation | None:
+    """Returns the first of the entries stored under a message's selectors that covers it."""
+    stored = map(Cancellation.from_json, filter(None, entries))
+    return next((each for each in stored if each.covers(envelope)), None)

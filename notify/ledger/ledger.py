@@ -5,17 +5,27 @@ outcome. A next step counts as unpublished until ``mark_published``: if the work
 the next claim returns the step instead of the right to send. ``scripts`` has the transitions.
 """
 
-import math
-from collections.abc import Sequence
+from base64 import b64encode
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
+from hashlib import blake2b
 from typing import Any, Final, cast
 
 from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
-from notify.ledger.cancellations import Cancellation, cancellation_reason
+from notify.ledger.cancellations import (
+    BATCH,
+    ID,
+    LABEL,
+    REPLAY,
+    SCHEDULE,
+    TEMPLATE,
+    Cancellation,
+    covering,
+)
 from notify.ledger.connection import (
     Command,
     Replication,
@@ -41,6 +51,7 @@ _PROGRESS_KEPT: Final = 7 * 86400
 _PAUSE_KEPT: Final = 10
 # A script blocks the server while it runs: about a millisecond for so many records.
 _RECORDS_PER_SCRIPT: Final = 200
+_KEYS_PER_SCAN: Final = 500
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -149,6 +160,7 @@ class Ledger:
         self._prefix = prefix
         self._marker = f"{prefix}:marker"
         self._cancelled = f"{prefix}:cancelled"
+        self._cancellations_met: dict[str, str] = {}
         self._steps_seen = 0
         self._unanswered: dict[tuple[str, str], Claimed] = {}
 
@@ -169,7 +181,8 @@ class Ledger:
         ``owner`` is a token for this one claim; repeating the claim with it after a lost reply is
         safe. ``redelivered`` says that the broker has handed the message out before.
         """
-        id = envelope.notification.id
+        id, notification = envelope.notification.id, envelope.notification
+        own = selectors(id, notification.template, notification.labels)
         arguments = (
             owner,
             envelope.generation,
@@ -185,9 +198,10 @@ class Ledger:
             _ms(envelope.first_queued.timestamp()),
             provider,
             terms.first_delay,
+            "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE))),
         )
         script: Command[list[Any]] = scripts.CLAIM.command((self._key(id), self._marker), arguments)
-        cancellations: Command[list[str]] = Command("HVALS", self._cancelled, read_only=True)
+        cancellations: Command[list[Any]] = Command("HMGET", self._cancelled, *own, read_only=True)
         self._unanswered.pop((id, owner), None)
         try:
             lacking = self._replication.execute(script, cancellations, *commands)
@@ -200,9 +214,32 @@ class Ledger:
                 owner=owner, generation=envelope.generation, attempt=envelope.attempt
             )
             raise
-        if isinstance(claim, Claimed) and cancellations.reply:
-            return replace(claim, cancelled=cancellation_reason(cancellations.reply, envelope))
+        found = any(cancellations.reply) and covering(cancellations.reply, envelope)
+        if found and isinstance(claim, Claimed):
+            if found.kind != ID:
+                self._cancellations_met[found.selector] = found.to_json()
+            return replace(claim, cancelled=str(found))
         return claim
+
+    def known_cancellation(self, envelope: Envelope) -> Cancellation | None:
+        """Returns a cancellation that covers the message, if an earlier claim has met it.
+
+        Only then is Redis asked, to see that it has not been lifted. This lets a worker archive a
+        cancelled backlog without waiting for a provider's rate limit.
+        """
+        if not self._cancellations_met:
+            return None
+        notification = envelope.notification
+        own = selectors(notification.id, notification.template, notification.labels)
+        met = covering(map(self._cancellations_met.get, own), envelope)
+        if met is None:
+            return None
+        lookup: Command[str | None] = Command("HGET", self._cancelled, met.selector, read_only=True)
+        self._redis.execute(lookup)
+        current = covering([lookup.reply], envelope)
+        if current is None:
+            self._cancellations_met.pop(met.selector, None)
+        return current
 
     def fail_over(
         self,
@@ -314,6 +351,20 @@ class Ledger:
         seconds, micros = time.reply
         return summaries, seconds * 1000 + micros // 1000
 
+    def search(self, selector: str) -> Iterator[list[Record]]:
+        """Yields the records with a template or label in pages, many of them empty.
+
+        There is no index, so this reads the whole ledger, in steps short enough not to hold up
+        workers. The records have no attempts, and one may come twice.
+        """
+        cursor, prefix = None, self._key("")
+        while cursor != 0:
+            with translated(self._redis.client):
+                cursor, keys = self._redis.client.scan(cursor or 0, f"{prefix}*", _KEYS_PER_SCAN)
+            found = self._redis.run(scripts.SEARCH, cast("list[str]", keys), [tag(selector)])
+            records = (read_record(key.removeprefix(prefix), reply) for key, *reply in found)
+            yield [*filter(None, records)]
+
     # What operators do to records.
 
     def replay(self, replays: Sequence[NewGeneration]) -> list[ReplayResult]:
@@ -340,23 +391,29 @@ class Ledger:
         self._redis.execute(*commands)
         return [command.reply for command in commands]
 
-    def cancel(self, cancellation: Cancellation, keep: float) -> None:
+    def cancel(self, cancellation: Cancellation) -> None:
         """Makes workers archive the notifications that match, instead of sending them.
 
-        ``keep`` is how many seconds a notification can stay in a queue. The cancellation replaces
-        an earlier one of the same kind and value.
+        The cancellation replaces an earlier one with the same selector.
         """
-        oldest = datetime.now(UTC) - timedelta(seconds=keep)
+        arguments = cancellation.selector, cancellation.to_json(), cancellation.kept_until
+        if self._replication.execute(scripts.CANCEL.command([self._cancelled], arguments)):
+            raise LedgerUnavailable(
+                "Redis: the cancellation is in force, but a failover could lose it:"
+                " repeat it when the replicas are back"
+            )
+
+    def cancellations(self) -> dict[str, Cancellation]:
+        """Returns the cancellations in force by their selectors, newest first."""
         with translated(self._redis.client):
-            known = cast("dict[str, str]", self._redis.client.hgetall(self._cancelled))
-            old = [n for n, text in known.items() if Cancellation.from_json(text).before < oldest]
-            with self._redis.client.pipeline() as pipeline:
-                if old:
-                    pipeline.hdel(self._cancelled, *old)
-                name = f"{cancellation.kind} {cancellation.value}"
-                pipeline.hset(self._cancelled, name, cancellation.to_json())
-                pipeline.expire(self._cancelled, math.ceil(keep))
-                pipeline.execute()
+            entries = cast("list[str]", self._redis.client.hvals(self._cancelled))
+        found = sorted(map(Cancellation.from_json, entries), key=lambda each: each.before)
+        return {each.selector: each for each in reversed(found)}
+
+    def lift(self, cancellation: Cancellation) -> None:
+        """Removes a cancellation, so that what has not been archived yet is sent."""
+        with translated(self._redis.client):
+            self._redis.client.hdel(self._cancelled, cancellation.selector)
 
     def erase(self, id: str) -> bool:
         """Removes the providers' answers and ids from a record. Returns False if there is none."""
@@ -469,6 +526,29 @@ class Ledger:
         # Threads may race here. At worst a lower count is remembered until the next step.
         self._steps_seen = max(self._steps_seen, steps)
         return answer
+
+
+def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[str]:
+    """Returns everything by which a notification can be cancelled, such as "label team=sales"."""
+    found = [f"{ID} {id}"]
+    batch, _, row = id.rpartition(":")
+    if batch and row.isdecimal():
+        found.append(f"{BATCH} {batch}")
+    if template:
+        found.append(f"{TEMPLATE} {template}")
+    for name, value in labels.items():
+        found.append(f"{LABEL} {name}={value}")
+        if name in (BATCH, REPLAY, SCHEDULE):
+            found.append(f"{name} {value}")
+    return found
+
+
+def tag(selector: str) -> str:
+    """Returns the hash of eight characters by which a record remembers a template or a label."""
+    kind, _, value = selector.partition(" ")
+    if kind in (BATCH, REPLAY, SCHEDULE):
+        selector = f"{LABEL} {kind}={value}"
+    return b64encode(blake2b(selector.encode(), digest_size=6).digest()).decode()
 
 
 def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:

@@ -81,6 +81,8 @@ class Record:
     provider: str = ""
     provider_id: str = ""
     attempts: tuple[dict[str, Any], ...] = ()
+    tags: str = ""
+    """Of a notification that has not been sent, see ``ledger.tag``."""
 
 
 def read_record(id: str, reply: Sequence[str]) -> Record | None:
@@ -123,6 +125,7 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
         step=None if step is None else NextStep.from_json(step),
         provider=stored.get(RecordField.PROVIDER, ""),
         attempts=tuple(history),
+        tags=stored.get(RecordField.TAGS, ""),
     )
 
 

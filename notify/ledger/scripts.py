@@ -5,9 +5,9 @@
                           └─CLAIM─ waiting ◄─REPLAY─ dead or unknown
 
 A record is a hash with the fields of ``RecordField`` as long as anything may happen to it. When the
-notification is sent, the record shrinks to one string (the last part only after an edited replay):
+notification is sent, the record shrinks to one string (without the last parts if they are empty):
 
-    v1|generation|attempt|digest|time|provider|provider's id|earlier digests
+    v1|generation|attempt|digest|time|provider|provider's id|earlier digests|tags
 
 The marker is a hash that shows whether keys were lost (flushed, or not replicated before a
 failover). Every step increments its counter, and every process remembers the highest count it has
@@ -43,6 +43,7 @@ class RecordField(StrEnum):
     UNPUBLISHED = "u"  # "1" until the next step is known to be published
     QUEUE = "k"  # channel.priority
     FIRST_QUEUED = "q"  # ISO 8601
+    TAGS = "y"  # hashes of the template and the labels, see ``ledger.tag``
     CREATED_AT = "c"
     CHANGED_AT = "t"
     HISTORY = "h"  # h1, h2, … hold the attempts as JSON
@@ -68,7 +69,7 @@ local function type_of(name) return redis.call('TYPE', name)['ok'] end
 -- Returns the values of these fields of the record; false for a field that is not set.
 local function get(...) return unpack(redis.call('HMGET', key, ...)) end
 -- Returns the parts of a sent record, which these constants index.
-local GENERATION, ATTEMPT, DIGEST, PROVIDER_ID, EARLIER_DIGESTS = 2, 3, 4, 7, 8
+local GENERATION, ATTEMPT, DIGEST, PROVIDER_ID, EARLIER_DIGESTS, TAGS = 2, 3, 4, 7, 8, 9
 local function get_sent()
   local parts = {}
   for part in string.gmatch(redis.call('GET', key) .. '|', '([^|]*)|') do
@@ -84,9 +85,10 @@ local function state_under_claim(owner, generation, attempt)
   local state, its_owner, its_generation, its_attempt = get($state, $owner, $generation, $attempt)
   return its_owner == owner and its_generation == generation and its_attempt == attempt and state
 end
+-- A day of retries can be a thousand attempts: the history keeps the first 99 and the latest.
 local function add_to_history(json)
-  local length = redis.call('HINCRBY', key, $history_length, 1)
-  redis.call('HSET', key, $history .. length, json)
+  local length = math.min((get($history_length) or 0) + 1, 100)
+  redis.call('HSET', key, $history_length, length, $history .. length, json)
 end
 local function count_step(steps_seen)
   local steps, seen = redis.call('HINCRBY', marker, $steps, 1), tonumber(steps_seen)
@@ -106,7 +108,7 @@ def _script(body: str) -> Script:
 
 CLAIM: Final = _script("""
 local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
-  steps_seen, redelivered, first_queued_ms, provider, first_delay = unpack(ARGV)
+  steps_seen, redelivered, first_queued_ms, provider, first_delay, tags = unpack(ARGV)
 generation, attempt, lease = tonumber(generation), tonumber(attempt), tonumber(lease)
 local now = now_ms()
 local steps = count_step(steps_seen)
@@ -116,6 +118,7 @@ local function grant(its_generation, its_attempt, is_new)
     $digest, digest, $owner, owner, $lease_until, now + lease, $queue, queue,
     $first_queued, first_queued, $provider, provider, $changed_at, now,
     is_new and $created_at or $changed_at, now)
+  if tags ~= '' then redis.call('HSET', key, $tags, tags) end
   if not is_new then
     redis.call('HSETNX', key, $created_at, now)
     redis.call('HDEL', key, $unpublished, $next_step, $released)
@@ -222,8 +225,8 @@ local state = form == 'hash' and state_under_claim(owner, generation, attempt)
 if state ~= 'sending' then return {steps, state == new_state and 'ok' or 'lost'} end
 
 if new_state == 'sent' then
-  local earlier_digests = get($earlier_digests)
-  local suffix = earlier_digests and '|' .. earlier_digests or ''
+  local earlier_digests, tags = get($earlier_digests, $tags)
+  local suffix = string.gsub('|' .. (earlier_digests or '') .. '|' .. (tags or ''), '|+$$', '')
   redis.call('SET', key, string.format(sent_format, now) .. suffix, 'PX', retention)
 else
   add_to_history(attempt_json)
@@ -313,19 +316,19 @@ redis.call('PEXPIRE', key, retention)
 return {'ok', generation}
 """)
 
-# Removes what could identify the recipient: the providers' answers and ids. State, generation and
-# digest stay until the record expires, because they keep a stray copy from being sent.
+# Removes what could identify the recipient: the providers' answers and ids, and the tags. State,
+# generation and digest stay until the record expires, to keep a stray copy from being sent.
 ERASE: Final = _script("""
 local form = type_of(key)
 if form == 'none' then return 0 end
 if form == 'string' then
   local sent = get_sent()
-  sent[PROVIDER_ID] = ''
+  sent[PROVIDER_ID], sent[TAGS] = '', nil
   redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
   return 1
 end
 for n = 1, tonumber(get($history_length) or 0) do redis.call('HDEL', key, $history .. n) end
-redis.call('HDEL', key, $history_length)
+redis.call('HDEL', key, $history_length, $tags)
 return 1
 """)
 
@@ -352,6 +355,42 @@ for i, record in ipairs(KEYS) do
   end
 end
 return summaries
+""")
+
+# For each record with the tag, its key and a short form of what READ replies.
+# KEYS: any number of records. ARGV: the tag
+SEARCH: Final = _script("""
+local found = {}
+for _, record in ipairs(KEYS) do
+  local form = type_of(record)
+  local text = form == 'string' and redis.call('GET', record)
+    or form == 'hash' and redis.call('HGET', record, $tags)
+  if text and string.find(text, ARGV[1], 1, true) then
+    local reply = {record, form, text}
+    if form == 'hash' then
+      local names = {$state, $generation, $attempt, $digest, $created_at, $changed_at, $next_step}
+      reply = {record, form}
+      for i, value in ipairs(redis.call('HMGET', record, unpack(names))) do
+        if value then reply[#reply + 1], reply[#reply + 2] = names[i], value end
+      end
+    end
+    found[#found + 1] = reply
+  end
+end
+return found
+""")
+
+# Stores a cancellation, and removes those whose time is over. KEYS: the hash of cancellations
+CANCEL: Final = _script("""
+local selector, json, last = ARGV[1], ARGV[2], tonumber(ARGV[3])
+local now, stored = now_ms() / 1000, redis.call('HGETALL', key)
+redis.call('HSET', key, selector, json)
+for i = 1, #stored, 2 do
+  local kept_until = cjson.decode(stored[i + 1]).kept_until or last
+  if kept_until < now and stored[i] ~= selector then redis.call('HDEL', key, stored[i]) end
+  last = math.max(last, kept_until)
+end
+return redis.call('EXPIREAT', key, last)
 """)
 
 # ARGV: steps seen

@@ -7,7 +7,7 @@ publisher, so each of its fields may be missing or malformed.
 
 import json
 from collections.abc import Iterator, Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
@@ -15,6 +15,7 @@ from notify.batches.batch import Batch
 from notify.batches.replay import Replays
 from notify.batches.store import FAILED, SENT
 from notify.config import Settings
+from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.providers.explanations import enhanced_code, enhanced_meaning, explain, meaning
 from notify.telemetry.logs import mask
@@ -101,7 +102,7 @@ def letter_history(row: ArchivedLetter, replays: Replays, reveal: bool) -> dict[
         "first_queued": _time(letter.first_queued),
         "archived_at": _time(row.archived_at),
         "attempts": [
-            _explain_attempt(each, letter.channel, replays.settings) for each in letter.attempts
+            explain_attempt(each, letter.channel, replays.settings) for each in letter.attempts
         ],
         "broker": _broker_deaths(letter.headers),
         "means": explained.means,
@@ -135,7 +136,7 @@ def format_history(facts: Mapping[str, Any]) -> str:
     if facts["first_queued"]:
         lines.append(f"  {facts['first_queued']}  queued, priority {facts['priority']}")
     for attempt in facts["attempts"]:
-        lines += _attempt_lines(attempt)
+        lines += attempt_lines(attempt)
     if not facts["attempts"]:
         lines.append("  no attempt is known")
 
@@ -157,9 +158,10 @@ def format_history(facts: Mapping[str, Any]) -> str:
     return "\n".join(line.replace("\n", "\n      ") for line in lines)
 
 
-def _attempt_lines(attempt: Mapping[str, Any]) -> Iterator[str]:
+def attempt_lines(attempt: Mapping[str, Any]) -> Iterator[str]:
+    """The result of ``explain_attempt`` as indented lines."""
     try:
-        at = _time(datetime.fromisoformat(attempt["at"]).astimezone(UTC))
+        at = utc(datetime.fromisoformat(attempt["at"]))
     except (TypeError, ValueError, OverflowError):
         at = attempt["at"]
     result = _OUTCOME_TEXTS.get(str(attempt["outcome"]), attempt["outcome"])
@@ -181,7 +183,7 @@ def _attempt_lines(attempt: Mapping[str, Any]) -> Iterator[str]:
         yield f"      that is: {attempt['means']}"
 
 
-def _explain_attempt(
+def explain_attempt(
     attempt: Mapping[str, Any], channel: str | None, settings: Settings
 ) -> dict[str, Any]:
     """An attempt with all its fields present, and with the meaning of its codes."""
@@ -248,7 +250,7 @@ def _later_outcome(row: ArchivedLetter, replays: Replays) -> str:
         return "not known: Redis does not answer"
     if record is None or (record.generation <= letter.generation and record.state != SENT):
         return ""
-    at, generation = f"{record.changed_at:%Y-%m-%d %H:%M:%S}", f"generation {record.generation}"
+    at, generation = utc(record.changed_at), f"generation {record.generation}"
     if record.state == SENT:
         via = f" through {record.provider}" if record.provider else ""
         return f"delivered{via} at {at}, {generation}"
@@ -289,4 +291,4 @@ def _replace_surrogates(text: str) -> str:
 
 
 def _time(time: datetime | None) -> str | None:
-    return None if time is None else f"{time:%Y-%m-%d %H:%M:%S}"
+    return None if time is None else utc(time)

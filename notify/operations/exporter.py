@@ -138,7 +138,8 @@ class Sampler:
     def _sample_broker(self, redis_up: bool) -> Mapping[Queue, int]:
         metrics = self._metrics
         try:
-            queues = queue_reports(self._settings, self._api, self._ledger if redis_up else None)
+            ledger = self._ledger if redis_up else None
+            queues = queue_reports(self._settings, self._api.queues(), ledger)
             alarms = self._api.node_alarms()
         except ManagementUnavailable as error:
             self._log_change("RabbitMQ", error)

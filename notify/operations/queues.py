@@ -1,14 +1,20 @@
-"""How full each queue is, and how old its oldest message can be."""
+"""How full each queue is, how old its oldest message can be, and why its worker has paused."""
 
 import time
-from dataclasses import dataclass
+from collections.abc import Mapping
+from contextlib import closing
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import Final
 
 from notify.broker import topology
-from notify.broker.management import Management
+from notify.broker.management import Management, QueueStatus
+from notify.broker.queues import count_queues
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
+from notify.core.times import utc
 from notify.delivery import provision
+from notify.errors import BrokerUnavailable, LedgerUnavailable
 from notify.ledger import Ledger, LedgerHealth
 
 # Above this share of Redis's memory limit somebody should look.
@@ -28,22 +34,71 @@ class QueueReport:
     consumers: int = 0
     oldest_at_most: float | None = None
     """Seconds; None if the age is not known."""
+    paused: str = ""
+    """Why a worker has stopped consuming the queue."""
+
+    @property
+    def messages(self) -> int:
+        return self.ready + self.unacknowledged + self.held_back
 
 
-def queue_reports(settings: Settings, api: Management, ledger: Ledger | None) -> list[QueueReport]:
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QueueOverview:
+    """All queues ``at`` one time, with the alarms of RabbitMQ and Redis."""
+
+    at: datetime
+    exact: bool
+    """Whether ready messages and consumers were counted then. All other numbers are RabbitMQ's
+    statistics, which it renews every five seconds by default."""
+    queues: list[QueueReport]
+    alarms: list[str]
+
+
+def read_queues(settings: Settings) -> QueueOverview:
+    """Looks at all queues. Without Redis it lacks ages and pauses, and has an alarm instead.
+
+    Raises ``ManagementUnavailable``.
+    """
+    with closing(Management(settings.broker)) as api:
+        statuses, alarms = api.queues(), api.alarms()
+    names = [queue.name for queue in provision.wanted(settings).queues if queue.name in statuses]
+    broker, at = settings.broker, datetime.now(UTC)
+    try:
+        counts = count_queues(broker, names)
+    except BrokerUnavailable as error:
+        counts = {}
+        alarms.append(str(error))
+    for name, count in counts.items():
+        statuses[name] = replace(statuses[name], ready=count.ready, consumers=count.consumers)
+    try:
+        with closing(provision.ledger(settings)) as ledger:
+            reports = queue_reports(settings, statuses, ledger)
+            alarms += ledger_alarms(ledger.health())
+    except LedgerUnavailable as error:
+        reports = queue_reports(settings, statuses, None)
+        alarms.append(f"{error}; workers pause without Redis, and ages are not known")
+    return QueueOverview(at=at, exact=bool(counts), queues=reports, alarms=alarms)
+
+
+def delay_queues(settings: Settings) -> dict[str, int]:
+    """Returns the seconds of each delay queue by its name, the urgent ones first."""
+    return {topology.delay_queue(p, s): s for p in PRIORITIES for s in settings.broker.retry_delays}
+
+
+def queue_reports(
+    settings: Settings, statuses: Mapping[str, QueueStatus], ledger: Ledger | None
+) -> list[QueueReport]:
     """Reports on each queue of the topology, in its order.
 
     RabbitMQ cannot say when the head of a quorum queue was published. But messages leave in the
     order they came, so the head is no older than the message that left last, and the ledger, if
-    there is one, knows that. Raises ``ManagementUnavailable`` and ``LedgerUnavailable``.
+    there is one, knows that. Raises ``LedgerUnavailable``.
     """
-    statuses = api.queues()
     names = [queue.name for queue in provision.wanted(settings).queues]
     progress = ledger.progress(names) if ledger else {}
     now = ledger.now().timestamp() if ledger else time.time()
-    delays = {
-        topology.delay_queue(p, s): s for p in PRIORITIES for s in settings.broker.retry_delays
-    }
+    paused = paused_queues(settings, ledger) if ledger else {}
+    delays = delay_queues(settings)
     reports = []
     for name in names:
         status = statuses.get(name)
@@ -64,6 +119,7 @@ def queue_reports(settings: Settings, api: Management, ledger: Ledger | None) ->
                 held_back=status.held_back,
                 consumers=status.consumers,
                 oldest_at_most=age,
+                paused=paused.get(name, ""),
             )
         )
     return reports
@@ -83,9 +139,9 @@ def ledger_alarms(health: LedgerHealth) -> list[str]:
     alarms = []
     if health.fill > _MEMORY_ALARM:
         alarms.append(f"Redis: {health.fill:.0%} of its memory is used; full, nothing is sent")
-    if health.at_risk:
+    if health.at_risk and health.intact_since:
         alarms.append(
-            f"Redis: keys were lost before {health.intact_since:%Y-%m-%d %H:%M:%S} UTC; "
+            f"Redis: keys were lost before {utc(health.intact_since)} UTC; "
             f"at most {health.at_risk} later deliveries were repeats"
         )
     return alarms

@@ -1,17 +1,30 @@
 """``notify status``: what happened to one notification, as data and as text."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from notify.archive import Store
-from notify.ledger import Ledger
-from notify.telemetry.logs import mask
+from notify.batches.replay import Replays
+from notify.broker.topology import DEAD
+from notify.core.times import utc
+from notify.errors import Unavailable
+from notify.ledger import Cancellation, Ledger, Record
+from notify.ledger.ledger import selectors, tag
+from notify.operations.cancel import schedule_selectors
+from notify.operations.dead_letters import (
+    attempt_lines,
+    explain_attempt,
+    format_history,
+    letter_history,
+)
+from notify.operations.queues import delay_queues, read_queues
+from notify.schedules.store import Entry, Schedules
 
 _HEADLINES: Final = {
     "sent": "delivered",
     "sending": "being sent at this moment",
-    "waiting": "waiting for its next attempt",
+    "waiting": "waiting for a retry",
     "dead": "not delivered; it is in the dead-letter archive",
     "unknown": "nobody knows whether it arrived; it is in the dead-letter archive",
     "archived": "not delivered; it is in the dead-letter archive",
@@ -19,78 +32,152 @@ _HEADLINES: Final = {
     "paused": "scheduled, but paused: it is not sent until it is resumed",
     "quarantined": "scheduled, but set aside: as it is it cannot be sent",
     "missed": "not sent: its time was over before any beat could send it",
-    "not found": "not found: never published, still queued, or forgotten after its retention",
+    "not found": "no worker has recorded it",
 }
 
 
-def read_status(
-    id: str, ledger: Ledger, store: Store, scheduled: Mapping[str, Any] | None
-) -> dict[str, Any]:
-    """Collects what the ledger and the archive know of ``id``.
+def read_status(id: str, replays: Replays, schedules: Schedules) -> dict[str, Any]:
+    """Collects what the ledger, the archive and the schedules know of ``id``.
 
-    ``scheduled`` describes a notification that was to be sent at a set time; its state counts
-    until a worker has the notification. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
+    ``state`` is "not found" if none of them knows it. Publishers write to RabbitMQ only, so the
+    notification may then be in one of ``queues``, which is None if RabbitMQ does not answer.
+    ``cancellation`` is one that will keep it from being sent. Raises ``LedgerUnavailable`` and
+    ``StoreUnavailable``.
     """
-    record, archived = ledger.record(id), store.get(id)
+    settings, ledger = replays.settings, replays.ledger
+    # In the order in which a notification passes them, so that one on the move is not missed.
+    scheduled, record, archived = (
+        schedules.scheduled(id),
+        ledger.record(id),
+        replays.archive.get(id),
+    )
     queued_state = scheduled["state"] if scheduled else "not found"
-    return {
+    state = record.state if record else ("archived" if archived else queued_state)
+    status: dict[str, Any] = {
         "id": id,
-        "state": record.state if record else ("archived" if archived else queued_state),
-        "ledger": record and {k: v for k, v in asdict(record).items() if k != "digest"},
-        "archive": [
-            {
-                "seq": row.seq,
-                "generation": row.letter.generation,
-                "channel": row.letter.channel,
-                "recipient": mask(row.letter.recipient or ""),
-                "reason": row.letter.reason,
-                "detail": row.letter.detail,
-                "dead_at": row.letter.dead_at,
-                "archived_at": row.archived_at,
-                "state": row.state,
-                "attempts": list(row.letter.attempts),
-            }
-            for row in archived
-        ],
-        "scheduled": dict(scheduled) if scheduled else None,
+        "state": state,
+        "ledger": None,
+        "archive": [letter_history(row, replays, reveal=False) for row in archived],
+        "scheduled": scheduled,
+        "cancellation": None,
+        "queues": [],
     }
+    if record:
+        channel = record.queue.partition(".")[0]
+        status["ledger"] = {k: v for k, v in asdict(record).items() if k not in ("digest", "tags")}
+        status["ledger"]["attempts"] = [
+            explain_attempt(a, channel, settings) for a in record.attempts
+        ]
+    if state in ("not found", "waiting", "scheduled"):
+        entry = schedules.read([id])[0] if state == "scheduled" else None
+        if found := _pending_cancellation(id, ledger, record, entry):
+            status["cancellation"] = {"reason": str(found), "before": found.before}
+    if state == "not found":
+        try:
+            status["queues"] = [
+                asdict(each)
+                | {"messages": each.messages, "delay": each.name in delay_queues(settings)}
+                for each in read_queues(settings).queues
+                if each.messages and each.name != DEAD
+            ]
+        except Unavailable:
+            status["queues"] = None
+    return status
+
+
+def _pending_cancellation(
+    id: str, ledger: Ledger, record: Record | None, entry: Entry | None
+) -> Cancellation | None:
+    """Finds a cancellation by what is known of a notification without its message."""
+    own = (
+        schedule_selectors(entry.schedule) if entry and entry.schedule else selectors(id, None, {})
+    )
+    for selector, each in ledger.cancellations().items():
+        covered = selector in own
+        if record:
+            covered |= tag(selector) in record.tags
+            covered &= datetime.fromisoformat(record.first_queued) < each.before
+        elif entry:
+            covered &= entry.position.watermark < each.before and not each.keep_scheduled
+        if covered:
+            return each
+    return None
 
 
 def format_status(status: Mapping[str, Any]) -> str:
-    """The result of ``read_status`` as text."""
-    lines = [f"{status['id']}: {_HEADLINES.get(status['state'], status['state'])}"]
+    """The result of ``read_status`` as text. A dead letter reads as in ``notify dead show``."""
+    state, record, cancellation = status["state"], status["ledger"], status["cancellation"]
+    headline = _HEADLINES.get(state, state)
+    if state == "waiting" and not record["step"]:
+        headline = "replayed, and waiting in its queue"
+    elif state == "sending" and record["lease_until"] < datetime.now(UTC):
+        headline = "its worker stopped before it recorded an outcome; the next one takes over"
+    elif state in ("dead", "unknown") and not status["archive"]:
+        headline = headline.replace("it is in", "it is not (or not yet) in")
+    if cancellation and state != "not found":
+        headline = "cancelled; it will be archived instead of sent"
+    lines = [f"{status['id']}: {headline}"]
 
+    if state == "not found":
+        lines += _queue_lines(status["queues"])
+    if cancellation:
+        before = utc(cancellation["before"])
+        lines.append(f"  {cancellation['reason']}, for what was accepted before {before} UTC")
     if scheduled := status["scheduled"]:
         if scheduled["at"]:
-            verb = "is" if scheduled["state"] in ("scheduled", "paused", "quarantined") else "was"
-            lines.append(f"  {verb} to be sent at {scheduled['at'].isoformat()}")
+            lines.append(f"  {utc(scheduled['at'])} UTC is its scheduled time")
         if scheduled["problem"]:
             lines.append(f"  {scheduled['problem']}")
 
-    if record := status["ledger"]:
-        changed_at = record["changed_at"]
-        if record["state"] == "sent":
+    if record:
+        changed_at, step = record["changed_at"], record["step"]
+        archived = [attempt for letter in status["archive"] for attempt in letter["attempts"]]
+        for attempt in record["attempts"]:
+            if attempt not in archived:
+                lines += attempt_lines(attempt)
+        at, number = f"  {utc(changed_at)}", record["attempt"]
+        if state == "sent":
             provider_id = f" (its id: {record['provider_id']})" if record["provider_id"] else ""
-            lines.append(f"  {changed_at}  {record['provider']} took it{provider_id}")
-            lines.append(f"  attempt {record['attempt']} of generation {record['generation']}")
-        lines += map(_format_attempt, record["attempts"])
-        if record["state"] == "waiting" and record["step"]:
-            lines.append(f"  {changed_at}  next attempt after {record['step']['seconds']} s")
+            lines.append(f"{at}  {record['provider']} took it{provider_id}")
+            lines.append(f"  attempt {number} of generation {record['generation']} (times are UTC)")
+        elif state == "sending":
+            via = f" through {record['provider']}" if record["provider"] else ""
+            lines.append(f"{at}  attempt {number}{via} began (times are UTC)")
+        elif state == "waiting" and step:
+            due = changed_at + timedelta(seconds=step["seconds"])
+            lines.append(f"  {utc(due)}  attempt {number + 1} is due (times are UTC)")
+            if due < datetime.now(UTC):
+                lines.append("What to do: it is late; notify queues shows what holds it up")
+            elif not cancellation:
+                lines.append("What to do: nothing; notify retry would end the wait")
+        elif step and not status["archive"]:
+            lines.append(f"{at}  given up as {step['reason']} (times are UTC)")
         if record["unpublished"]:
             lines.append("  the next step is not yet confirmed by RabbitMQ")
 
-    for row in status["archive"]:
-        reason = f"{row['reason']} ({row['detail']})" if row["detail"] else row["reason"]
-        lines.append(f"  {row['dead_at']}  dead letter {row['seq']}: {reason}, {row['state']}")
-        lines += [f"  {_format_attempt(attempt)}" for attempt in row["attempts"]]
+    # A later letter repeats the attempts of the earlier ones.
+    if status["archive"]:
+        lines.append(format_history(max(status["archive"], key=lambda letter: letter["seq"])))
+    if len(status["archive"]) > 1:
+        lines.append(f"It has earlier dead letters: notify dead show {status['id']}")
     return "\n".join(lines)
 
 
-def _format_attempt(attempt: dict[str, Any]) -> str:
-    via = f" via {attempt['provider']}" if attempt["provider"] else ""
-    code = f" ({attempt['code']})" if attempt.get("code") else ""
-    answer = f"; it said: {attempt['answer']}" if attempt.get("answer") else ""
-    return (
-        f"  {attempt['at']}  attempt {attempt['attempt']}{via}: "
-        f"{attempt['outcome']}, {attempt['reason']}{code} after {attempt['ms']} ms{answer}"
-    )
+def _queue_lines(queues: Sequence[Mapping[str, Any]] | None) -> Iterator[str]:
+    """Says where a notification can be that no worker has recorded."""
+    unknown = "  it was not published, is forgotten after its retention, or"
+    if queues is None:
+        yield f"{unknown} waits in RabbitMQ, which does not answer"
+        return
+    yield f"{unknown} is" if queues else f"{unknown} has only just reached a worker"
+    for queue in queues:
+        parts = [f"one of {queue['messages']} that wait in {queue['name']}"]
+        if not queue["delay"]:
+            if queue["oldest_at_most"] is not None:
+                parts.append(f"the oldest for at most {queue['oldest_at_most']:.0f} s")
+            workers = queue["consumers"]
+            if workers or not queue["paused"]:
+                parts.append(f"with {workers or 'no'} worker{'s' if workers > 1 else ''}")
+            if queue["paused"]:
+                parts.append(f"paused ({queue['paused']})")
+        yield f"    {', '.join(parts)}"

@@ -196,7 +196,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _NOT_DELIVERED,
     ),
     Reason.CANCELLED: Explanation(
-        "somebody cancelled it while it waited in a queue, so nothing was sent",
+        "somebody cancelled it while it waited, so nothing was sent",
         "nothing; notify dead replay --reason cancelled sends it all the same",
         _NOT_DELIVERED,
     ),

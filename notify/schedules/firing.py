@@ -139,6 +139,9 @@ def publish(firings: Sequence[Firing], client: Client, templates: Templates) -> 
                 except Exception as error:
                     firing.fail(error)
                     break
+                if firing.schedule.origin == "once":
+                    # A cancellation covers it if it was stored before that.
+                    built = built.evolve(created_at=firing.entry.position.watermark)
                 waiting[built.id] = firing, planned
                 yield built
 

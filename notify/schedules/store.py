@@ -293,7 +293,7 @@ class Schedules:
         return {"state": state, "at": schedule.at, "problem": problem}
 
     def cancel(self, id: str) -> None:
-        """Cancels a notification of ``send_at``."""
+        """Removes a notification of ``send_at`` before its time, which frees its id."""
         stored = self.get(id).schedule
         if stored is not None and stored.origin != "once":
             raise NotFound(f"{id}: is no notification that is sent at an instant")

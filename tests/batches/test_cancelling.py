@@ -10,6 +10,7 @@ import pytest
 from notify.archive import Filter
 from notify.core.message import Envelope
 from notify.ledger import BATCH, REPLAY, Cancellation
+from notify.ledger.ledger import selectors
 from tests.cli.conftest import Ran, shell
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
@@ -26,11 +27,20 @@ def test_what_waits_in_a_queue_is_archived_and_not_sent(
     deployment: Deployment, shell: Callable[..., Ran], tmp_path: Path
 ) -> None:
     path = tmp_path / "people.csv"
-    rows = "".join(f"{'own' if n == 5 else ''},sms,+49170{n:07},Hi\n" for n in range(ROWS))
+    ids = {5: "own", 6: "spring:own"}
+    rows = "".join(f"{ids.get(n, '')},sms,+49170{n:07},Hi\n" for n in range(ROWS))
     path.write_text("id,channel,recipient,body\n" + rows)
     assert shell("send", "--file", str(path), "--name", "spring").code == 0
     deployment.send(sms(id="spring-2:7"), sms(id="spring:a"))
-    assert shell("batch", "cancel", "spring").out == "spring: cancelled\n"
+    for options, state in (
+        ((), "published"),
+        (("--yes",), "cancelled"),
+        (("--lift", "--yes"), "published"),
+        (("--yes",), "cancelled"),
+    ):
+        report = json.loads(shell("cancel", "--batch", "spring", "--json", *options).out)
+        assert "--lift" in options or report["counts"] == {"waiting": ROWS}
+        assert json.loads(shell("batch", "show", "spring", "--json").out)["state"] == state
     deployment.worker()
     deployment.archiver()
     cancelled = Filter(reason="cancelled")
@@ -71,4 +81,5 @@ def test_what_a_cancellation_means(id: str, labels: dict[str, str], meant: tuple
         for before in (NOW, NOW + timedelta(microseconds=1)):
             cancellation = Cancellation(kind=kind, value="spring", before=before)
             assert Cancellation.from_json(cancellation.to_json()) == cancellation
-            assert cancellation.matches(envelope) == (kind in meant and before > NOW)
+            selected = cancellation.selector in selectors(id, None, labels)
+            assert (selected and cancellation.covers(envelope)) == (kind in meant and before > NOW)

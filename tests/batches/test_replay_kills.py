@@ -8,10 +8,10 @@ import redis
 from notify.archive import Filter
 from notify.batches import engine
 from notify.batches.batch import RUNNING
-from notify.batches.cancelling import cancel_batch
 from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
+from notify.operations.cancel import CancelRequest, cancel
 from notify.testing.sandbox import Answer
 from tests.batches import rig
 from tests.batches.killable import KillSwitch, killable
@@ -106,7 +106,9 @@ def test_one_that_was_killed_is_cancelled(deployment: Deployment, replays: Repla
         if replays.archive.count(Filter(state="open")):
             other = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
             assert other.sent + other.others.get(name, 0) == other.batch.total
-        assert cancel_batch(replays, name) == ""
+        assert not cancel(
+            replays.settings, CancelRequest(kind="batch", value=name), dry_run=False
+        ).notes
         assert replays.batches.results(name).get("", 0) == 0
         assert replays.batches.open_letters(name) == []
         if replays.archive.count(Filter(state="open")):
@@ -141,7 +143,7 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
         server.flushdb()
     deployment.ledger.mark()
     if ending == "cancelled":
-        cancel_batch(replays, "run-1")
+        cancel(replays.settings, CancelRequest(kind="batch", value="run-1"), dry_run=False)
         assert replays.batches.results("run-1") == {"replayed": held, "cancelled": COUNT - held}
         done = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
     else:

@@ -138,13 +138,13 @@ def test_paused_from_another_shell_and_resumed(
     paused = replays.batches.results("slow")["sent"]
     process = deployment.start("batch", "resume", "slow")
     until_sent(replays, process, "slow", paused + 5)
-    assert shell("batch", "cancel", "slow").code == 0
+    assert shell("cancel", "--batch", "slow", "--yes").code == 0
     assert process.popen.wait(10) == 5
     facts = json.loads(shell("dead", "replays", "show", "slow", "--json").out)
     assert facts["state"] == "cancelled"
     assert facts["sent"] + facts["left_out"]["cancelled"] == COUNT
     assert deployment.ready() == facts["sent"]
-    assert shell("batch", "cancel", "slow").code == 0
+    assert shell("cancel", "--batch", "slow", "--yes").code == 0
     assert shell("dead", "replay", "--all", "--yes").code == 0
     # What the cancelled one had published is not sent, until somebody wants that after all.
     deployment.worker()
@@ -170,11 +170,12 @@ def test_cancelled_while_another_host_may_run_it(
     replays.batches.take("far", owner, 0)
     wish = ReplayLetter(batch="far", number=1, dead_seq=1, id="n-1", generation=2)
     replays.batches.take_letters([wish])
-    cancelled = shell("batch", "cancel", "far")
+    cancelled = shell("cancel", "--batch", "far", "--yes")
     assert (cancelled.code, "repeat this in a minute" in cancelled.out) == (0, True)
     assert replays.batches.results("far") == {"": 2}
     replays.batches.release(Batch(name="far", owner=owner))
-    assert shell("batch", "cancel", "far").out == "far: cancelled\n"
+    again = shell("cancel", "--batch", "far", "--yes")
+    assert (again.code, "repeat this" in again.out) == (0, False)
     assert replays.batches.results("far") == {"cancelled": 2}
     again = shell("batch", "retry-failed", "far", "--yes")
     assert (again.code, "far is a replay itself" in again.err) == (2, True)

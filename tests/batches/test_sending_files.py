@@ -149,7 +149,7 @@ def test_paused_resumed_and_cancelled_from_another_shell(
 
     process = started(deployment, "batch", "resume", "slow")
     until_sent(deployment, process, "slow", paused + 20)
-    assert deployment.cli("batch", "cancel", "slow").returncode == 0
+    assert deployment.cli("cancel", "--batch", "slow", "--yes").returncode == 0
     assert process.popen.wait(5) == 5
     assert deployment.cli("batch", "resume", "slow").returncode == 2
     listed = json.loads(deployment.cli("batch", "list", "--json").stdout)

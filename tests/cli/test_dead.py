@@ -40,6 +40,7 @@ def test_a_refused_notification_is_found_understood_and_sent_again(
     assert "permanent" in shown.out
     status = shell("status", "4711")
     assert "not delivered; it is in the dead-letter archive" in status.out
+    assert status.out.partition("\n")[2] == shown.out
     for ran in (listed, shown, status, shell("dead", "show", "1", "--json")):
         assert ran.code == 0
         assert PHONE not in ran.out

@@ -28,7 +28,7 @@ def test_one_notification_from_the_shell_to_the_gateway(deployment: Deployment) 
     assert deployment.ready("sms", "urgent") == 1
     unknown = deployment.cli("status", id)
     assert unknown.returncode == 1
-    assert "not found: never published, still queued" in unknown.stdout
+    assert "one of 1 that wait in notify.sms.urgent, with no worker" in unknown.stdout
 
     deployment.worker("sms", "urgent")
     assert [item.body for item in deployment.sandbox.wait_for(1, 20)] == ["您好 👋"]
@@ -140,9 +140,14 @@ def test_queues_shows_what_waits_where(deploy: Callable[..., Deployment]) -> Non
         asked = json.loads(deployment.cli("queues", "--json").stdout)
         return {queue["name"]: queue["ready"] for queue in asked["queues"] if queue["ready"]}
 
-    # The management API lags by some seconds, which the delay queue outlasts.
-    wanted = {"notify.sms.normal": 3, "notify.delay.normal.30s": 1}
-    eventually(lambda: depths() == wanted, str(wanted))
-    table = deployment.cli("queues").stdout
-    assert "notify.delay.urgent.1s" in table
+    assert depths() == {"notify.sms.normal": 3, "notify.delay.normal.30s": 1}
+    assert "notify.delay.urgent.1s" in deployment.cli("queues", "--all").stdout
+
+    deployment.environ["NOTIFY_REDIS_URL"] = "redis://127.0.0.1:1/0"
+    watching = deployment.start("queues", "--watch")
+    eventually(lambda: watching.text().count("alarm: Redis") >= 2, "a second table")
+    table = watching.text()
+    assert "notify.delay.normal.30s" in table
+    assert "notify.delay.urgent.1s" not in table
+    assert "UTC; unacked may be about 5 s older" in table
     assert "ready" in table.splitlines()[0]

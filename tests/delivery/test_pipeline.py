@@ -134,6 +134,7 @@ class Dependencies:
         providers = SimpleNamespace(
             send=real.send,
             adopt=real.adopt,
+            is_shared=real.is_shared,
             reserve=self.reserve,
             reserve_another=self.reserve_another,
             problem=lambda notification: None,
@@ -143,6 +144,7 @@ class Dependencies:
         )
         ledger = SimpleNamespace(
             claim=self.claim,
+            known_cancellation=lambda envelope: None,
             fail_over=self.offer,
             release=lambda id, claim: self.calls.append("released"),
             record_sent=self.record_sent,

@@ -395,7 +395,7 @@ def test_a_batch_that_is_interrupted_paused_and_cancelled(
     process = deployment.start("batch", "resume", batch)
     published = shown(shell, batch)["published"]
     eventually(lambda: shown(shell, batch)["published"] > published, "it goes on here", 30)
-    assert shell("batch", "cancel", batch).code == 0
+    assert shell("cancel", "--batch", batch, "--yes").code == 0
     process.popen.wait(30)
     assert shown(shell, batch)["state"] == "cancelled"
     assert shown(shell, batch)["published"] == deployment.ready(priority="bulk")

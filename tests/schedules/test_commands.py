@@ -237,14 +237,11 @@ def test_a_notification_at_an_instant(shell: Shell, schedules: Schedules) -> Non
     assert (other.code, "id: is in use" in other.err) == (2, True)
     status = ok(shell, "status Order:7").out
     assert "scheduled, and not sent yet" in status
-    assert "2030-03-01T08:00:00+00:00" in status
+    assert "2030-03-01 08:00:00 UTC" in status
     ok(shell, "schedule pause Order:7")
     assert "paused" in ok(shell, "status Order:7").out
-    ok(shell, "send --cancel Order:7")
+    ok(shell, "schedule remove Order:7 --yes")
     assert shell("status Order:7").code == 1
-    assert shell("send --cancel Order:7").code == 1
-    ok(shell, STANDUP)
-    assert shell("send --cancel standup").code == 1
     for wrong, problem in (
         ("--at 2020-01-01T09:00Z", "at: is in the past"),
         ("--at 2030-01-01T09:00Z --id schedule:x", "id: must not begin with schedule:"),

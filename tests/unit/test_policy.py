@@ -250,3 +250,44 @@ def test_retry_after_never_shortens_a_delay(
 )
 def test_the_shortest_delay_that_is_long_enough_is_taken(seconds: float, delay: int) -> None:
     assert delay_for(seconds, DEFAULT_RETRY_DELAYS) == delay
+
+
+def in_an_outage(
+    failure: DeliveryFailure, attempt: int, policy: RetryPolicy, age: float
+) -> Decision:
+    now = QUEUED + timedelta(seconds=age)
+    return decide(
+        failure,
+        attempt=attempt,
+        first_queued=QUEUED,
+        expires_at=None,
+        policy=policy,
+        now=now,
+        random=0.5,
+        outage_delay=80,
+    )
+
+
+@pytest.mark.parametrize(
+    ("failure", "seconds"),
+    [
+        (TemporaryFailure(Reason.CONNECTION_FAILED), 80),
+        (TemporaryFailure(Reason.PROVIDER_BUSY, retry_after=30), 80),
+        (TemporaryFailure(Reason.PROVIDER_BUSY, retry_after=900), 900),
+        (TemporaryFailure(Reason.RECIPIENT_UNAVAILABLE), 640),
+        (GREY, 640),
+        (LOST, 640),
+    ],
+)
+def test_only_a_providers_fault_shortens_the_wait(failure: DeliveryFailure, seconds: int) -> None:
+    assert in_an_outage(failure, 8, RESEND, 0) == Retry(seconds=seconds, early=seconds == 80)
+
+
+@pytest.mark.parametrize("retries", [3, 6, 12])
+def test_shorter_waits_do_not_use_up_the_retries_sooner(retries: int) -> None:
+    policy, attempt, age = replace(STEADY, max_retries=retries), 1, 0.0
+    while isinstance(decision := in_an_outage(BUSY, attempt, policy, age), Retry):
+        assert decision.seconds <= 80
+        attempt, age = attempt + (not decision.early), age + decision.seconds
+    usual = sum(min(5 * 2**n, 3600) for n in range(retries))
+    assert usual <= age < usual + 80

@@ -1,0 +1,163 @@
+"""``notify cancel``: stops notifications that have not left yet."""
+
+import shlex
+from collections.abc import Iterator
+from dataclasses import asdict
+from datetime import UTC, datetime
+from typing import Final
+
+import click
+
+from notify.cli.context import (
+    Context,
+    by_option,
+    echo,
+    json_option,
+    pass_context,
+    seconds,
+    show,
+    yes_option,
+)
+from notify.cli.tables import show_rows
+from notify.core.times import utc
+from notify.errors import UsageError
+from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE, Cancellation
+from notify.operations import cancel as cancelling
+from notify.operations.cancel import CancelReport, CancelRequest
+
+_REACHED: Final = {
+    "waiting": "waiting in a queue or for a retry",
+    "scheduled": "scheduled for later; archived when their time comes",
+    "unpublished": "not published yet",
+    "cancelled": "archived as cancelled",
+}
+_TOO_LATE: Final = {
+    "delivered": "delivered",
+    "sending": "being sent right now; not retried if that fails",
+    "unknown": "may have arrived: the provider did not answer",
+    "dead": "not delivered, and given up",
+    "forgotten": "published so long ago that the outcome is forgotten",
+}
+
+
+@click.command()
+@click.argument("id", required=False)
+@click.option("--batch", multiple=True, metavar="NAME", help="A batch or a replay; it stops, too.")
+@click.option("--label", multiple=True, metavar="NAME=VALUE", help="Everything with this label.")
+@click.option("--template", multiple=True, metavar="NAME", help="Everything from this template.")
+@click.option("--schedule", multiple=True, metavar="NAME", help="A schedule; it is paused, too.")
+@click.option("--for", "ahead", metavar="TIME", help="Also what is published in the next 30m, say.")
+@click.option("--keep-scheduled", is_flag=True, help="Spare what was stored with send --at.")
+@click.option("--list", "listing", is_flag=True, help="List the cancellations in force.")
+@click.option("--lift", is_flag=True, help="Take this cancellation back.")
+@yes_option
+@json_option
+@by_option
+@pass_context
+def cancel(
+    context: Context,
+    /,
+    id: str | None,
+    ahead: str | None,
+    keep_scheduled: bool,
+    listing: bool,
+    lift: bool,
+    yes: bool,
+    as_json: bool,
+    **selected: tuple[str, ...],
+) -> None:
+    """Stop notifications that are queued, waiting for a retry or scheduled.
+
+    \b
+    notify cancel --batch spring            # a dry run, with counts
+    notify cancel --batch spring --yes
+    notify cancel --template welcome --for 30m --yes
+    notify cancel --template welcome --lift --yes
+
+    Workers archive cancelled notifications instead of sending them; "notify dead replay --reason
+    cancelled" sends them after all. What is published after the cancellation is sent as usual,
+    unless you give --for.
+    """
+    given = [(kind, value) for kind, values in selected.items() for value in values]
+    given += [] if id is None else [(ID, id)]
+    if len(given) + listing != 1 or (listing and lift):
+        raise UsageError("give exactly one of ID, --batch, --label, --template, --schedule, --list")
+    if listing:
+        with context.ledger() as ledger:
+            rows = [
+                asdict(each) | {"cancelled": each.selector, "if_accepted_before": utc(each.before)}
+                for each in ledger.cancellations().values()
+            ]
+        if rows or as_json:
+            show_rows(rows, ("cancelled", "if_accepted_before", "by"), as_json=as_json)
+        else:
+            echo("nothing is cancelled")
+        return
+
+    ((kind, value),) = given
+    request = CancelRequest(
+        kind=kind,
+        value=value,
+        by=context.by,
+        ahead=seconds("--for", ahead) or 0.0,
+        keep_scheduled=keep_scheduled,
+    )
+    if lift:
+        lifted = cancelling.lift(context.settings, request, dry_run=not yes)
+        facts, lines = {"lifted": asdict(lifted), "done": yes}, [*_lifted_lines(lifted, yes)]
+    else:
+        report = cancelling.cancel(context.settings, request, dry_run=not yes)
+        facts, lines = asdict(report) | {"counts": dict(report.counts)}, [*_report_lines(report)]
+    if not yes:
+        lines.append("This was a dry run; --yes does it.")
+    show(facts, "\n".join(lines), as_json=as_json)
+
+
+def _report_lines(report: CancelReport) -> Iterator[str]:
+    cancellation, counts, queued = report.cancellation, report.counts, report.queued_at_most
+    reached = [f"{counts[state]:>8}  {text}" for state, text in _REACHED.items() if counts[state]]
+    if queued != 0 and cancellation.kind == ID:
+        reached.append(f"{'?':>8}  if it is in a queue: no worker has had this id")
+    elif queued != 0:
+        among = f", among the {queued} messages in all queues" if queued else ""
+        reached.append(f"{'?':>8}  that no worker has had yet{among}")
+    texts = dict(_TOO_LATE)
+    if report.last_delivered and cancellation.kind == ID:
+        texts["delivered"] += f" at {utc(report.last_delivered)} UTC"
+    elif report.last_delivered:
+        texts["delivered"] += (
+            f": {report.delivered_last_hour} in the past hour,"
+            f" the last at {utc(report.last_delivered)} UTC"
+        )
+    late = [f"{counts[state]:>8}  {text}" for state, text in texts.items() if counts[state]]
+
+    yield f"{'Cancelled' if report.done else 'Would cancel'} {cancellation.selector}:"
+    yield from reached or [f"{0:>8}  waiting"]
+    yield "Too late for:"
+    yield from late or [f"{0:>8}  delivered"]
+    if not counts and cancellation.kind in (LABEL, TEMPLATE):
+        yield f"No worker has seen this {cancellation.kind} lately: check the spelling."
+    yield from report.notes
+    if earlier := report.earlier:
+        yield (
+            f"It was cancelled already by {earlier.by or 'somebody'}, up to {utc(earlier.before)}"
+            f" UTC; this {'replaces' if report.done else 'would replace'} that."
+        )
+    until = f"{utc(cancellation.before)} UTC"
+    if cancellation.before > datetime.now(UTC):
+        yield f"That includes all that is published until {until}, even if it is corrected."
+    elif cancellation.kind in (LABEL, TEMPLATE):
+        yield f"What is published after {until} is sent; --for 30m would stop that, too."
+
+
+def _lifted_lines(lifted: Cancellation, done: bool) -> Iterator[str]:
+    yield (
+        f"{'Lifted' if done else 'Would lift'} the cancellation of {lifted.selector}"
+        f" by {lifted.by or 'somebody'}, so that what still waits is sent."
+    )
+    value = shlex.quote(lifted.value)
+    option = f"--label {REPLAY}={value}" if lifted.kind == REPLAY else f"--{lifted.kind} {value}"
+    letters = value if lifted.kind == ID else f"--reason cancelled {option}"
+    yield f"To send what is archived already: notify dead replay {letters}"
+    if lifted.kind in (BATCH, SCHEDULE):
+        yield f"To let it go on publishing: notify {lifted.kind} resume {value}"

@@ -1,0 +1,274 @@
+"""``notify cancel``: stops notifications that have not left yet, and counts those that have.
+
+Counting reads Redis, the archive and the lengths of the queues, but never a message: RabbitMQ shows
+one only by delivering it, which would hold it up and count against its delivery limit. So of the
+notifications that no worker has had yet, only a batch's can be counted.
+"""
+
+import re
+import time
+from collections import Counter
+from contextlib import closing
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from notify.batches import open_batches, outcomes
+from notify.batches.batch import CANCELLED, PAUSED, PUBLISHED, RUNNING
+from notify.batches.cancelling import cancel_batch
+from notify.batches.replay import open_replays
+from notify.broker.topology import DEAD
+from notify.config import Settings
+from notify.core.notification import ID_PATTERN
+from notify.core.outcomes import Reason
+from notify.delivery import provision
+from notify.errors import NotFound, Unavailable, UsageError
+from notify.ledger import Cancellation, Ledger
+from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
+from notify.ledger.ledger import selectors
+from notify.operations.queues import read_queues
+from notify.schedules.schedule import Schedule
+from notify.schedules.store import Schedules
+
+SCHEDULED: Final = "scheduled"
+UNPUBLISHED: Final = "unpublished"
+
+_NAME: Final = re.compile(r".{1,256}"), "must be a name"
+_VALUES: Final = {
+    ID: (ID_PATTERN, "must be 1 to 128 letters, digits, '_', ':' or '-'"),
+    LABEL: (re.compile(r"[\w.-]{1,64}=.{0,256}"), "must be NAME=VALUE"),
+    **dict.fromkeys((BATCH, TEMPLATE, SCHEDULE), _NAME),
+}
+# In seconds: how far a cancellation may reach ahead, how long it outlasts what it covers, and how
+# long the ledger is searched.
+_MAX_AHEAD: Final = 12 * 3600
+_KEPT: Final = 30 * 86400
+_SEARCH_TIMEOUT: Final = 10.0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CancelRequest:
+    """Selects notifications by ``kind``: id, batch, label (``NAME=VALUE``), template or schedule.
+
+    By label or template, ``ahead`` also cancels what is published in so many seconds from now, and
+    ``keep_scheduled`` spares what is stored for a later time. Raises ``UsageError``.
+    """
+
+    kind: str
+    value: str
+    by: str = ""
+    ahead: float = 0.0
+    keep_scheduled: bool = False
+
+    def __post_init__(self) -> None:
+        if self.kind not in _VALUES:
+            raise UsageError(f"kind: must be one of {', '.join(_VALUES)}")
+        pattern, problem = _VALUES[self.kind]
+        if not pattern.fullmatch(self.value) or re.search("[\ud800-\udfff]", self.value):
+            raise UsageError(f"{self.kind}: {problem}")
+        if (self.ahead or self.keep_scheduled) and self.kind not in (LABEL, TEMPLATE):
+            raise UsageError("--for, --keep-scheduled: need --label or --template")
+        if not 0 <= self.ahead <= _MAX_AHEAD:
+            raise UsageError(f"--for: must be at most {_MAX_AHEAD // 3600}h")
+
+
+@dataclass(kw_only=True, slots=True)
+class CancelReport:
+    """What a cancellation reaches, and for what it comes too late."""
+
+    cancellation: Cancellation
+    done: bool
+    earlier: Cancellation | None = None
+    """The cancellation with the same selector that was in force already."""
+    counts: Counter[str] = field(default_factory=Counter)
+    """Notifications by state: the two above, and those of ``batches.outcomes``."""
+    queued_at_most: int | None = 0
+    """How many more may be queued that no worker has had; None if RabbitMQ does not answer."""
+    delivered_last_hour: int | None = None
+    last_delivered: datetime | None = None
+    """These two are not known of a batch."""
+    notes: list[str] = field(default_factory=list)
+    """Sentences about what goes on publishing, and what could not be counted."""
+
+
+def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> CancelReport:
+    """Cancels, then counts; a ``dry_run`` only counts. It is safe to repeat after a failure.
+
+    A batch stops publishing, and a schedule is paused. Raises ``NotFound`` for an unknown batch,
+    and ``Unavailable`` without Redis or, for a batch, the archive. RabbitMQ is not needed.
+    """
+    before = datetime.now(UTC) + timedelta(seconds=request.ahead)
+    kept = max([_KEPT, *(channel.send.retention for channel in settings.channels.values())])
+    cancellation = Cancellation(
+        kind=request.kind,
+        value=request.value,
+        before=before,
+        by=request.by,
+        keep_scheduled=request.keep_scheduled,
+        kept_until=int(before.timestamp() + kept),
+    )
+    report = CancelReport(cancellation=cancellation, done=not dry_run)
+    if request.kind == BATCH:
+        _cancel_batch(settings, report)
+        return report
+
+    with closing(provision.ledger(settings)) as ledger, Schedules(settings) as schedules:
+        report.earlier = ledger.cancellations().get(cancellation.selector)
+        if request.kind == SCHEDULE:
+            _pause_schedule(schedules, report)
+        elif last := _count_scheduled(schedules, report):
+            cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
+        # Looking through the schedules may have taken some seconds.
+        before = datetime.now(UTC) + timedelta(seconds=request.ahead)
+        report.cancellation = replace(cancellation, before=before)
+        if report.done:
+            ledger.cancel(report.cancellation)
+        _count_records(ledger, report)
+
+    if request.kind != ID:
+        _check_running_batches(settings, report)
+    if request.kind != ID or not report.counts:
+        try:
+            queues = read_queues(settings).queues
+        except Unavailable as error:
+            report.queued_at_most = None
+            report.notes.append(f"The queues could not be counted: {error}")
+        else:
+            queued = sum(each.messages for each in queues if each.name != DEAD)
+            report.queued_at_most = 1 if request.kind == ID else queued
+    return report
+
+
+def lift(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Cancellation:
+    """Removes a cancellation, and returns it. What has not been archived yet is sent after all.
+
+    A batch with unpublished rows becomes paused, and a schedule stays paused. Raises ``NotFound``
+    and ``Unavailable``.
+    """
+    with closing(provision.ledger(settings)) as ledger:
+        in_force = ledger.cancellations()
+        found = in_force.get(f"{request.kind} {request.value}")
+        if found is None and request.kind == BATCH:
+            found = in_force.get(f"{REPLAY} {request.value}")
+        if found is None:
+            raise NotFound(f"that {request.kind} is not cancelled; see notify cancel --list")
+        if dry_run:
+            return found
+        if found.kind == BATCH:
+            with open_batches(settings) as batches:
+                if batch := batches.find(found.value):
+                    complete = batch.sent + batch.rejected + batch.failed == batch.total
+                    batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
+        ledger.lift(found)
+    return found
+
+
+def schedule_selectors(schedule: Schedule) -> list[str]:
+    """Returns what a schedule's notifications can be cancelled by, as far as it is known now."""
+    return selectors(schedule.name, schedule.template, schedule.labels | {SCHEDULE: schedule.name})
+
+
+def _cancel_batch(settings: Settings, report: CancelReport) -> None:
+    """Cancels a batch or a replay. Its ids are known, so every row can be counted."""
+    name = report.cancellation.value
+    with open_replays(settings) as replays:
+        if replays.batches.get(name).is_replay:
+            report.cancellation = replace(report.cancellation, kind=REPLAY)
+        report.earlier = replays.ledger.cancellations().get(report.cancellation.selector)
+        if report.done and (running := cancel_batch(replays, report.cancellation)):
+            report.notes.append(f"It still runs {running}: repeat this in a minute.")
+        batch = replays.batches.get(name)
+        report.counts = outcomes.count_outcomes(batch, replays.batches, replays.ledger, settings)
+    if batch.total is None:
+        report.notes.append("It is not known how many rows it has not published yet.")
+    else:
+        skipped = batch.cursor - batch.sent - batch.failed if batch.is_replay else batch.rejected
+        report.counts += Counter({UNPUBLISHED: batch.total - batch.sent - skipped})
+
+
+def _pause_schedule(schedules: Schedules, report: CancelReport) -> None:
+    name = report.cancellation.value
+    schedule = schedules.read([name])[0].schedule
+    if schedule is None:
+        report.notes.append(f"There is no schedule {name} now: check the spelling.")
+    elif schedule.origin == "once":
+        raise UsageError(f"schedule: {name} is a single notification: cancel it by its id")
+    elif report.done:
+        schedules.pause(name)
+        report.notes.append(f"The schedule is paused until: notify schedule resume {name}")
+    else:
+        report.notes.append("The schedule would be paused.")
+
+
+def _count_scheduled(schedules: Schedules, report: CancelReport) -> datetime | None:
+    """Counts the matching notifications of ``send_at``, and returns when the last one is due."""
+    cancellation, times, recurring = report.cancellation, [], []
+    by_id = cancellation.kind == ID
+    for entry in schedules.read([cancellation.value]) if by_id else schedules.entries():
+        schedule = entry.schedule
+        if schedule is None or cancellation.selector not in schedule_selectors(schedule):
+            continue
+        if schedule.origin == "once" and schedule.at and entry.state != "ended":
+            times.append(schedule.at)
+        elif entry.state == "active":
+            recurring.append(entry.name)
+    if recurring:
+        names = ", ".join(recurring[:10]) + (", …" if recurring[10:] else "")
+        report.notes.append(f"Schedules go on firing unless cancelled with --schedule: {names}")
+    if not times or cancellation.keep_scheduled:
+        return None
+    report.counts[SCHEDULED] = len(times)
+    if cancellation.kind == TEMPLATE:
+        report.notes.append(
+            "Scheduled ones are rendered when they are due. If the template is corrected by then,"
+            " --keep-scheduled spares them."
+        )
+    return max(*times, cancellation.before)
+
+
+def _count_records(ledger: Ledger, report: CancelReport) -> None:
+    """Counts the matching notifications that a worker has had, as far as the ledger goes back."""
+    cancellation = report.cancellation
+    by_id = cancellation.kind == ID
+    pages = [[ledger.record(cancellation.value)]] if by_id else ledger.search(cancellation.selector)
+    deadline, hour_ago = time.monotonic() + _SEARCH_TIMEOUT, datetime.now(UTC) - timedelta(hours=1)
+    seen, report.delivered_last_hour = set(), 0
+    for page in pages:
+        for record in page:
+            if record is None or record.id in seen:
+                continue
+            seen.add(record.id)
+            state, at = record.state, record.changed_at
+            if state == "sent":
+                state = outcomes.DELIVERED
+                report.delivered_last_hour += at > hour_ago
+                report.last_delivered = max(at, report.last_delivered or at)
+            elif record.step and record.step.reason == Reason.CANCELLED:
+                state = outcomes.CANCELLED
+            report.counts[state] += 1
+        if time.monotonic() > deadline:
+            report.notes.append(
+                f"Counting stopped after {_SEARCH_TIMEOUT:g} s, so the true numbers may be higher."
+                " That does not limit the cancellation."
+            )
+            return
+
+
+def _check_running_batches(settings: Settings, report: CancelReport) -> None:
+    """Pauses a cancelled schedule's batches, or warns of those that may publish more matches."""
+    kind, value = report.cancellation.kind, report.cancellation.value
+    try:
+        with open_batches(settings) as batches:
+            for batch in batches.unfinished():
+                if kind != SCHEDULE:
+                    report.notes.append(
+                        f"Batch {batch.name} has more rows to publish. If they are wrong, too:"
+                        f" notify cancel --batch {batch.name}"
+                    )
+                elif batch.source.get(SCHEDULE) == value:
+                    if report.done:
+                        batches.set_state(batch.name, PAUSED, (RUNNING,))
+                    verb = "is" if report.done else "would be"
+                    report.notes.append(f"Its batch {batch.name} {verb} paused.")
+    except Unavailable as error:
+        report.notes.append(f"It is not known whether a batch is still publishing: {error}")

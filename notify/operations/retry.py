@@ -1,0 +1,68 @@
+"""``notify retry``: moves messages from the delay queues to their work queues before their time.
+
+A message is acknowledged in its delay queue only after RabbitMQ has confirmed it in the new place.
+If the process is killed in between, there are two copies of one attempt, and the ledger lets only
+the first of them be sent.
+"""
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import replace
+from itertools import islice
+from typing import Final
+
+from notify.broker import Outgoing, Publisher
+from notify.broker.connection import Connection, connect
+from notify.broker.queues import count_queues
+from notify.broker.topology import RETURN_EXCHANGE
+from notify.config import Settings
+from notify.core.message import ATTEMPT, RATE_LIMITED, header_count
+from notify.errors import UsageError
+from notify.operations.queues import delay_queues
+
+# At most so many messages are in both queues at a time.
+_WINDOW: Final = 100
+
+
+def count_delayed(settings: Settings, queues: Sequence[str] = ()) -> dict[str, int]:
+    """Counts the messages in these delay queues, or in all; empty queues are left out.
+
+    Raises ``UsageError`` for a name that is no delay queue's, and ``BrokerUnavailable``.
+    """
+    known, broker = delay_queues(settings), settings.broker
+    for name in queues:
+        if name not in known:
+            raise UsageError(f"{name}: is not a delay queue; notify queues --all lists them")
+    counts = count_queues(broker, queues or [*known])
+    return {name: each.ready for name, each in counts.items() if each.ready}
+
+
+def retry_now(settings: Settings, counts: Mapping[str, int]) -> Iterator[str]:
+    """Moves up to so many messages from each delay queue, and yields its name for each message.
+
+    The bound keeps a message that fails again from going round for ever. Raises
+    ``BrokerUnavailable`` and ``PublishError``; what was not moved then waits out its delay.
+    """
+    broker = settings.broker
+    with closing(connect(broker)) as source, closing(Publisher(broker)) as publisher:
+        for queue, count in counts.items():
+            messages = islice(_fetch(source, queue, broker.confirm_timeout), count)
+            for result in publisher.publish_many(messages, window=_WINDOW):
+                if result.error is not None:
+                    raise result.error
+                source.acknowledge(result.key)
+                yield queue
+
+
+def _fetch(source: Connection, queue: str, timeout: float) -> Iterator[Outgoing]:
+    """Yields a delay queue's messages, addressed as if their delay had ended."""
+    while fetched := source.get(queue, deadline=time.monotonic() + timeout):
+        tag, message = fetched
+        # RabbitMQ's own headers, such as x-delivery-count, belong to the old queue.
+        headers = {k: v for k, v in message.headers.items() if not k.startswith("x-")}
+        # An early retry uses up none, or repeating this during an outage would use up all.
+        free = header_count(headers, RATE_LIMITED) + 1
+        if free < header_count(headers, ATTEMPT):
+            headers[RATE_LIMITED] = free
+        yield Outgoing(key=tag, exchange=RETURN_EXCHANGE, message=replace(message, headers=headers))

@@ -39,6 +39,7 @@ _SECTIONS: Final = {
         "doctor": ("doctor", "Check the whole installation and say what is wrong."),
         "cancel": ("cancel", "Stop notifications that have not been sent yet."),
         "retry": ("retry", "Send now what is waiting for a retry."),
+        "runbook": ("runbook", "Show what to do about a symptom, an alert or a finding."),
         "dead": ("dead", "Find and replay notifications that were not delivered."),
         "batch": ("batch", "Follow, pause and resume batches."),
         "suppression": ("suppression", "Manage the recipients who must get nothing."),

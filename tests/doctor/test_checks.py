@@ -9,9 +9,19 @@ from typing import Any
 import pytest
 
 from notify.broker import topology
+from notify.config import ProfileProvider
 from notify.config.secrets import secret_files
-from notify.operations.doctor import archive, host, rabbitmq, redis_server
-from notify.operations.doctor.checks import ALL_CHECKS, Finding, Severity, worst
+from notify.limits import ProviderState
+from notify.operations.doctor import archive, host, providers, rabbitmq, redis_server
+from notify.operations.doctor.checks import (
+    ALL_CHECKS,
+    Finding,
+    Severity,
+    causes_first,
+    critical,
+    warning,
+    worst,
+)
 
 NODE = {
     "name": "rabbit@one",
@@ -25,7 +35,6 @@ NODE = {
 }
 DEAD = {
     "name": "notify.dead",
-    "consumers": 1,
     "members": ["a", "b", "c"],
     "online": ["a", "b", "c"],
 }
@@ -42,7 +51,8 @@ RABBIT = rabbitmq.RabbitFacts(
     hosts=[],
     longest_hold=60.0,
     skew=0.0,
-    needs_consumer=frozenset({"notify.dead"}),
+    consumers={"notify.dead": 1},
+    paused={},
 )
 REDIS = redis_server.RedisFacts(
     version=(7, 0, 15),
@@ -120,7 +130,10 @@ def test_healthy_servers_are_fine_and_every_check_says_so() -> None:
         ),
         ({"queues": [DEAD | {"online": ["a", "b"]}]}, {"rabbitmq-members": "warning"}),
         ({"queues": [DEAD | {"online": ["a"]}]}, {"rabbitmq-members": "critical"}),
-        ({"queues": [DEAD | {"consumers": 0}]}, {"rabbitmq-consumers": "critical"}),
+        ({"consumers": {"notify.dead": 0}}, {"rabbitmq-consumers": "critical"}),
+        ({"consumers": {"q": 0}, "paused": None}, {"rabbitmq-consumers": "critical"}),
+        ({"consumers": {"q": 0}, "paused": {"q": "a: disabled"}}, {"workers-paused": "critical"}),
+        ({"consumers": {"q": 1}, "paused": {"q": "a: disabled"}}, {"workers-paused": "warning"}),
         ({"skew": -12.0}, {"clock-rabbitmq": "warning"}),
         ({"untrusted": ["the certificate is another's"]}, {"rabbitmq-tls": "critical"}),
     ],
@@ -275,6 +288,49 @@ ActiveState=inactive
 """
 
 
+@pytest.mark.parametrize(
+    ("state", "message", "alone"),
+    [
+        (ProviderState(failed=3), "3 of 3 sends failed in 30 s", "warning"),
+        (
+            ProviderState(breaker="open", retry_in=8),
+            "breaker open, is tried again in 8 s",
+            "critical",
+        ),
+        (ProviderState(mode="draining", by="ada"), "draining by ada", "critical"),
+        (ProviderState(daily_used=100), "daily cap reached, 100 of 100 messages", "critical"),
+        (
+            ProviderState(daily_used=80),
+            "daily cap reached, 80 of 100 messages; the rest is kept for urgent ones",
+            "critical",
+        ),
+    ],
+)
+def test_a_provider_is_critical_only_if_its_channel_has_no_other(
+    state: ProviderState, message: str, alone: str
+) -> None:
+    provider = ProfileProvider.model_validate(
+        {"name": "a", "type": "profile", "profile": "plain", "limits": {"daily": 100}}
+    )
+    assert severe(providers.check_channel("webhook", [(provider, state)])) == {"providers": alone}
+    healthy = ProviderState(ok=9, failed=1, daily_used=79)
+    found = providers.check_channel("webhook", [(provider, state), (provider, healthy)])
+    assert [*found] == [warning("providers", f"webhook a: {message}")]
+
+
+def test_causes_come_before_their_effects() -> None:
+    expected = [
+        critical("redis-answers", "no"),
+        warning("units", "notify.target: is inactive"),
+        critical("rabbitmq-consumers", "queue a: no worker consumes it"),
+        warning("disk", "little is free"),
+    ]
+    assert causes_first(reversed(expected)) == expected
+    names = [each.check.name for each in causes_first(critical(c.name, "") for c in ALL_CHECKS)]
+    for check in ALL_CHECKS:
+        assert all(names.index(cause) < names.index(check.name) for cause in check.causes)
+
+
 def test_units() -> None:
     states = host.read_units(SHOWN)
     wanted = [state.name for state in states]
@@ -282,11 +338,11 @@ def test_units() -> None:
     assert found == [
         (
             Severity.CRITICAL,
-            "notify-beat.service has failed: systemctl status notify-beat.service",
+            "notify-beat.service: has failed; systemctl status says why",
         ),
         (
             Severity.WARNING,
-            "notify-beat.service does not start with the machine: it is not enabled",
+            "notify-beat.service: does not start with the machine: it is not enabled",
         ),
         (
             Severity.WARNING,

@@ -1,8 +1,11 @@
 """``notify doctor`` with real servers, healthy and not."""
 
 import json
+import os
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -12,13 +15,23 @@ import requests
 from notify.config import WORKERS
 from notify.ledger.connection import open_redis
 from notify.operations.doctor.checks import ALL_CHECKS
+from notify.operations.queues import paused_queues
 from tests.cli.conftest import Ran, offline, shell, shell_of
-from tests.deployment import Deployment
+from tests.deployment import ROOT, Deployment, sms
 from tests.waiting import eventually
 
 __all__ = ["offline", "shell"]
 
 Found = dict[str, tuple[str, list[str]]]
+
+
+@pytest.fixture(autouse=True)
+def meanwhile(monkeypatch: pytest.MonkeyPatch) -> list[Callable[[], object]]:
+    """What happens between the doctor's two looks, in place of its pause."""
+    actions: list[Callable[[], object]] = []
+    clock = SimpleNamespace(sleep=lambda _: actions and actions.pop()())
+    monkeypatch.setattr("notify.operations.doctor.time", clock)
+    return actions
 
 
 def examined(ran: Ran) -> Found:
@@ -38,6 +51,7 @@ def test_a_deployment_with_all_its_processes(
     deploy: Callable[..., Deployment],
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
+    meanwhile: list[Callable[[], object]],
 ) -> None:
     deployment = deploy(providers={"email": None, "webhook": None})
     shell = shell_of(deployment, monkeypatch, capsys)
@@ -65,6 +79,32 @@ def test_a_deployment_with_all_its_processes(
     assert live["providers-real"][0] == "critical"
     assert live["rabbitmq-cluster"][0] == "warning"
     assert set(live) == known
+
+    # The only provider is switched off, and the worker that gets a text pauses.
+    (provider,) = (each.name for each in deployment.settings.channel("sms").providers)
+    assert shell("providers", "disable", "sms", provider, "--by", "ada").code == 0
+
+    def pauses() -> dict[str, str]:
+        return paused_queues(deployment.settings, deployment.ledger)
+
+    def paused_by_a_text() -> bool:
+        deployment.send(sms(priority="urgent"))
+        return "notify.sms.urgent" in pauses()
+
+    eventually(paused_by_a_text, "the pause", 60)
+    ran = shell("doctor")
+    cause = ran.out.index("CRITICAL  providers: sms " + provider + ": disabled by ada")
+    assert cause < ran.out.index(f"its workers are paused ({provider}: disabled)")
+    assert "may follow from: providers" in ran.out
+    assert "no-consumer" not in ran.out
+
+    def recover() -> None:
+        shell("providers", "enable", "sms", provider)
+        eventually(lambda: not pauses(), "the end of the pause", 60)
+
+    meanwhile.append(recover)
+    found = examined(shell("doctor", "--json"))
+    assert found["workers-paused"] == ("note", ["was critical a moment ago", "no worker is paused"])
 
 
 @pytest.fixture
@@ -102,10 +142,15 @@ def test_what_an_operator_broke(
         ["maxmemory-policy is allkeys-lru, must be noeviction"],
     )
     assert found["rabbitmq-consumers"][0] == "critical"
+    unmerged = Path(os.environ["NOTIFY_CONFIG"], "channels", "sms.toml.new")
+    unmerged.touch()
     ran = shell("doctor")
     assert ran.code == 1
     assert "CRITICAL  redis-eviction: maxmemory-policy is allkeys-lru" in ran.out
-    assert "see ops/runbooks/redis-evicts.md" in ran.out
+    assert f"notify runbook redis-evicts  ({ROOT}/ops/runbooks/redis-evicts.md)" in ran.out
+    assert ran.out.count("no worker consumes it") == ran.out.count("runbook no-consumer") == 1
+    assert "no worker consumes it, 9 times:" in ran.out
+    assert f"config-new: {unmerged}: left by an upgrade" in ran.out
 
 
 def test_without_any_server(offline: Callable[..., Ran]) -> None:

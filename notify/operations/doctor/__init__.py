@@ -1,31 +1,62 @@
 """``notify doctor``: checks everything that Notify depends on, and changes nothing.
 
-``checks`` lists the checks. Those of the configuration are here; each server, and this machine, has
-a module of its own.
+``checks`` lists the checks. Those of the configuration are here; each server, the providers and
+this machine have a module of their own.
 """
 
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
+from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 from notify.config import Settings, load_settings, settings_directory
 from notify.config.secrets import secret_files
 from notify.config.types import is_loopback
 from notify.errors import ConfigError, NotifyError, Unavailable
-from notify.operations.doctor import archive, host, rabbitmq, redis_server
-from notify.operations.doctor.checks import Finding, critical, fine, note, unless_fine, warning
+from notify.operations.doctor import archive, host, providers, rabbitmq, redis_server
+from notify.operations.doctor.checks import (
+    Finding,
+    Severity,
+    critical,
+    fine,
+    note,
+    unless_fine,
+    warning,
+)
 from notify.templates import check_templates
 
 _Facts = TypeVar("_Facts")
 _Checks = Callable[[_Facts], Iterator[Finding]]
 
+# Seconds before the second look: RabbitMQ's statistics are that old, and a restart that long.
+SECOND_LOOK_AFTER: Final = 5.0
+# These checks read files, which do not change by themselves.
+_OF_FILES: Final = {"config-valid", "config-templates", "providers-real", "secrets-modes"}
 
-def examine(directory: Path | None, *, go_live: bool) -> Iterator[Finding]:
-    """Yields every finding, the fine ones too. A server that is down is a finding, not an error.
 
+def examine(
+    directory: Path | None, *, go_live: bool, on_wait: Callable[[str], None]
+) -> list[Finding]:
+    """Returns every finding, the fine ones too. A server that is down is a finding, not an error.
+
+    If something is critical, ``on_wait`` gets a line for the operator and all checks run again
+    some seconds later. The second result counts, with a note for each check that has recovered.
     ``go_live`` adds the checks that must pass before real recipients are written to.
     """
+    first = list(_run_checks(directory, go_live))
+    suspected = {each.check.name for each in first if each.severity is Severity.CRITICAL}
+    if suspected <= _OF_FILES:
+        return first
+    on_wait(f"looking again in {SECOND_LOOK_AFTER:g} s at {', '.join(sorted(suspected))}")
+    time.sleep(SECOND_LOOK_AFTER)
+    second = list(_run_checks(directory, go_live))
+    now = {each.check.name for each in second if each.severity is Severity.CRITICAL}
+    recovered = (suspected - now) & {each.check.name for each in second}
+    return second + [note(name, "was critical a moment ago") for name in sorted(recovered)]
+
+
+def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     root = settings_directory(directory)
     try:
         settings = load_settings(directory)
@@ -38,6 +69,12 @@ def examine(directory: Path | None, *, go_live: bool) -> Iterator[Finding]:
     yield from unless_fine("config-valid", problems, f"channels: {', '.join(settings.channels)}")
     yield from host.check_secrets(secret_files(root))
     yield from _check_templates(settings.templates)
+    unmerged = (
+        warning("config-new", f"{path}: left by an upgrade; compare, take what you want, remove it")
+        for path in sorted(root.rglob("*.new"))
+        if path.with_suffix("").exists() and path.parent.name != "secrets"
+    )
+    yield from unless_fine("config-new", unmerged, "no file of an upgrade waits to be compared")
     if go_live:
         yield from _check_settings_for_go_live(settings)
 
@@ -60,6 +97,10 @@ def examine(directory: Path | None, *, go_live: bool) -> Iterator[Finding]:
     yield from server("rabbitmq", rabbitmq.gather, rabbitmq.check, rabbitmq.check_go_live)
     yield from server("redis", redis_server.gather, redis_server.check, redis_server.check_go_live)
     yield from server("archive", archive.gather, archive.check, archive.check_go_live)
+    try:
+        yield from providers.check(settings)
+    except Unavailable as error:
+        yield note("providers", f"not looked at: {error}")
     try:
         yield from redis_server.check_schedules(redis_server.gather_schedules(settings))
     except Unavailable as error:

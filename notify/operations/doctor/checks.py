@@ -11,11 +11,12 @@ from typing import Final
 class Check:
     """``name`` identifies the check in JSON, monitoring and runbooks, and never changes.
     ``runbook`` is a file in ops/runbooks, without its suffix. ``impact`` says what happens if
-    nobody acts."""
+    nobody acts. ``causes`` names the checks whose failure can make this one fail."""
 
     name: str
     runbook: str
     impact: str
+    causes: tuple[str, ...] = ()
 
 
 class Severity(IntEnum):
@@ -29,7 +30,11 @@ class Severity(IntEnum):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Finding:
-    """The result of a check. ``message`` is one line without secrets and personal data."""
+    """The result of a check. ``message`` is one line without secrets and personal data.
+
+    A message about one of several things begins with that thing and a colon, so that equal messages
+    can be folded: "queue notify.dead: the archiver does not consume it".
+    """
 
     check: Check
     severity: Severity
@@ -42,7 +47,7 @@ class Finding:
             "severity": self.severity.name.lower(),
             "what": self.message,
             "why": self.check.impact if severe else "",
-            "runbook": f"ops/runbooks/{self.check.runbook}.md" if severe else "",
+            "runbook": self.check.runbook if severe else "",
         }
 
 
@@ -91,6 +96,36 @@ def worst(findings: list[Finding]) -> Severity:
     return max((finding.severity for finding in findings), default=Severity.FINE)
 
 
+def causes_first(findings: Iterable[Finding]) -> list[Finding]:
+    """Sorts the worst first, except that a possible cause stands before its effects.
+
+    Findings of the same check and severity end up next to each other.
+    """
+    remaining = sorted(findings, key=lambda each: (-each.severity, ALL_CHECKS.index(each.check)))
+    ordered = []
+    while remaining:
+        finding = remaining[0]
+        while found := possible_causes(finding, remaining):
+            finding = found[0]
+        remaining.remove(finding)
+        ordered.append(finding)
+    return ordered
+
+
+def possible_causes(effect: Finding, findings: Iterable[Finding]) -> list[Finding]:
+    """Those of the findings that may explain ``effect``."""
+    return [
+        each
+        for each in findings
+        if each.check.name in effect.check.causes
+        and effect.severity >= Severity.WARNING
+        # A stopped unit is only a warning, because another host may do its work.
+        and each.severity >= (Severity.WARNING if each.check.name == "units" else Severity.CRITICAL)
+    ]
+
+
+_REDIS_REFUSES: Final = ("redis-answers", "redis-memory", "redis-persistence", "redis-replicas")
+
 ALL_CHECKS: Final = (
     # Configuration.
     Check(
@@ -103,6 +138,7 @@ ALL_CHECKS: Final = (
         "template-is-refused",
         "what names such a template is refused when it is published",
     ),
+    Check("config-new", "deploy", "what the new version changed in that file is not in use"),
     Check(
         "providers-real",
         "add-a-provider",
@@ -130,6 +166,13 @@ ALL_CHECKS: Final = (
         "units",
         "worker-does-not-start",
         "a unit that does not run delivers nothing, and one that is not enabled misses a reboot",
+        causes=(
+            "config-valid",
+            "rabbitmq-answers",
+            "rabbitmq-topology",
+            "redis-answers",
+            "redis-eviction",
+        ),
     ),
     # RabbitMQ.
     Check(
@@ -182,6 +225,7 @@ ALL_CHECKS: Final = (
         "rabbitmq-consumers",
         "no-consumer",
         "what is published to a queue that nothing consumes waits until it expires",
+        causes=(*_REDIS_REFUSES, "config-valid", "rabbitmq-members", "archive-answers", "units"),
     ),
     Check(
         "clock-rabbitmq",
@@ -237,11 +281,24 @@ ALL_CHECKS: Final = (
         "rotate-a-secret",
         "who can reach it without a password can read and change what was sent to whom",
     ),
+    # Delivery.
+    Check(
+        "providers",
+        "provider-down",
+        "the channel's other providers get its notifications; without one, they wait",
+    ),
+    Check(
+        "workers-paused",
+        "worker-paused",
+        "notifications wait in the queue; the worker resumes by itself when the cause is gone",
+        causes=(*_REDIS_REFUSES, "providers"),
+    ),
     # The archive and the schedules.
     Check(
         "archive-answers",
         "archive-away",
         "without its database the archiver stops, and dead letters wait in RabbitMQ",
+        causes=("disk",),
     ),
     Check(
         "archive-schema",
@@ -252,6 +309,7 @@ ALL_CHECKS: Final = (
         "archive-backlog",
         "archiver-late",
         "what died is not found in the archive yet, and RabbitMQ's disk fills",
+        causes=("archive-schema", "rabbitmq-consumers"),
     ),
     Check(
         "archive-shared",
@@ -263,7 +321,12 @@ ALL_CHECKS: Final = (
         "go-live",
         "personal data that is kept without an end, and a database that only grows",
     ),
-    Check("beat-leads", "beat-without-leader", "no schedule is fired while no beat leads"),
+    Check(
+        "beat-leads",
+        "beat-without-leader",
+        "no schedule is fired while no beat leads",
+        causes=(*_REDIS_REFUSES, "rabbitmq-answers", "rabbitmq-alarms", "units"),
+    ),
     Check(
         "schedules-lost",
         "schedules",

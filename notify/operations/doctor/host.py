@@ -119,13 +119,13 @@ def check_units(states: Sequence[UnitState] | None, wanted: Sequence[str]) -> It
             continue
         name = unit.name
         if unit.active == "failed":
-            found.append(critical("units", f"{name} has failed: systemctl status {name}"))
+            found.append(critical("units", f"{name}: has failed; systemctl status says why"))
         elif unit.active not in ("active", "reloading", "activating"):
-            found.append(warning("units", f"{name} is {unit.active}"))
+            found.append(warning("units", f"{name}: is {unit.active}"))
         elif unit.restarts > _MAX_RESTARTS:
-            found.append(warning("units", f"{name} was restarted {unit.restarts} times"))
+            found.append(warning("units", f"{name}: was restarted {unit.restarts} times"))
         if not unit.enabled:
-            message = f"{name} does not start with the machine: it is not enabled"
+            message = f"{name}: does not start with the machine: it is not enabled"
             found.append(warning("units", message))
         if unit.needs_reload:
             found.append(warning("units", f"{name}: its file has changed: systemctl daemon-reload"))

@@ -2,20 +2,21 @@
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
-from dataclasses import dataclass, field
+from contextlib import closing, suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import quote, unquote, urlsplit
 
 from notify.broker import reach
 from notify.broker.management import Management
+from notify.broker.queues import consumers
 from notify.broker.topology import DEAD, Topology, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
 from notify.delivery import provision
 from notify.delivery.provision import GRACE
-from notify.errors import BrokerUnavailable, BrokerUntrusted
+from notify.errors import BrokerUnavailable, BrokerUntrusted, LedgerUnavailable
 from notify.operations.doctor.checks import (
     Finding,
     check_clock,
@@ -26,6 +27,7 @@ from notify.operations.doctor.checks import (
     unless_fine,
     warning,
 )
+from notify.operations.queues import paused_queues
 
 _OLDEST: Final = (3, 10)
 _NEWEST: Final = (4, 3)
@@ -64,7 +66,10 @@ class RabbitFacts:
     """Seconds for which a worker may keep a message unacknowledged."""
     skew: float | None
     """Seconds by which its clock is ahead of this one."""
-    needs_consumer: frozenset[str] = field(default_factory=frozenset)
+    consumers: Mapping[str, int]
+    """The number of consumers of each queue that needs one."""
+    paused: Mapping[str, str] | None
+    """Why a worker has paused, by queue; None if Redis, which knows that, does not answer."""
     untrusted: Sequence[str] = ()
     """An error for each AMQP URL whose certificate is not accepted."""
 
@@ -72,22 +77,31 @@ class RabbitFacts:
 def gather(settings: Settings) -> RabbitFacts:
     """Raises ``BrokerUnavailable`` and ``ManagementUnavailable``."""
     broker = settings.broker
-    reach(broker)
+    answering = reach(broker)
     plan = provision.wanted(settings)
     urls = [urlsplit(url) for url in broker.urls]
     user = unquote(urls[0].username or "guest")
     plaintext_hosts = {url.hostname or "" for url in urls if url.scheme != "amqps"}
     sends = [channel.send for channel in settings.channels.values()]
     longest_send = max((max(send.deadline + GRACE, send.lease) for send in sends), default=0.0)
+    paused = None
+    with suppress(LedgerUnavailable), closing(provision.ledger(settings)) as ledger:
+        paused = paused_queues(settings, ledger)
+    consumed = {DEAD, *(work_queue(channel, each) for channel, each in settings.queues())}
     with closing(Management(settings.broker)) as api:
         # The clock comes first, because the other requests are slow.
         asked, server_time, answered = datetime.now(UTC), api.clock(), datetime.now(UTC)
+        queues = api.ask("/queues/{vhost}") or []
+        counts = {q["name"]: q.get("consumers") or 0 for q in queues if q["name"] in consumed}
+        # Those counts are seconds old. The queues know the present ones, if they have a leader.
+        with suppress(BrokerUnavailable):
+            counts = consumers(answering, [*counts])
         return RabbitFacts(
             version=api.version(),
             differences=api.differences(plan),
             alarms=api.alarms(),
             nodes=api.ask("/nodes") or [],
-            queues=api.ask("/queues/{vhost}") or [],
+            queues=queues,
             topology=plan,
             flags=api.ask("/feature-flags"),
             permissions=api.ask(f"/permissions/{{vhost}}/{quote(user, safe='')}"),
@@ -96,9 +110,8 @@ def gather(settings: Settings) -> RabbitFacts:
             untrusted=list(certificate_errors(broker)),
             longest_hold=_RESERVATION_SECONDS + longest_send + 2 * broker.confirm_timeout,
             skew=None if server_time is None else clock_skew(asked, server_time, answered),
-            needs_consumer=frozenset(
-                {DEAD, *(work_queue(channel, each) for channel, each in settings.queues())}
-            ),
+            consumers=counts,
+            paused=paused,
         )
 
 
@@ -142,6 +155,10 @@ def check(facts: RabbitFacts) -> Iterator[Finding]:
     yield from unless_fine("rabbitmq-members", _check_members(facts), complete)
     consumed = "every queue has its worker, and the archiver runs"
     yield from unless_fine("rabbitmq-consumers", _check_consumers(facts), consumed)
+    if facts.paused is not None:
+        yield from unless_fine(
+            "workers-paused", _check_pauses(facts.paused, facts.consumers), "no worker is paused"
+        )
     yield check_clock("clock-rabbitmq", "RabbitMQ", facts.skew, _CLOCK_TOLERANCE)
     for line in facts.untrusted:
         yield critical("rabbitmq-tls", line)
@@ -257,8 +274,18 @@ def _check_members(facts: RabbitFacts) -> Iterator[Finding]:
 
 
 def _check_consumers(facts: RabbitFacts) -> Iterator[Finding]:
-    for queue in facts.queues:
-        name = queue["name"]
-        if name in facts.needs_consumer and not queue.get("consumers"):
-            message = "the archiver does not run" if name == DEAD else "no worker consumes it"
+    no_worker = "no worker consumes it"
+    if facts.paused is None:
+        no_worker += "; workers pause while Redis does not answer"
+    for name, count in facts.consumers.items():
+        if not count and name not in (facts.paused or ()):
+            message = "the archiver does not consume it" if name == DEAD else no_worker
             yield critical("rabbitmq-consumers", f"queue {name}: {message}")
+
+
+def _check_pauses(paused: Mapping[str, str], counts: Mapping[str, int]) -> Iterator[Finding]:
+    for name, reason in paused.items():
+        if counts.get(name):
+            yield warning("workers-paused", f"queue {name}: a worker is paused ({reason})")
+        else:
+            yield critical("workers-paused", f"queue {name}: its workers are paused ({reason})")

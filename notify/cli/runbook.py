@@ -1,0 +1,33 @@
+"""``notify runbook``: prints a runbook, or lists them."""
+
+import re
+
+import click
+
+from notify.cli.context import echo
+from notify.operations.runbooks import INDEX, find_runbook, runbook_paths
+
+
+@click.command()
+@click.argument("name", required=False)
+def runbook(name: str | None) -> None:
+    """Shows what to do about a symptom, an alert or a finding.
+
+    NAME is a runbook (redis-down), an alert (NotifyRedisDown), a check of the doctor
+    (redis-answers) or the reason of a failure (provider_denied). Without NAME, it lists the
+    runbooks and the questions that are asked most; README is the whole index. It works while the
+    configuration is broken and the servers are down.
+    """
+    path = find_runbook(name or INDEX)
+    text = path.read_text(encoding="utf-8")
+    if not name:
+        echo(f"The runbooks in {path.parent}:\n")
+        for each, file in runbook_paths().items():
+            title = file.read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ")
+            echo(f"  {each:26}{title}")
+        # The index's first section comes last, so that it stays on the screen.
+        text = "\n" + text.split("\n## ")[1]
+    # A terminal cannot follow a link, so it gets the command.
+    text = re.sub(r"\[([\w-]+)\]\(\1\.md\)", r"`notify runbook \1`", text)
+    text = re.sub(r"\[([^\]]+)\]\(([\w-]+)\.md(#[\w-]+)?\)", r"\1 (`notify runbook \2`)", text)
+    echo(text.rstrip())

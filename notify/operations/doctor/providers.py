@@ -1,0 +1,52 @@
+"""Checks of the providers, by what the workers have written to Redis. No provider is contacted."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+
+from notify.config import AnyProvider, Settings
+from notify.delivery import provision
+from notify.limits import ProviderState
+from notify.operations.doctor.checks import Finding, critical, note, unless_fine, warning
+
+
+def check(settings: Settings) -> list[Finding]:
+    """Raises ``LedgerUnavailable``."""
+    findings: list[Finding] = []
+    with closing(provision.limits(settings)) as limits:
+        for name, channel in settings.channels.items():
+            states = limits.states(name, [each.name for each in channel.providers])
+            findings += check_channel(name, [(p, states[p.name]) for p in channel.providers])
+    return unless_fine("providers", findings, "every provider is in use")
+
+
+def check_channel(
+    channel: str, providers: Sequence[tuple[AnyProvider, ProviderState]]
+) -> Iterator[Finding]:
+    """A provider that is out of use is critical if its channel has no other one left."""
+    reasons = [_out_of_use(provider, state) for provider, state in providers]
+    for (provider, state), reason in zip(providers, reasons, strict=True):
+        name, sends = f"{channel} {provider.name}", state.ok + state.failed
+        if reason:
+            yield (critical if all(reasons) else warning)("providers", f"{name}: {reason}")
+        elif sends and state.failed / sends >= provider.breaker.error_rate:
+            # The breaker waits for more sends than a quiet night has.
+            failures = f"{state.failed} of {sends} sends failed in {provider.breaker.window:g} s"
+            yield warning("providers", f"{name}: {failures}")
+        elif state.slowed:
+            yield note("providers", f"{name}: asked for less, gets {state.factor:.0%} of its rate")
+
+
+def _out_of_use(provider: AnyProvider, state: ProviderState) -> str:
+    """Why the provider gets no new notifications, or only urgent ones; empty if it gets all."""
+    if state.mode != "enabled":
+        until = f" until {state.until:%Y-%m-%d %H:%M:%S} UTC" if state.until else ""
+        return f"{state.mode} by {state.by or 'somebody'}{until}"
+    if state.breaker != "closed":
+        since = f" since {state.opened_at:%Y-%m-%d %H:%M:%S} UTC" if state.opened_at else ""
+        trial = f"in {state.retry_in:.0f} s" if state.breaker == "open" else "with the next message"
+        return f"breaker open{since}, is tried again {trial}"
+    cap = provider.limits.daily
+    if cap is not None and state.daily_used >= provider.limits.for_normal(cap):
+        rest = "; the rest is kept for urgent ones" if state.daily_used < cap else ""
+        return f"daily cap reached, {state.daily_used:.0f} of {cap} {provider.limits.unit}{rest}"
+    return ""

@@ -1,0 +1,47 @@
+"""Finds the runbooks that came with this version of Notify. Needs no configuration or server."""
+
+import re
+import sys
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Final
+
+from notify.errors import NotFound
+
+INDEX: Final = "README"
+_PACKAGE: Final = Path(__file__).parents[1]
+# A row of the index: alerts, checks or reasons in its first cell, their runbook in the last.
+_ROW: Final = re.compile(r"^\| (`[^|]+)\|.*\(([\w-]+)\.md\) \|$", re.MULTILINE)
+
+
+def runbook_paths() -> dict[str, Path]:
+    """Returns the file of each runbook and of the index, by name; empty if none is installed."""
+    # In a checkout, below /opt/notify, and in a wheel.
+    for root in (_PACKAGE.parent, Path(sys.prefix, "share"), _PACKAGE / "share"):
+        paths = {path.stem: path for path in sorted(root.glob("ops/runbooks/*.md"))}
+        if INDEX in paths:
+            return paths
+    return {}
+
+
+def find_runbook(name: str) -> Path:
+    """Returns the runbook of this name, or the one for this alert, doctor's check or reason.
+
+    Case and a final ".md" are ignored. Raises ``NotFound``, which suggests similar names.
+    """
+    paths = runbook_paths()
+    if not paths:
+        raise NotFound("the runbooks are missing from this installation")
+    known = {
+        alias.lower(): paths[runbook]
+        for cell, runbook in _ROW.findall(paths[INDEX].read_text(encoding="utf-8"))
+        for alias in re.findall(r"`([^`]+)`", cell)
+        if runbook in paths
+    } | {runbook.lower(): path for runbook, path in paths.items()}
+    wanted = name.lower().removesuffix(".md")
+    if wanted in known:
+        return known[wanted]
+    similar = [each for each in paths if wanted in each] or get_close_matches(wanted, known)
+    names = ", ".join(sorted({known[each].stem for each in similar}))
+    hint = f"did you mean {names}?" if names else '"notify runbook" lists them'
+    raise NotFound(f"there is no runbook {name!r}; {hint}")

@@ -1,5 +1,7 @@
 # Alerts about Notify. severity "page" wakes somebody up, "ticket" is for the next working day.
-# "runbook" names a file in ops/runbooks. Thresholds carry their reason.
+# ops/runbooks/set-up-alerts.md installs this file, and the runbooks behind "runbook_url".
+# Thresholds carry their reason. A cause has a shorter "for" than its effects, so that
+# alertmanager.yml can mute them before they page.
 #
 #     promtool check rules notify.rules.yml
 #
@@ -26,9 +28,11 @@ groups:
             Each minute a heartbeat is published to the queue of {{ $labels.channel }}
             {{ $labels.priority }}; for five minutes none has come through queue, worker, claim and
             limit. Notifications do not either.
-          runbook: heartbeat-silent.md
+          runbook_url: "{{ $externalURL }}/user/notify/heartbeat-silent.md"
 
       # More than one in twenty, and more than five: a single slow gateway answer is not a trend.
+      # Lateness is counted on delivery, so what goes out after an outage counts when all is well
+      # again. Hence it only fires while late ones still arrive and urgent ones still wait.
       - alert: NotifyUrgentLate
         expr: >-
           sum by (channel) (increase(notify_delivery_seconds_count{priority="urgent"}[10m]))
@@ -36,6 +40,12 @@ groups:
           unless on (channel)
           sum by (channel) (increase(notify_delivery_seconds_bucket{priority="urgent",le="60.0"}[10m]))
           >= on (channel) sum by (channel) (increase(notify_delivery_seconds_count{priority="urgent"}[10m])) * 0.95
+          and on (channel)
+          sum by (channel) (increase(notify_delivery_seconds_count{priority="urgent"}[2m]))
+          - sum by (channel) (increase(notify_delivery_seconds_bucket{priority="urgent",le="60.0"}[2m])) > 0.5
+          unless on (channel)
+          (max by (channel) (notify_queue_messages{role="work",priority="urgent"}) == 0
+          unless on () max(notify_queue_messages{role="delay",priority="urgent"}) > 0)
         for: 2m
         labels: {severity: page}
         annotations:
@@ -44,20 +54,20 @@ groups:
             Of the urgent notifications of {{ $labels.channel }} delivered within ten minutes,
             {{ $value | printf "%.0f" }} took longer than a minute since they were published. A code
             that comes too late is worth nothing.
-          runbook: urgent-late.md
+          runbook_url: "{{ $externalURL }}/user/notify/urgent-late.md"
 
       # Urgent ones are taken within a second; normal ones may wait for what a program sends at once.
       # A text that fails is not tried again when four hours have passed (retry.give_up_after).
       - alert: NotifyQueueOld
         expr: max by (channel, priority) (notify_queue_oldest_age_seconds{role="work",priority="urgent"}) > 120
-        for: 2m
+        for: 3m
         labels: {severity: page}
         annotations: &old
           summary: "{{ $labels.channel }} {{ $labels.priority }}: messages wait for {{ $value | humanizeDuration }}"
           description: >-
             The message that was taken last from the queue of {{ $labels.channel }}
             {{ $labels.priority }} had waited for so long, and others stand behind it.
-          runbook: queue-old.md
+          runbook_url: "{{ $externalURL }}/user/notify/queue-old.md"
       - alert: NotifyQueueOld
         expr: >-
           max by (channel, priority) (notify_queue_oldest_age_seconds{role="work",priority="normal"}) > 3600
@@ -77,7 +87,7 @@ groups:
           description: >-
             More is published to the queue of {{ $labels.channel }} {{ $labels.priority }} than its
             workers deliver, for half an hour now.
-          runbook: queue-grows.md
+          runbook_url: "{{ $externalURL }}/user/notify/queue-grows.md"
 
       # A restart takes seconds; a worker that is paused says so itself.
       - alert: NotifyNoConsumer
@@ -91,19 +101,19 @@ groups:
           description: >-
             No worker consumes the queue of {{ $labels.channel }} {{ $labels.priority }}. What is
             published is safe there, and is not delivered.
-          runbook: no-consumer.md
+          runbook_url: "{{ $externalURL }}/user/notify/no-consumer.md"
 
       # Longer than the longest time for which a breaker stays open by default (two minutes).
       - alert: NotifyWorkerPaused
         expr: min by (channel, priority) (notify_paused) == 1
-        for: 5m
+        for: 3m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.channel }} {{ $labels.priority }}: all workers are paused"
           description: >-
             The workers of {{ $labels.channel }} {{ $labels.priority }} take nothing on purpose:
             Redis does not answer, or no provider of the channel can be used.
-          runbook: worker-paused.md
+          runbook_url: "{{ $externalURL }}/user/notify/worker-paused.md"
 
       - alert: NotifyProviderDown
         expr: max by (channel, provider) (notify_breaker_open) == 1
@@ -115,7 +125,7 @@ groups:
             The breaker of {{ $labels.provider }} has been open or half open for five minutes: most
             sends to it fail. Other providers of {{ $labels.channel }} have its share, if there are
             any.
-          runbook: provider-down.md
+          runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # Retries are not steps that fail: this is Redis or RabbitMQ, seen from the worker.
       - alert: NotifyOutcomesHeld
@@ -127,7 +137,7 @@ groups:
           description: >-
             A worker holds messages whose outcome is known and can neither be written to Redis nor
             published to RabbitMQ. When all of its threads do, it delivers nothing.
-          runbook: outcomes-held.md
+          runbook_url: "{{ $externalURL }}/user/notify/outcomes-held.md"
 
       # A text more or less is an accident; six in a quarter of an hour are a cause.
       - alert: NotifyUnknownOutcomes
@@ -138,7 +148,7 @@ groups:
           description: >-
             Requests to providers of {{ $labels.channel }} ended without an answer: they may have
             arrived. What follows is the channel's send.unknown.
-          runbook: unknown-outcomes.md
+          runbook_url: "{{ $externalURL }}/user/notify/unknown-outcomes.md"
 
   - name: notify-dead-letters
     rules:
@@ -153,7 +163,7 @@ groups:
           description: >-
             Nothing consumes the queue notify.dead. Dead letters are safe there, cannot be found or
             sent again, and fill RabbitMQ's disk.
-          runbook: archiver-stopped.md
+          runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
 
       - alert: NotifyArchiveAway
         expr: max(notify_archive_up) == 0
@@ -164,7 +174,7 @@ groups:
           description: >-
             The archiver cannot write to its database. Dead letters stay in RabbitMQ until it can;
             nothing is lost, and nothing can be looked up or sent again.
-          runbook: archive-away.md
+          runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
       # A batch takes less than a second, and a thousand letters a second pass.
       - alert: NotifyArchiverLate
@@ -178,7 +188,7 @@ groups:
           description: >-
             The archiver is more than five minutes or 5,000 letters behind: its database is slow,
             or more dies than it can store.
-          runbook: archiver-late.md
+          runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
       # Recipients who want nothing are no failure, and neither is what somebody cancelled.
       - alert: NotifyDeadLetters
@@ -193,7 +203,7 @@ groups:
           description: >-
             More than one in twenty notifications of {{ $labels.channel }} could not be delivered.
             "notify dead count --by reason" says why.
-          runbook: dead-letters.md
+          runbook_url: "{{ $externalURL }}/user/notify/dead-letters.md"
 
       # Each of these says that something is broken or that somebody publishes what he should not.
       - alert: NotifyUnexpectedLetters
@@ -205,7 +215,7 @@ groups:
           description: >-
             Within an hour letters were archived that should not exist. Their reason,
             {{ $labels.reason }}, has a paragraph in the runbook.
-          runbook: unexpected-letters.md
+          runbook_url: "{{ $externalURL }}/user/notify/unexpected-letters.md"
 
   - name: notify-servers
     rules:
@@ -219,7 +229,7 @@ groups:
           description: >-
             The ledger fills Redis's memory. At 100 % Redis takes no writes, and no notification is
             sent.
-          runbook: redis-memory.md
+          runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
       - alert: NotifyRedisMemory
         expr: max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)) > 0.9
         for: 1m
@@ -234,7 +244,7 @@ groups:
           description: >-
             Redis has evicted keys, so its maxmemory-policy is not noeviction. The ledger may have
             forgotten deliveries: repeats are possible.
-          runbook: redis-evicts.md
+          runbook_url: "{{ $externalURL }}/user/notify/redis-evicts.md"
 
       - alert: NotifyRedisDown
         expr: max(notify_redis_up) == 0
@@ -244,7 +254,7 @@ groups:
           summary: "Redis does not answer"
           description: >-
             No exporter reaches Redis. Without claims nothing is sent; messages wait in RabbitMQ.
-          runbook: redis-down.md
+          runbook_url: "{{ $externalURL }}/user/notify/redis-down.md"
 
       - alert: NotifyLedgerLostKeys
         expr: sum(increase(notify_ledger_losses_total[1h])) > 0
@@ -255,7 +265,7 @@ groups:
             Redis does not have all that it had acknowledged: it was flushed, restored, or failed
             over to a replica that lagged. Notifications delivered before may be delivered again if
             somebody publishes them again.
-          runbook: ledger-lost-keys.md
+          runbook_url: "{{ $externalURL }}/user/notify/ledger-lost-keys.md"
 
       - alert: NotifyBrokerDown
         expr: max(notify_broker_up) == 0
@@ -266,7 +276,7 @@ groups:
           description: >-
             No exporter reaches the management API of any RabbitMQ node. If RabbitMQ is down, nothing
             can be published or delivered.
-          runbook: broker-down.md
+          runbook_url: "{{ $externalURL }}/user/notify/broker-down.md"
 
       - alert: NotifyBrokerAlarm
         expr: max by (node, kind) (notify_broker_alarm) == 1
@@ -277,18 +287,21 @@ groups:
           description: >-
             RabbitMQ is short of {{ $labels.kind }} on {{ $labels.node }} and reads from no publisher
             until that is over. Retries and dead letters cannot be published either.
-          runbook: broker-alarm.md
+          runbook_url: "{{ $externalURL }}/user/notify/broker-alarm.md"
 
+      # The short window ends it soon after the last failure; a heartbeat is tried every minute.
       - alert: NotifyPublishingFails
-        expr: sum by (outcome) (increase(notify_publishes_total{outcome!="confirmed"}[5m])) > 5
-        for: 1m
+        expr: >-
+          sum by (outcome) (increase(notify_publishes_total{outcome!="confirmed"}[5m])) > 5
+          and sum by (outcome) (increase(notify_publishes_total{outcome!="confirmed"}[2m])) > 0
+        for: 3m
         labels: {severity: page}
         annotations:
           summary: "publishes end as {{ $labels.outcome }}"
           description: >-
             Notify's own processes publish retries, dead letters, heartbeats and schedules that
             RabbitMQ does not confirm: {{ $labels.outcome }}.
-          runbook: publishing-fails.md
+          runbook_url: "{{ $externalURL }}/user/notify/publishing-fails.md"
 
       # A message that moves on is held back for milliseconds.
       - alert: NotifyDelayQueueStuck
@@ -301,10 +314,10 @@ groups:
             RabbitMQ cannot dead-letter messages of {{ $labels.queue }} to where they belong: an
             exchange, a binding or a queue is missing or full. On the delay queues these are
             retries that do not come back.
-          runbook: delay-queue-stuck.md
+          runbook_url: "{{ $externalURL }}/user/notify/delay-queue-stuck.md"
 
       - alert: NotifyQueueMissing
-        expr: max by (queue) (notify_queue_missing) == 1
+        expr: max by (queue, channel, priority) (notify_queue_missing) == 1
         for: 2m
         labels: {severity: page}
         annotations:
@@ -312,7 +325,7 @@ groups:
           description: >-
             A queue of the topology is missing. Publishes to it are refused; "notify queues
             declare" creates it.
-          runbook: queue-missing.md
+          runbook_url: "{{ $externalURL }}/user/notify/queue-missing.md"
 
   - name: notify-schedules
     rules:
@@ -324,7 +337,7 @@ groups:
           summary: "no beat leads"
           description: >-
             No schedule fires. Either no beat runs, or none gets the lock in Redis.
-          runbook: beat-without-leader.md
+          runbook_url: "{{ $externalURL }}/user/notify/beat-without-leader.md"
 
       # While the lead changes hands both may show it for a moment.
       - alert: NotifyTwoLeaders
@@ -336,7 +349,7 @@ groups:
           description: >-
             Each of them fires every schedule. The ids of occurrences keep them from being
             delivered twice; whatever lets two hold one lock may do other harm.
-          runbook: two-leaders.md
+          runbook_url: "{{ $externalURL }}/user/notify/two-leaders.md"
 
       # An hour, so that what a beat counts at once after a long absence is seen as an increase.
       - alert: NotifyScheduleLate
@@ -349,7 +362,7 @@ groups:
           description: >-
             {{ $value | printf "%.0f" }} occurrences within an hour were published more than a minute
             after their planned instant.
-          runbook: schedule-late.md
+          runbook_url: "{{ $externalURL }}/user/notify/schedule-late.md"
 
       - alert: NotifyScheduleMisfired
         expr: sum by (outcome) (increase(notify_schedule_occurrences_total{outcome=~"missed|failed"}[1h])) > 0
@@ -358,7 +371,7 @@ groups:
           summary: "occurrences of schedules: {{ $labels.outcome }}"
           description: >-
             Planned instants within the last hour have passed without a notification.
-          runbook: schedule-misfired.md
+          runbook_url: "{{ $externalURL }}/user/notify/schedule-misfired.md"
 
       - alert: NotifyScheduleQuarantined
         expr: max(notify_schedules{state="quarantined"}) > 0
@@ -367,7 +380,7 @@ groups:
           summary: "{{ $value }} schedules are set aside"
           description: >-
             Schedules that cannot be used fire no more, so that they do not stop the others.
-          runbook: schedule-quarantined.md
+          runbook_url: "{{ $externalURL }}/user/notify/schedule-quarantined.md"
 
       # What the copy has and Redis has not, where Redis does not know that copy any more.
       - alert: NotifySchedulesLost
@@ -377,7 +390,7 @@ groups:
           summary: "Redis has lost {{ $value }} schedules"
           description: >-
             They fire no more. On the host of the beat: notify schedule apply --copy --yes
-          runbook: schedules.md
+          runbook_url: "{{ $externalURL }}/user/notify/schedules.md"
 
       - alert: NotifyClockSkew
         expr: max by (instance) (abs(notify_beat_clock_skew_seconds)) > 1
@@ -387,30 +400,31 @@ groups:
           summary: "{{ $labels.instance }}: the clock differs from Redis's by {{ $value | humanizeDuration }}"
           description: >-
             Schedules fire by the beat's clock and leases end by Redis's. One of both is wrong.
-          runbook: clock-skew.md
+          runbook_url: "{{ $externalURL }}/user/notify/clock-skew.md"
 
   - name: notify-processes
     rules:
+      # If no other process does its work, the alert about that work comes first and mutes this one.
       - alert: NotifyProcessDown
         expr: up{job="notify"} == 0
-        for: 2m
+        for: 4m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.process }} on {{ $labels.instance }} does not answer"
           description: >-
             Prometheus cannot scrape this process: it does not run, hangs, or its port is taken by
             another.
-          runbook: process-down.md
+          runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       - alert: NotifyNothingScraped
         expr: absent(up{job="notify"})
-        for: 5m
+        for: 1m
         labels: {severity: page}
         annotations:
           summary: "Prometheus has no target of Notify"
           description: >-
             There is no target with the job "notify": all other alerts are blind.
-          runbook: nothing-scraped.md
+          runbook_url: "{{ $externalURL }}/user/notify/nothing-scraped.md"
 
       # The watchdog ends what does not deliver, and systemd starts it again: once is its job.
       - alert: NotifyProcessRestarts
@@ -421,7 +435,7 @@ groups:
           description: >-
             It was started {{ $value }} times more within 15 minutes. Its log says whether it
             crashed, or gave itself up because it could not deliver.
-          runbook: process-restarts.md
+          runbook_url: "{{ $externalURL }}/user/notify/process-restarts.md"
 
       # A rolling deployment is over in half an hour.
       - alert: NotifyVersionsDiffer
@@ -433,7 +447,7 @@ groups:
           description: >-
             Version, channels or retry delays differ between processes: a deployment did not reach all of
             them, or a configuration was changed and not loaded everywhere.
-          runbook: versions-differ.md
+          runbook_url: "{{ $externalURL }}/user/notify/versions-differ.md"
 
       - alert: NotifyExporterBlind
         expr: time() - max(notify_exporter_last_look_timestamp_seconds) > 120 or absent(notify_exporter_last_look_timestamp_seconds)
@@ -444,4 +458,21 @@ groups:
           description: >-
             No exporter has looked for four minutes: the alerts about queues, heartbeats, RabbitMQ
             and Redis are blind, and no heartbeat is published.
-          runbook: exporter-blind.md
+          runbook_url: "{{ $externalURL }}/user/notify/exporter-blind.md"
+
+  - name: notify-inhibition
+    rules:
+      # Effects outlast their cause: after an outage the next heartbeat takes up to two minutes to
+      # show. If the cause itself muted them, they would page just when all is well again.
+      - alert: NotifyInhibitor
+        expr: >-
+          max by (cause, channel, priority) (label_replace(
+          max_over_time(ALERTS{alertname=~"Notify.+",alertstate="firing",severity="page"}[3m]),
+          "cause", "$1", "alertname", "(.+)"))
+        labels: {severity: none}
+        annotations:
+          summary: "the effects of {{ $labels.cause }} are muted"
+          description: >-
+            This alert is for Alertmanager's inhibition rules and should reach nobody. It fires
+            with each page, and for three minutes longer.
+          runbook_url: "{{ $externalURL }}/user/notify/set-up-alerts.md"

@@ -7,10 +7,10 @@ global:
 rule_files:
   - notify.rules.yml
 
-# alerting:
-#   alertmanagers:
-#     - static_configs:
-#         - targets: ["127.0.0.1:9093"]
+alerting:
+  alertmanagers:
+    - static_configs:
+        - targets: ["127.0.0.1:9093"]
 
 scrape_configs:
   # The alerts count on the job's name, and on the label "process", which their texts show.

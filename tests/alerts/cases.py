@@ -97,6 +97,17 @@ _PAIRS: dict[str, Pair] = {
     "NotifyRedisDown": Pair(
         series="notify_redis_up", fires="1x10 0x9", silent="1x10 0 1x8", labels=_page()
     ),
+    "NotifyInhibitor": Pair(
+        series="notify_redis_up",
+        fires="0x18 1x1",
+        silent="0x15 1x4",
+        labels={"cause": "NotifyRedisDown", "severity": "none"},
+        beside={
+            f"up{{{TARGET}}}": "1x20",
+            "notify_beat_leading": "1x20",
+            "notify_exporter_last_look_timestamp_seconds": "0+60x20",
+        },
+    ),
     "NotifyLedgerLostKeys": Pair(
         series="notify_ledger_losses_total", fires="0x10 1x9", silent="1x20", labels=_page()
     ),
@@ -125,7 +136,7 @@ _PAIRS: dict[str, Pair] = {
         series=f"notify_queue_missing{{{WORK}}}",
         fires="1x20",
         silent="0x20",
-        labels=_page(queue="notify.sms.urgent"),
+        labels=_page(queue="notify.sms.urgent", channel="sms", priority="urgent"),
     ),
     "NotifyTwoLeaders": Pair(
         series='notify_beat_leading{instance="b:9471"}',
@@ -253,6 +264,32 @@ def _more() -> list[Case]:
             {f"{HEARTBEAT}{{{NORMAL}}}": "0x20", delivered: "0+600x20"},
         ),
         case("NotifyUrgentLate", "fires", {slow: "0+10x20", soon: "0+8x20"}, _page(channel="sms")),
+        case(
+            "NotifyUrgentLate",
+            "is silent after the backlog of an outage",
+            {slow: "0x14 900+10x5", soon: "0x14 0+10x5"},
+        ),
+        case(
+            "NotifyUrgentLate",
+            "ends as soon as all is delivered",
+            {slow: "0+10x20", soon: "0x20", f"notify_queue_messages{{{WORK}}}": "9x19 0"},
+        ),
+        case(
+            "NotifyUrgentLate",
+            "fires while retries wait",
+            {
+                slow: "0+10x20",
+                soon: "0x20",
+                f"notify_queue_messages{{{WORK}}}": "0x20",
+                'notify_queue_messages{role="delay",priority="urgent"}': "9x20",
+            },
+            _page(channel="sms"),
+        ),
+        case(
+            "NotifyPublishingFails",
+            "ends soon after the last failure",
+            {'notify_publishes_total{outcome="unconfirmed"}': "0+50x17 850x2"},
+        ),
         case(
             "NotifyUrgentLate", "is silent with few late ones", {slow: "0+10x20", soon: "0+9.9x20"}
         ),

@@ -22,7 +22,7 @@ from typing import Any, Final
 import requests
 
 from notify.testing.local.ports import choose
-from tests.alerts.promtool import RULES, program
+from tests.alerts.promtool import RULES, RUNBOOKS, program
 from tests.waiting import eventually
 
 SPEED: Final = 30
@@ -97,11 +97,15 @@ def running(directory: Path, config: Mapping[str, Any]) -> Iterator[Prometheus]:
     }
     path = directory / "prometheus.yml"
     path.write_text(json.dumps({"global": everywhere, **config}))
+    (directory / "assets").mkdir()
+    (directory / "assets" / "notify").symlink_to(RUNBOOKS)
     command = [
         program("prometheus"),
         f"--config.file={path}",
         f"--storage.tsdb.path={directory / 'data'}",
         f"--web.listen-address=127.0.0.1:{port}",
+        f"--web.external-url=http://127.0.0.1:{port}",
+        f"--web.user-assets={directory / 'assets'}",
         "--log.level=warn",
     ]
     with (directory / "log").open("wb") as log:

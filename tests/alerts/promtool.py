@@ -5,7 +5,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -38,21 +38,28 @@ def alerts_of(text: str) -> dict[str, list[str]]:
         if match := re.match(r"\s+- alert: (\S+)$", line):
             name = match[1]
             found.setdefault(name, [])
-        elif match := re.match(r"\s+runbook: (\S+)$", line):
+        elif match := re.match(r'\s+runbook_url: ".+/(\S+)"$', line):
             found[name].append(match[1])
     return found
 
 
-def as_tests(cases: Iterable[Case], directory: Path, *, annotated: bool = False) -> Path:
-    """A file for ``promtool test rules``: JSON, which is YAML.
+def as_tests(cases: Sequence[Case], directory: Path, *, annotated: bool = False) -> list[str]:
+    """Files for ``promtool test rules``: JSON, which is YAML.
 
+    Each group of rules has its own, because promtool evaluates all rules of a file for every case.
     With ``annotated`` every case expects silence, so that promtool shows what fires instead.
     """
-    tests = [_annotated(case) if annotated else _as_test(case) for case in cases]
-    path = directory / "tests.yml"
-    content = {"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": tests}
-    path.write_text(json.dumps(content))
-    return path
+    text, paths = RULES.read_text(encoding="utf-8"), []
+    for number, group in enumerate(re.split(r"(?m)^(?=  - name: )", text)[1:]):
+        rules, path = directory / f"rules-{number}.yml", directory / f"tests-{number}.yml"
+        # A rule about other alerts needs them all.
+        rules.write_text(text if "ALERTS" in group else f"groups:\n{group}", encoding="utf-8")
+        own = [case for case in cases if case.alert in alerts_of(group)]
+        tests = [_annotated(case) if annotated else _as_test(case) for case in own]
+        content = {"rule_files": [str(rules)], "evaluation_interval": "1m", "tests": tests}
+        path.write_text(json.dumps(content))
+        paths.append(str(path))
+    return paths
 
 
 def _series(case: Case) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """The alerts, seen firing for real: processes, servers and gateways are broken on purpose, and a
-real Prometheus with the shipped rules (see ``tests.alerts.prometheus``) watches.
+real Prometheus with the shipped rules (see ``tests.alerts.prometheus``) watches. A real
+Alertmanager with the shipped configuration pages the sandbox.
 """
 
 import json
@@ -18,12 +19,14 @@ from urllib.parse import urlsplit
 
 import pytest
 import redis
+import requests
 
 from notify.client import Client
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.testing.local import PrivateServers
 from notify.testing.sandbox import Answer, Sandbox
+from tests.alerts.alertmanager import Alertmanager, running_alertmanager
 from tests.alerts.prometheus import Witness, faster, running, shipped_rules
 from tests.alerts.promtool import RULES, alerts_of
 from tests.amqpclient import connect, drop
@@ -66,6 +69,7 @@ AHEAD = """import time
 true = time.time
 time.time = lambda: true() + 5
 """
+SLOW_GATEWAY = "+491700000200"
 BROKEN_GATEWAY = "+491700000500"
 
 
@@ -79,6 +83,7 @@ class Stage:
         first: int,
         witness: Witness,
         blind: Witness,
+        alertmanager: Alertmanager,
     ) -> None:
         self.deployment = deployment
         self.servers = servers
@@ -86,6 +91,7 @@ class Stage:
         self.witness = witness
         self.blind = blind
         """Of a Prometheus that has no targets."""
+        self.alertmanager = alertmanager
         self.over = threading.Event()
         self.processes: dict[str, Process] = {}
 
@@ -93,6 +99,15 @@ class Stage:
         """Breaks all of these, and sees the alerts that each of them names."""
         wanted = [name for fault in faults for name in fault(self)]
         self.witness.until(*wanted, seconds=seconds)
+
+    def notified(self, receiver: str) -> set[str]:
+        """The names of the alerts that Alertmanager has sent to "page" or "ticket"."""
+        posts = self.deployment.sandbox.received(f"/hook/{receiver}")
+        return {
+            alert["labels"]["alertname"]
+            for post in posts
+            for alert in json.loads(post.body)["alerts"]
+        }
 
     def start(self, name: str) -> None:
         kind, *queue = name.split("-")
@@ -160,11 +175,17 @@ def stage(tmp_path: Path) -> Iterator[Stage]:
         )
         stack.callback(deployment.close)
         config = targets(first, first + STRANGER) | {"rule_files": [str(rules)]}
+        manager = stack.enter_context(
+            running_alertmanager(tmp_path / "alertmanager", f"{sandbox.http_url}/hook")
+        )
+        config["alerting"] = {
+            "alertmanagers": [{"static_configs": [{"targets": [manager.address]}]}]
+        }
         prometheus = stack.enter_context(running(tmp_path / "prometheus", config))
         nothing = running(tmp_path / "blind", {"rule_files": [str(rules)]})
         blind = Witness(stack.enter_context(nothing))
         witness = Witness(prometheus)
-        made = Stage(deployment, own, first, witness, blind)
+        made = Stage(deployment, own, first, witness, blind, manager)
         stack.enter_context(witness.watching())
         stack.callback(made.over.set)
         yield made
@@ -175,6 +196,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
         stage.start(name)
     healthy(stage)
     stage.see(a_stranger_joins, a_schedule_breaks, gateways_fail, letters_die)
+    the_gateway_is_one_page(stage)
     planned = a_beat_is_killed(stage)
     with an_archive_that_is_locked(stage):
         stage.see(a_worker_is_killed, the_topology_is_damaged, seconds=60)
@@ -191,6 +213,8 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     for name, (_, annotations) in seen.items():
         assert "<error" not in "".join(annotations.values()), name
         assert "<no value>" not in "".join(annotations.values()), name
+        assert requests.get(annotations["runbook_url"], timeout=30).text.startswith("# "), name
+    assert "NotifyInhibitor" not in stage.notified("page") | stage.notified("ticket")
 
 
 def healthy(stage: Stage) -> None:
@@ -238,16 +262,30 @@ def a_stranger_joins(stage: Stage) -> list[str]:
 def gateways_fail(stage: Stage) -> list[str]:
     """The only provider of texts answers errors, while more and more is to be sent."""
     late = datetime.now(UTC) - timedelta(minutes=2)
-    for _ in range(8):
-        envelope = Envelope(notification=sms(priority="urgent"), first_queued=late)
-        stage.deployment.publish_raw(envelope)
-    stage.witness.until("NotifyUrgentLate")
+    stage.deployment.sandbox.script(SLOW_GATEWAY, then=Answer(delay=1.0))
+
+    def late_ones_page() -> bool:
+        text = sms(recipient=SLOW_GATEWAY, priority="urgent")
+        stage.deployment.publish_raw(Envelope(notification=text, first_queued=late))
+        time.sleep(0.3)  # No more than the worker delivers.
+        return "NotifyUrgentLate" in stage.notified("page")
+
+    eventually(late_ones_page, "a page about late texts", 90)
+    # Nothing pages once they are delivered.
+    stage.alertmanager.until(set(), set(), 'channel="sms"')
     stage.deployment.sandbox.script(BROKEN_GATEWAY, then=Answer(status=500))
     texts = [sms(recipient=BROKEN_GATEWAY, priority=p) for p in ("urgent", "normal") * 8]
     stage.deployment.send(*texts)
     threading.Thread(target=flood, args=[stage], daemon=True).start()
     down = ["NotifyProviderDown", "NotifyWorkerPaused", "NotifyHeartbeatSilent"]
     return [*down, "NotifyQueueOld"]
+
+
+def the_gateway_is_one_page(stage: Stage) -> None:
+    effects = {"NotifyHeartbeatSilent", "NotifyQueueOld"}
+    stage.alertmanager.until({"NotifyWorkerPaused"}, effects, 'channel="sms"')
+    eventually(lambda: "NotifyWorkerPaused" in stage.notified("page"), "the page", 60)
+    eventually(lambda: "NotifyProviderDown" in stage.notified("ticket"), "the ticket", 60)
 
 
 def flood(stage: Stage) -> None:
@@ -359,6 +397,7 @@ def redis_is_in_trouble(stage: Stage) -> None:
     os.kill(stage.servers.redis_pid, signal.SIGSTOP)
     try:
         stage.witness.until("NotifyRedisDown", "NotifyOutcomesHeld")
+        stage.alertmanager.until(set(), {"NotifyOutcomesHeld"}, 'channel=~".+"', 'queue=""')
     finally:
         os.kill(stage.servers.redis_pid, signal.SIGCONT)
 

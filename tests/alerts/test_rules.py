@@ -20,14 +20,14 @@ def test_prometheus_reads_the_rules_and_the_configuration() -> None:
 
 
 def test_every_alert_fires_and_is_silent_as_its_cases_say(tmp_path: Path) -> None:
-    tested = promtool("test", "rules", str(as_tests(CASES, tmp_path)))
+    tested = promtool("test", "rules", *as_tests(CASES, tmp_path))
     assert tested.returncode == 0, tested.stdout + tested.stderr
 
 
 def test_a_wrong_expectation_is_noticed(tmp_path: Path) -> None:
     firing = next(case for case in CASES if case.fires)
-    path = as_tests([firing], tmp_path, annotated=True)
-    assert promtool("test", "rules", str(path)).returncode != 0
+    paths = as_tests([firing], tmp_path, annotated=True)
+    assert promtool("test", "rules", *paths).returncode != 0
 
 
 @pytest.mark.parametrize("alert", sorted(ALERTS))
@@ -44,7 +44,7 @@ def test_no_case_is_about_an_alert_that_is_gone() -> None:
 def test_what_people_read_is_complete(tmp_path: Path) -> None:
     """With its values filled in: a template that fails says so in the text, and nowhere else."""
     firing = [case for case in CASES if case.fires]
-    shown = promtool("test", "rules", str(as_tests(firing, tmp_path, annotated=True)))
+    shown = promtool("test", "rules", *as_tests(firing, tmp_path, annotated=True))
     text = shown.stdout + shown.stderr
     assert text.count("description=") == len(firing)
     assert "<error" not in text

@@ -153,7 +153,13 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
     assert run(f"{nothing}missing_tools\n", directory=tmp_path).lines == []
     outcome = run(f"{nothing}for_tests=--tests\nmissing_tools\n", directory=tmp_path)
     gateways = ["nginx-light", "libnginx-mod-http-echo", "postfix"]
-    assert outcome.lines == ["prometheus", "postgresql", "sqlite3", *gateways]
+    assert outcome.lines == [
+        "prometheus",
+        "prometheus-alertmanager",
+        "postgresql",
+        "sqlite3",
+        *gateways,
+    ]
 
 
 def test_nothing_on_the_system_has_to_go_for_a_package(tmp_path: Path) -> None:

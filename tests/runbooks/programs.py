@@ -22,6 +22,7 @@ NOT_RUN: Final = {
     "rabbitmq-queues": _SERVER,
     "rabbitmq-upgrade": _SERVER,
     "promtool": "looks at Prometheus's own configuration, which is not ours",
+    "amtool": "asks an installed Alertmanager; tests/alerts runs one with the shipped file",
     "curl": "asks fixed ports of an installed system; metrics that it looks for are compared",
     "ops/install": "installs: tests/systemd does it as deploy.md says",
     "/opt/notify/current/share/ops/rollback": "rolls back: tests/systemd does it",

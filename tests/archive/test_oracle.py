@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 
 from notify.archive import ArchivedLetter, Filter, Store
-from notify.archive.search import COUNTABLE, LABEL, SPANS
+from notify.archive.search import COUNTABLE, INDEXES, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
 from notify.recipients import canonical
 from tests.archive.letters import ATTEMPT, NOW, dead, replayed
@@ -115,7 +115,8 @@ def test_as_who_looks_at_every_letter(store: Store, seed: int) -> None:
         expected = [row.seq for row in (fitting if oldest else reversed(fitting))]
         assert [row.seq for row in store.stream(wanted)] == expected, criteria
         # Without one of the criteria, another one's index may drive the search.
-        for left_out in criteria:
+        indexed = [name for fields in INDEXES.values() for name in fields if criteria.get(name)]
+        for left_out in indexed if len(indexed) > 1 else ():
             wider = Filter(**{k: v for k, v in criteria.items() if k != left_out}, oldest=True)
             found = [row.seq for row in store.stream(wider)]
             assert found == [row.seq for row in everything if _fits(row, wider)], wider

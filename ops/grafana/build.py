@@ -49,7 +49,12 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             Panel(
                 title="Alerts that fire",
                 good="Empty.",
-                queries=[('ALERTS{alertname=~"Notify.+",alertstate="firing"}', "{{alertname}}")],
+                queries=[
+                    (
+                        'ALERTS{alertname=~"Notify.+",alertstate="firing",severity!="none"}',
+                        "{{alertname}}",
+                    )
+                ],
                 kind="table",
             ),
             Panel(

@@ -118,10 +118,10 @@ def show_batch(
     path: str | None,
     as_json: bool,
 ) -> None:
-    """Shows a batch: how many rows were published, and how many of these were delivered, wait or
-    are dead. It is finished when every row has its end.
+    """Show how many rows are delivered, waiting or dead.
 
-    Exit code 5 with --outcomes where rows were published of which nothing is known.
+    A batch is finished when no row waits any more. With --outcomes, the exit code is 5 if nothing
+    is known of some published rows.
     """
     with open_batches(context.settings) as batches, context.ledger() as ledger:
         batch = batches.get(name)

@@ -42,11 +42,30 @@ _TOO_LATE: Final = {
 
 @click.command()
 @click.argument("id", required=False)
-@click.option("--batch", multiple=True, metavar="NAME", help="A batch or a replay; it stops, too.")
-@click.option("--label", multiple=True, metavar="NAME=VALUE", help="Everything with this label.")
-@click.option("--template", multiple=True, metavar="NAME", help="Everything from this template.")
-@click.option("--schedule", multiple=True, metavar="NAME", help="A schedule; it is paused, too.")
-@click.option("--for", "ahead", metavar="TIME", help="Also what is published in the next 30m, say.")
+@click.option(
+    "--batch",
+    multiple=True,
+    metavar="NAME",
+    help="Cancel this batch or replay, and stop publishing it.",
+)
+@click.option(
+    "--label", multiple=True, metavar="NAME=VALUE", help="Cancel everything with this label."
+)
+@click.option(
+    "--template", multiple=True, metavar="NAME", help="Cancel everything from this template."
+)
+@click.option(
+    "--schedule",
+    multiple=True,
+    metavar="NAME",
+    help="Cancel everything from this schedule, and pause it.",
+)
+@click.option(
+    "--for",
+    "ahead",
+    metavar="TIME",
+    help="Also cancel what is published for this long, such as 30m.",
+)
 @click.option("--keep-scheduled", is_flag=True, help="Spare what was stored with send --at.")
 @click.option("--list", "listing", is_flag=True, help="List the cancellations in force.")
 @click.option("--lift", is_flag=True, help="Take this cancellation back.")

@@ -22,15 +22,17 @@ _CODES = {Severity.WARNING: PARTLY, Severity.CRITICAL: FAILED}
 
 
 @click.command()
-@click.option("--go-live", is_flag=True, help="Also what must be true before real recipients.")
-@click.option("--all", "everything", is_flag=True, help="Also what is fine.")
+@click.option(
+    "--go-live", is_flag=True, help="Also check what must hold before you send to real recipients."
+)
+@click.option("--all", "everything", is_flag=True, help="Also show what is fine.")
 @json_option
 @pass_context
 @click.pass_context
 def doctor(
     command: click.Context, context: Context, /, go_live: bool, everything: bool, as_json: bool
 ) -> None:
-    """Looks at configuration, servers, providers, workers and this machine; changes nothing.
+    """Check configuration, servers, providers, workers and this machine; change nothing.
 
     Causes come before their effects. Before it calls something critical, it waits five seconds and
     looks again.

@@ -30,26 +30,30 @@ _DEMO = "demo"
 @click.option(
     "--count",
     type=click.IntRange(1, 1_000_000),
-    help="Notifications (default: 5000; 50000 in outage-replay).",
+    help="Send this many notifications (default: 5000; 50000 in outage-replay).",
 )
-@click.option("--every", type=click.FloatRange(0.2), help="Seconds from fault to fault.")
+@click.option("--every", type=click.FloatRange(0.2), help="Wait this many seconds between faults.")
 @click.option(
     "--rate",
     type=click.FloatRange(1.0),
-    help=f"Notifications published in a second (default: {RATE:g}; in provider-outage fewer"
+    help=f"Publish this many per second (default: {RATE:g}; in provider-outage fewer"
     f" where publishing would be over before the provider is back; in outage-replay those that"
     f" are sent again: {REPLAY_RATE:g}).",
 )
 @click.option(
     "--outage",
     type=click.FloatRange(3.0, LONGEST_OUTAGE),
-    help=f"Seconds that the first provider is away in provider-outage (default: {OUTAGE:g}).",
+    help=f"In provider-outage, stop the provider for this many seconds (default: {OUTAGE:g}).",
 )
-@click.option("--seed", type=int, help="Repeats the faults of another run (default: a new one).")
-@click.option("--archive", help="Of outage-replay: the URL of a database that is empty.")
+@click.option("--seed", type=int, help="Repeat the faults of the run with this seed.")
+@click.option("--archive", help="In outage-replay, use the empty database at this URL.")
 @click.option("--json", "as_json", is_flag=True, help="Print the account as JSON.")
 @click.option(
-    "--data", type=click.Path(path_type=Path), default=Path("var/drill"), show_default=True
+    "--data",
+    type=click.Path(path_type=Path),
+    default=Path("var/drill"),
+    show_default=True,
+    help="Keep data and logs in this directory.",
 )
 @click.pass_context
 def drill(
@@ -65,7 +69,7 @@ def drill(
     as_json: bool,
     data: Path,
 ) -> None:
-    """Breaks things while notifications flow to a sandbox; exit code 0 when none is lost.
+    """Break things while notifications flow to a sandbox; exit code 0 if none is lost.
 
     Each drill counts what the sandbox received and what the archive holds. It passes when
     nothing is lost, and nothing was sent twice or is unknown that was not in flight at a fault.

@@ -90,8 +90,10 @@ def _show_overview(overview: QueueOverview, hidden_if_empty: Container[str], as_
 @pass_context
 @click.pass_context
 def diff(command: click.Context, context: Context, as_json: bool) -> None:
-    """Compares exchanges, queues, bindings and policies in RabbitMQ with those that Notify needs;
-    exit code 1 where they differ."""
+    """Compare RabbitMQ's topology with what Notify needs.
+
+    This covers exchanges, queues, bindings and policies. The exit code is 1 if they differ.
+    """
     api = Management(context.settings.broker)
     differences = api.differences(provision.wanted(context.settings))
     text = "\n".join(differences) or "RabbitMQ has the topology that Notify needs"
@@ -103,7 +105,10 @@ def diff(command: click.Context, context: Context, as_json: bool) -> None:
 @by_option
 @pass_context
 def declare(context: Context) -> None:
-    """Declares what is missing and sets the policies; never changes a living queue."""
+    """Declare missing queues and exchanges, and set the policies.
+
+    An existing queue is never changed.
+    """
     provision.declare_all(context.settings)
     plan = provision.wanted(context.settings)
     echo(f"declared {len(plan.exchanges)} exchanges and {len(plan.queues)} queues")

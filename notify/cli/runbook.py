@@ -11,7 +11,7 @@ from notify.operations.runbooks import INDEX, find_runbook, runbook_paths
 @click.command()
 @click.argument("name", required=False)
 def runbook(name: str | None) -> None:
-    """Shows what to do about a symptom, an alert or a finding.
+    """Show what to do about a symptom, an alert or a finding.
 
     NAME is a runbook (redis-down), an alert (NotifyRedisDown), a check of the doctor
     (redis-answers) or the reason of a failure (provider_denied). Without NAME, it lists the

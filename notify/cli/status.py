@@ -14,9 +14,9 @@ from notify.schedules.store import Schedules
 @pass_context
 @click.pass_context
 def status(command: click.Context, context: Context, id: str, as_json: bool) -> None:
-    """Tells what happened to a notification, or when it is to be sent.
+    """Show what happened to a notification, or when it will be sent.
 
-    Exit code 1 if nothing is recorded of it; the queues in which it may wait are shown then.
+    If nothing is recorded yet, show the queues in which it may wait; the exit code is then 1.
     """
     with open_replays(context.settings) as replays, Schedules(context.settings) as schedules:
         facts = read_status(id, replays, schedules)

@@ -6,6 +6,7 @@ import sys
 import click
 
 from notify.cli.main import cli
+from tests.cli.test_environment import options
 from tests.deployment import ROOT
 
 
@@ -18,6 +19,13 @@ def test_the_help_lists_each_command_in_a_section_and_on_one_line() -> None:
         (line,) = (line for line in lines if line.startswith(f"  {name}  "))
         assert line.endswith(".")
         assert not line.endswith("...")
+
+
+def test_every_option_has_help_and_no_summary_is_cut_off() -> None:
+    assert [name for name, option in options(cli) if not option.help] == []
+    for command in cli.commands.values():
+        text = command.get_help(click.Context(command, terminal_width=78))
+        assert "..." not in text.partition("Commands:")[2]
 
 
 def test_what_is_no_command_is_none() -> None:

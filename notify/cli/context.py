@@ -45,7 +45,7 @@ _MAX_BY: Final = 64
 # Options and arguments whose values hold neither personal data nor secrets.
 _PUBLIC: Final = {
     *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template"),
-    *("channel", "provider", "with-provider", "code", "file", "output"),
+    *("channel", "provider", "with-provider", "code", "file", "output", "copy"),
     *("for", "since", "until", "older-than", "at", "cron", "every", "zone", "planned"),
 }
 _CODES: Final = (

@@ -171,7 +171,10 @@ def missing(schedules: Schedules, path: Path, file: BinaryIO) -> Iterator[Entry]
         for entry, (name, values, meta) in zip(stored, chunk, strict=True):
             if entry.score is None:
                 try:
-                    restored = new_entry(Schedule.model_validate(values), Position.decode(meta))
+                    schedule = Schedule.model_validate(values)
+                    if schedule.for_many and "/" in schedule.name:
+                        raise ValueError("the name would lead its snapshot out of the folder")
+                    restored = new_entry(schedule, Position.decode(meta))
                 except (ValueError, TypeError, KeyError, AttributeError):
                     raise InvalidInput(f"{path}: {name}: is no schedule that can be read") from None
                 yield restored

@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 import redis
 
+from notify.cli import main
+from notify.cli.caller import Caller, FileOpener
 from notify.core.notification import Notification
 from notify.schedules import files
 from notify.schedules.store import Schedules
@@ -226,6 +228,35 @@ def test_what_redis_has_lost_is_said_and_brought_back(
     assert (
         "line 1: is no line of notify schedule export" in shell(f"schedule apply --copy {copy}").err
     )
+
+
+@pytest.mark.parametrize(
+    ("forged", "problem"),
+    [
+        ({"name": "mine", "python": "code:interact"}, "is not allowed behind sudo"),
+        ({"name": "a/../../b", "file": "/etc/passwd"}, "is no schedule that can be read"),
+    ],
+)
+def test_a_forged_copy_neither_runs_code_nor_leaves_the_folder(
+    shell: Shell,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    forged: dict[str, str],
+    problem: str,
+) -> None:
+    ok(shell, STANDUP)
+    copy = tmp_path / "mine.jsonl"
+    ok(shell, f"schedule export {copy}")
+    line = json.loads(copy.read_text().splitlines()[1])
+    del line["schedule"]["recipient"]
+    line["schedule"] |= forged
+    copy.write_text(json.dumps(line))
+    with pytest.raises(SystemExit, match="2"):
+        main(
+            ["schedule", "apply", f"--copy={copy}", "--yes"], Caller(FileOpener(), restricted=True)
+        )
+    assert problem in capsys.readouterr().err
+    assert names(shell) == ["standup"]
 
 
 def test_a_notification_at_an_instant(shell: Shell, schedules: Schedules) -> None:

@@ -11,6 +11,8 @@ from notify.cli.context import FAILED
 from notify.testing.demo import run_demo
 from notify.testing.drill.plan import (
     DRILLS,
+    HOST_LOSS_RATE,
+    HOST_LOSS_SECONDS,
     LONGEST_OUTAGE,
     OUTAGE,
     RATE,
@@ -22,6 +24,7 @@ from notify.testing.drill.report import DrillScreen
 from notify.testing.drill.run import run_drill
 
 _SEEDS = 10_000
+_MAX_HOST_LOSS_RATE = 1000
 _DEMO = "demo"
 
 
@@ -38,7 +41,7 @@ _DEMO = "demo"
     type=click.FloatRange(1.0),
     help=f"Publish this many per second (default: {RATE:g}; in provider-outage fewer"
     f" where publishing would be over before the provider is back; in outage-replay those that"
-    f" are sent again: {REPLAY_RATE:g}).",
+    f" are sent again: {REPLAY_RATE:g}; in host-loss {HOST_LOSS_RATE:g}).",
 )
 @click.option(
     "--outage",
@@ -85,6 +88,11 @@ def drill(
     In outage-replay notifications die for four reasons, and those that died of an outage are
     found and replayed while urgent ones flow; the replay is killed in the middle.
 
+    host-loss runs three hosts as network namespaces, each with RabbitMQ, Redis, a sentinel, workers
+    and a beat. One is killed and boots again, then another is cut off from the rest. Urgent
+    notifications must arrive again within 30 s of the kill and 90 s of the cut. It takes four
+    minutes, needs root, iproute2 and PostgreSQL, and leaves this machine's network alone.
+
     demo breaks nothing: it shows the whole job in under a minute.
     """
     if name == _DEMO:
@@ -96,6 +104,14 @@ def drill(
         _refuse({"--every": every, "--outage": outage, "--seed": seed}, name)
     else:
         _refuse({"--archive": archive}, name)
+    if chosen.three_hosts:
+        _refuse({"--count": count, "--every": every}, name)
+        if rate is not None and not HOST_LOSS_RATE <= rate <= _MAX_HOST_LOSS_RATE:
+            # With less traffic, the ordinary gap between two arrivals would look like a stall.
+            raise click.UsageError(
+                f"--rate must be from {HOST_LOSS_RATE:g} to {_MAX_HOST_LOSS_RATE} for {name}"
+            )
+        count = round((rate or HOST_LOSS_RATE) * HOST_LOSS_SECONDS)
     if outage is not None and FaultKind.PROVIDER_OUTAGE not in chosen.kinds:
         raise click.UsageError("--outage is for provider-outage only")
     count = count or chosen.count

@@ -68,8 +68,15 @@ class Supervisor:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def stop(self, *, kill: bool = False) -> None:
+        """End all processes for good, in order or by SIGKILL. Repeating it changes nothing."""
         self._stopping.set()
         self._watcher.join()
+        if kill:
+            for process in self._running.values():
+                process.kill()
         self._stop_all()
 
     def kill(self, name: str) -> float:
@@ -163,12 +170,17 @@ def own_virtual_host(settings: Settings) -> Iterator[None]:
     api.delete_virtual_host()
 
 
+def count_consumers(settings: Settings) -> dict[str, int]:
+    """The consumers of each work queue and of the dead letters. Raises ``BrokerUnavailable``."""
+    wanted = [DEAD, *(work_queue(*pair) for pair in settings.queues())]
+    return consumers(settings.broker, wanted)
+
+
 def wait_until_consumed(settings: Settings) -> None:
     """Returns when every queue has its consumer; ``Unavailable`` names those without one."""
-    wanted = [DEAD, *(work_queue(*pair) for pair in settings.queues())]
     deadline = time.monotonic() + _START_SECONDS
     while time.monotonic() < deadline:
-        counts = consumers(settings.broker, wanted)
+        counts = count_consumers(settings)
         if all(counts.values()):
             return
         time.sleep(_POLL_SECONDS)

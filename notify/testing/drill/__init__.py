@@ -2,5 +2,5 @@
 
 ``run`` conducts a drill from a ``plan``. It starts a ``site``, publishes the ``traffic`` and
 injects the ``faults``. Then ``account`` judges what arrived, and ``report`` shows the result.
-``disk`` and ``replay`` each serve one drill: full-disk and outage-replay.
+``disk``, ``hosts`` and ``replay`` each serve one drill: full-disk, host-loss and outage-replay.
 """

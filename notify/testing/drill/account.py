@@ -21,6 +21,9 @@ death, nor a provider that takes nothing new before it goes. A request that the 
 answered with a reset is in flight too. Nothing hangs up at the spare gateway: what was sent
 there is in flight only when its worker or Redis was killed.
 
+A host that is killed or cut off takes workers and Redis's primary with it. Only that instant counts
+(``fault.struck`` in place of ``fault.until``): nothing is excused while it is away or returns.
+
 *Unknown* is the number of notifications archived as ``unknown_outcome`` plus the number of
 deliveries beyond the first. The drill passes only when
 
@@ -47,16 +50,19 @@ the archive; nothing is subtracted for them anywhere.
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 from notify.core.outcomes import Reason
-from notify.testing.drill.plan import Fault, FaultKind
+from notify.testing.drill.plan import RECOVERY_LIMITS, Fault, FaultKind
 
 SETTLING: Final = 0.25
 TRANSIT: Final = 0.1
 LATE_LOG: Final = 2.0
+# So many seconds without a delivery mean that a steady flow has stalled.
+STALL: Final = 5.0
 _OF_ARCHIVE: Final = (FaultKind.ARCHIVER_KILL, FaultKind.DISK_FULL)
 _LEAVE_UNKNOWN: Final = (FaultKind.WORKER_KILL, FaultKind.REDIS_KILL, FaultKind.GATEWAY_CLOSED)
 _REFUSALS: Final = (Reason.REFUSED, Reason.RECIPIENT_REFUSED, Reason.ENDPOINT_GONE)
@@ -102,6 +108,8 @@ class Evidence:
     letters: Sequence[OpenLetter]
     faults: Sequence[Fault]
     longest_delay: float
+    scheduled: Collection[str] = ()
+    """The ids that a beat had to fire."""
 
     def channel(self, id: str) -> str:
         return self.queues.get(id, "").partition("-")[0]
@@ -206,6 +214,64 @@ def recoveries(evidence: Evidence) -> list[float | None]:
     return seconds
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class HostRecovery:
+    """How deliveries went on without a host. Times are seconds, of the slowest channel.
+
+    ``urgent`` and ``scheduled`` run from the fault to the end of the last stall, so a few
+    deliveries between two stalls are no recovery. None means: not before the host returned.
+    """
+
+    fault: Fault
+    urgent: float | None
+    scheduled: float | None
+    pause_at_return: float
+    """The longest time without an urgent delivery while the host rejoined."""
+
+    @property
+    def problems(self) -> Iterator[str]:
+        kind, limit = self.fault.kind, RECOVERY_LIMITS[self.fault.kind]
+        if self.urgent is None or self.urgent > limit:
+            yield f"{kind}: urgent notifications did not arrive again within {limit:g} s"
+        if self.scheduled is None:
+            yield f"{kind}: scheduled notifications did not arrive again while the host was away"
+        if self.pause_at_return > limit:
+            yield f"{kind}: urgent notifications stopped for over {limit:g} s at the host's return"
+
+
+def host_recoveries(evidence: Evidence) -> Iterator[HostRecovery]:
+    """Measure the recovery from each fault that struck a host."""
+    scheduled: dict[str, list[float]] = {evidence.channel(id): [] for id in evidence.scheduled}
+    urgent: dict[str, list[float]] = {
+        queue: [] for queue in evidence.queues.values() if queue.endswith("-urgent")
+    }
+    for arrival in evidence.arrivals:
+        if arrival.accepted and arrival.id in evidence.scheduled:
+            scheduled[evidence.channel(arrival.id)].append(arrival.at)
+        elif arrival.accepted and (queue := evidence.queues.get(arrival.id, "")) in urgent:
+            urgent[queue].append(arrival.at)
+
+    def gaps(flows: Iterable[list[float]], begin: float, end: float) -> list[tuple[float, float]]:
+        within = (sorted(at for at in flow if begin < at < end) for flow in flows)
+        return [gap for times in within for gap in pairwise([begin, *times, end])]
+
+    def resumed(flows: Iterable[list[float]], fault: Fault) -> float | None:
+        begin = fault.struck + TRANSIT
+        away = gaps(flows, begin, fault.returned)
+        at = max(end for start, end in away if start == begin or end - start >= STALL)
+        return at - fault.at if at < fault.returned else None
+
+    for fault in evidence.faults:
+        if fault.host:
+            rejoining = gaps(urgent.values(), fault.returned, fault.until)
+            yield HostRecovery(
+                fault=fault,
+                urgent=resumed(urgent.values(), fault),
+                scheduled=resumed(scheduled.values(), fault),
+                pause_at_return=max(end - start for start, end in rejoining),
+            )
+
+
 def _in_flight(evidence: Evidence, *, late_log: float = 0.0) -> set[Arrival]:
     hung_up = [fault for fault in evidence.faults if fault.kind is FaultKind.GATEWAY_CLOSED]
     elsewhere = [fault for fault in evidence.faults if fault not in hung_up]
@@ -233,6 +299,9 @@ def _windows(
             late = late_log if fault.kind is FaultKind.REDIS_KILL else 0.0
             begin = fault.at - longest_delay - SETTLING - late
             found.setdefault(fault.queue, []).append((begin, fault.until + TRANSIT))
+        elif fault.host:
+            begin = fault.at - longest_delay - SETTLING
+            found.setdefault("", []).append((begin, fault.struck + TRANSIT))
     return found
 
 

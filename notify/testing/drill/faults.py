@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from notify.testing.drill.disk import SmallDisk
+from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, FaultKind, PlannedFault
 from notify.testing.drill.traffic import (
     BUSY,
@@ -21,6 +22,7 @@ from notify.testing.drill.traffic import (
     refusal,
 )
 from notify.testing.local import PrivateServers
+from notify.testing.local.ports import LOOPBACK
 from notify.testing.processes import Supervisor
 from notify.testing.sandbox import EVERYONE, Answer, Received, Sandbox
 
@@ -80,10 +82,10 @@ class FaultInjector:
         pool = self._victims.get(planned.kind, ())
         return pool[int(planned.draw * len(pool))] if pool else ""
 
-    def inject(self, planned: PlannedFault) -> Fault:
+    def inject(self, planned: PlannedFault, victim: str) -> Fault:
         """Inject the fault, and return once it is repaired."""
         kind, at = planned.kind, time.time()
-        if victim := self.victim(planned):
+        if victim:
             gone = self._processes.kill(victim)
             queue = victim if kind is FaultKind.WORKER_KILL else ""
             return Fault(kind=kind, queue=queue, at=at, struck=gone, until=gone)
@@ -111,7 +113,7 @@ class FaultThread:
     def __init__(
         self,
         planned: Iterable[PlannedFault],
-        injector: FaultInjector,
+        injector: FaultInjector | DrillHosts,
         announce: Callable[[str], None],
     ) -> None:
         self._planned = planned
@@ -145,7 +147,7 @@ class FaultThread:
     def _inject(self, planned: PlannedFault) -> None:
         victim = self._injector.victim(planned)
         self._announce(f"{planned.kind}: {victim}" if victim else f"{planned.kind}")
-        fault = self._injector.inject(planned)
+        fault = self._injector.inject(planned, victim)
         self.faults.append(fault)
         if fault.until > fault.struck:
             self._not_before = time.monotonic() + _RECOVERY_SECONDS
@@ -161,7 +163,13 @@ class DrillGateways:
     """
 
     def __init__(
-        self, record: Path, items: Sequence[TrafficItem], seed: int, *, spare: Path | None = None
+        self,
+        record: Path,
+        items: Sequence[TrafficItem],
+        seed: int,
+        *,
+        spare: Path | None = None,
+        host: str = LOOPBACK,
     ) -> None:
         self._record = record
         self._items = items
@@ -170,7 +178,7 @@ class DrillGateways:
         self._earlier: list[Received] = []
         self._open = False
         self._running = ExitStack()
-        self.sandbox = Sandbox(record)
+        self.sandbox = Sandbox(record, host=host)
         self.spare = Sandbox(spare) if spare else None
         misbehaviours = dict.fromkeys(item.misbehaviour for item in items if item.misbehaviour)
         self.noisy = {each: Sandbox(noisy_record(record, each)) for each in misbehaviours}
@@ -235,7 +243,7 @@ class DrillGateways:
 
     def reopen(self) -> None:
         http_port = int(self.sandbox.http_url.rpartition(":")[2])
-        again = Sandbox(self._record, http_port, self.sandbox.smtp_port)
+        again = Sandbox(self._record, http_port, self.sandbox.smtp_port, host=self.sandbox.host)
         again.__enter__()
         with self._lock:
             self._earlier += self.sandbox.received()

@@ -25,6 +25,8 @@ class FaultKind(StrEnum):
     PROVIDER_OUTAGE = "provider-outage"
     NOISY_RECEIVERS = "noisy-receivers"
     DISK_FULL = "disk-full"
+    HOST_KILL = "host-kill"
+    HOST_CUT = "host-cut"
 
 
 _JITTER: Final = 0.2
@@ -38,6 +40,13 @@ REPLAY_RATE: Final = 200.0
 _AT_ONCE: Final = 10_000.0
 OUTAGE: Final = 30.0
 LONGEST_OUTAGE: Final = 1200.0
+HOST_LOSS_RATE: Final = 45.0
+HOST_LOSS_SECONDS: Final = 1200
+"""host-loss publishes until its last fault is over; it has traffic for this long."""
+RECOVERY_LIMITS: Final = {FaultKind.HOST_KILL: 30.0, FaultKind.HOST_CUT: 90.0}
+"""Seconds after the loss of a host within which urgent notifications must arrive again."""
+# A host stays away so much longer than its limit, so that its return cannot be what helps.
+_BEYOND_LIMIT: Final = 5.0
 NEEDS_PRIVATE_SERVERS: Final = {
     FaultKind.BROKER_RESTART,
     FaultKind.BROKER_KILL,
@@ -51,13 +60,16 @@ class Fault:
 
     ``at`` is just before the fault, ``struck`` when the damage was done, and ``until`` when it
     was repaired. For a killed process ``until`` equals ``struck``: the supervisor restarts it.
-    ``queue`` is the queue that is concerned (``sms-urgent``); empty for all.
+    ``queue`` is the queue that is concerned (``sms-urgent``); empty for all. A lost ``host`` was
+    booted or reconnected at ``returned``.
     """
 
     kind: FaultKind
     queue: str = ""
+    host: str = ""
     at: float
     struck: float
+    returned: float = 0.0
     until: float
 
 
@@ -101,6 +113,11 @@ class Drill:
         return FaultKind.NOISY_RECEIVERS in self.kinds
 
     @property
+    def three_hosts(self) -> bool:
+        """Whether the drill runs on three hosts, with the settings that Notify ships."""
+        return not self.kinds.isdisjoint(RECOVERY_LIMITS)
+
+    @property
     def channels(self) -> tuple[str, ...]:
         return ("webhook",) if self.noisy else ("sms",) if self.replayed else tuple(CHANNELS)
 
@@ -115,6 +132,8 @@ class Drill:
         """
         if self.replayed:
             return REPLAY_RATE
+        if self.three_hosts:
+            return HOST_LOSS_RATE
         if FaultKind.PROVIDER_OUTAGE not in self.kinds:
             return RATE
         return min(RATE, count * _OUTAGE_SHARE / outage)
@@ -141,6 +160,12 @@ DRILLS: Final[Mapping[str, Drill]] = {
     "noisy-receiver": Drill(once={0.15: FaultKind.NOISY_RECEIVERS}, refused=0.0),
     "full-disk": Drill(recurring=(FaultKind.DISK_FULL,), every=15.0),
     "outage-replay": Drill(replayed=True, max_p99=2.0, count=50_000),
+    # Both are due at the start: the cut comes as soon as the killed host is back.
+    "host-loss": Drill(
+        once={0.0: FaultKind.HOST_KILL, 0.001: FaultKind.HOST_CUT},
+        failing=0.03,
+        max_p99=max(RECOVERY_LIMITS.values()),
+    ),
     "mixed": Drill(
         recurring=(
             FaultKind.WORKER_KILL,
@@ -210,5 +235,6 @@ class DrillPlan:
         for share, kind in sorted(self.drill.once.items()):
             rest = (1 - share) * self.span
             lasting = {FaultKind.PROVIDER_OUTAGE: self.outage, FaultKind.NOISY_RECEIVERS: rest}
+            lasting |= {each: limit + _BEYOND_LIMIT for each, limit in RECOVERY_LIMITS.items()}
             lasts = lasting.get(kind, 0.0)
             yield PlannedFault(kind=kind, after=share * self.span, lasts=lasts)

@@ -17,8 +17,14 @@ from rich.table import Table
 from rich.text import Text
 
 from notify.telemetry.logs import legible
-from notify.testing.drill.account import Arrival, DrillAccount, Evidence, recoveries
-from notify.testing.drill.plan import DrillPlan, Fault
+from notify.testing.drill.account import (
+    Arrival,
+    DrillAccount,
+    Evidence,
+    host_recoveries,
+    recoveries,
+)
+from notify.testing.drill.plan import RECOVERY_LIMITS, DrillPlan, Fault
 from notify.testing.drill.replay import ReplayReport
 from notify.testing.drill.traffic import TIMED_PRIORITIES, TrafficItem
 
@@ -54,7 +60,8 @@ class DrillResult:
             if p99(found) >= self.plan.drill.max_p99
         )
         replayed = self.replay.problems if self.replay else ()
-        return (*self.account.problems, *unsettled, *unpublished, *late, *replayed)
+        hosts = (line for each in host_recoveries(self.evidence) for line in each.problems)
+        return (*self.account.problems, *unsettled, *unpublished, *late, *replayed, *hosts)
 
     @property
     def passed(self) -> bool:
@@ -71,6 +78,18 @@ class DrillResult:
             | (self.replay.to_dict() if self.replay else {})
             | latencies_dict(self.latencies),
             "recovery": recovery_dict(self.evidence.faults, times),
+            "hosts": [
+                {
+                    "fault": each.fault.kind,
+                    "host": each.fault.host,
+                    "away": round(each.fault.returned - each.fault.at, 1),
+                    "urgent": each.urgent and round(each.urgent, 1),
+                    "limit": RECOVERY_LIMITS[each.fault.kind],
+                    "scheduled": each.scheduled and round(each.scheduled, 1),
+                    "pause at return": round(each.pause_at_return, 1),
+                }
+                for each in host_recoveries(self.evidence)
+            ],
             "faults": [
                 {
                     "kind": fault.kind,
@@ -84,7 +103,7 @@ class DrillResult:
             "publishes repeated": self.repeats,
             "ended by themselves": list(self.ended_by_themselves),
             "wrong ids": wrong_ids(self.account),
-            "count": plan.count,
+            "count": len(self.evidence.queues) if plan.drill.three_hosts else plan.count,
             "every": plan.every,
             "rate": plan.rate,
             "outage": plan.outage,
@@ -229,7 +248,15 @@ class DrillScreen:
             sys.stdout.write(json.dumps(facts, indent=2) + "\n")
             return
         self._console.print()
-        if facts["faults"]:
+        if hosts := facts["hosts"]:
+            table = Table(
+                *hosts[0], box=None, pad_edge=False, header_style="dim", title_justify="left"
+            )
+            table.title = "seconds from the fault until notifications arrive steadily again"
+            for row in hosts:
+                table.add_row(*("never" if each is None else str(each) for each in row.values()))
+            self._console.print(table)
+        elif facts["faults"]:
             columns = ("fault", "times", "median s", "longest s")
             table = Table(
                 *columns, box=None, pad_edge=False, header_style="dim", title_justify="left"

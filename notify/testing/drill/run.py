@@ -10,14 +10,16 @@ from typing import Final
 
 from notify.archive import Filter, Store
 from notify.broker.management import Management
+from notify.config import Settings
 from notify.core.outcomes import Reason
 from notify.errors import ManagementUnavailable, NotifyError
 from notify.testing.drill.account import Arrival, Evidence, OpenLetter, take_account
 from notify.testing.drill.faults import FaultThread, noisy_record
+from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import DrillPlan, Fault
 from notify.testing.drill.replay import ReplayReport, replay
 from notify.testing.drill.report import DrillResult, DrillScreen, latencies, latencies_of_others
-from notify.testing.drill.site import RECORD, SPARE_RECORD, DrillSite, start_site
+from notify.testing.drill.site import RECORD, SPARE_RECORD, DrillSite, start_site, start_three_hosts
 from notify.testing.drill.traffic import (
     LONGEST_DELAY,
     URGENT_RATE,
@@ -32,6 +34,8 @@ from notify.testing.sandbox import read_record
 _POLL_SECONDS: Final = 0.5
 _OPEN: Final = Filter(state="open", limit=None)
 _UNKNOWN: Final = replace(_OPEN, reason=Reason.UNKNOWN_OUTCOME)
+# On three hosts, one notification in so many is scheduled.
+_SCHEDULED_EVERY: Final = 7
 # Faults go on until this share of the notifications is delivered or archived.
 _FAULTS_UNTIL: Final = 0.9
 # Seconds without any change after which a drill ends. Even a complete one waits, because the
@@ -49,16 +53,20 @@ def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
     Raises ``UsageError`` and ``Unavailable`` with one line that says what is wrong.
     """
     items, started = traffic(plan), time.monotonic()
-    with screen, ExitStack() as stack:
-        with start_site(plan, items, directory, screen.announce) as site:
-            run = stack.enter_context(closing(_DrillRun(plan, items, site, screen)))
+    start = start_three_hosts if plan.drill.three_hosts else start_site
+    with screen:
+        with (
+            start(plan, items, directory, screen.announce) as site,
+            closing(_DrillRun(plan, items, site, screen)) as run,
+        ):
             run.publish_with_faults()
             run.wait_until_settled()
             if plan.drill.replayed:
                 run.replay_dead_letters()
                 run.wait_until_settled()
             screen.announce("queues: empty; stopping the processes" if run.settled else "giving up")
-        result = run.result(time.monotonic() - started)
+            site.processes.stop()
+            result = run.result(time.monotonic() - started)
 
         facts, path = result.to_dict(), directory / "accounts" / f"{plan.name}-{plan.run}.json"
         try:
@@ -129,15 +137,30 @@ class _DrillRun:
             FaultThread(faults, site.injector, screen.announce)
             for faults in (plan.recurring(), plan.once())
         ]
-        publisher = TrafficScheduler if plan.drill.scheduled else TrafficPublisher
+        self._hosts = site.injector if isinstance(site.injector, DrillHosts) else None
+        sources: list[tuple[type[TrafficPublisher], Settings, Sequence[TrafficItem]]]
+        if self._hosts is None:
+            kind = TrafficScheduler if plan.drill.scheduled else TrafficPublisher
+            sources = [(kind, site.settings, items)]
+        else:
+            # Each channel has an application that prefers another host, so every fault strikes one.
+            sources = []
+            for channel, own in zip(
+                plan.drill.channels, self._hosts.settings.values(), strict=True
+            ):
+                its = [item for item in items if item.channel == channel]
+                direct = [item for n, item in enumerate(its) if n % _SCHEDULED_EVERY]
+                sources.append((TrafficPublisher, own, direct))
+                sources.append((TrafficScheduler, own, its[::_SCHEDULED_EVERY]))
         self._publishers = [
             publisher(
-                site.settings,
-                items,
+                settings,
+                share,
                 http_url=site.gateways.sandbox.http_url,
-                rate=plan.publish_rate,
+                rate=plan.publish_rate * len(share) / len(items),
                 noisy_urls={name: each.http_url for name, each in site.gateways.noisy.items()},
             )
+            for publisher, settings, share in sources
         ]
         self._replay: ReplayReport | None = None
         self._begun = time.time()
@@ -152,24 +175,29 @@ class _DrillRun:
 
         Whatever was broken is repaired when this returns.
         """
-        plan, (publisher,) = self._plan, self._publishers
+        plan, hosts = self._plan, self._hosts
+        amount = "until the last fault is over" if hosts else f"{plan.count} notifications"
         self._screen.announce(
-            f"publishing: {plan.count} notifications, {plan.publish_rate:g} a second; "
-            f"faults begin (seed {plan.seed})"
+            f"publishing: {amount}, {plan.publish_rate:g} a second; faults begin (seed {plan.seed})"
         )
         if plan.drill.replayed:
             self._site.gateways.be_busy()
         with ExitStack() as running:
-            publisher.start()
-            running.callback(publisher.stop)
+            for publisher in self._publishers:
+                publisher.start()
+                running.callback(publisher.stop)
             for thread in self._fault_threads:
                 thread.start()
                 running.callback(thread.stop)
+            if hosts:
+                running.callback(hosts.abort)
             while not (
-                self._poll().enough_faults
+                (self._poll().enough_faults or hosts)
                 and plan.drill.kinds <= {fault.kind for fault in self._faults()}
             ):
                 time.sleep(_POLL_SECONDS)
+            for publisher in self._publishers:
+                publisher.finish()
         self._screen.announce("faults: enough; waiting until all is settled")
 
     def wait_until_settled(self) -> None:
@@ -206,9 +234,9 @@ class _DrillRun:
         urgent.start()
         try:
             self._replay = replay(site, died, self._plan.rate, announce=announce, poll=self._poll)
+            urgent.finish()
         finally:
             urgent.stop()
-        urgent.items = urgent.items[: len(urgent.begun)]
 
     def result(self, seconds: float) -> DrillResult:
         """Take the account; all processes must have ended."""
@@ -228,11 +256,23 @@ class _DrillRun:
             ],
             faults=faults,
             longest_delay=LONGEST_DELAY,
+            scheduled={
+                id
+                for each in self._publishers
+                if isinstance(each, TrafficScheduler)
+                for id in each.begun
+            },
         )
 
         begun, measured = self._publishers[-1].begun, {}
         if self._plan.drill.noisy:
             measured = latencies_of_others(items, begun, arrivals, faults)
+        elif self._hosts:
+            # What was archived may never arrive; the account answers for those.
+            untimed = {*evidence.scheduled, *(letter.id for letter in evidence.letters)}
+            urgent = {item.id for item in items if item.priority == "urgent"} - untimed
+            begun = {id: at for each in self._publishers for id, at in each.begun.items()}
+            measured["urgent"] = latencies({id: begun[id] for id in urgent}, arrivals)
         elif self._replay is not None:
             start, end = self._replay.begun, self._replay.ended
             before = {id: at for id, at in begun.items() if at < start}
@@ -273,7 +313,7 @@ class _DrillRun:
             arrivals=len(received),
         )
         self._screen.show(
-            progress.count,
+            progress.published if self._hosts else progress.count,
             published=progress.published,
             delivered=progress.delivered,
             archived=progress.archived,

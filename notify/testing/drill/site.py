@@ -20,9 +20,12 @@ from notify.delivery import provision
 from notify.errors import UsageError
 from notify.testing.drill.disk import SmallDisk
 from notify.testing.drill.faults import ARCHIVER, BEATS, DrillGateways, FaultInjector
+from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import Drill, DrillPlan, FaultKind
 from notify.testing.drill.traffic import TrafficItem
 from notify.testing.local import PrivateServers, servers_from_environment
+from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS
+from notify.testing.local.network import BRIDGE_ADDRESS
 from notify.testing.processes import (
     Supervisor,
     environment,
@@ -45,6 +48,8 @@ _MAIN: Final[Mapping[str, Any]] = {
     "redis": {"timeout": "2s"},
     "log": {"level": "INFO", "format": "json"},
 }
+# What "Three hosts" in ops/runbooks/deploy.md sets besides addresses; all else is as shipped.
+THREE_HOSTS: Final[Mapping[str, Any]] = {"redis": {"replicas": 1}}
 # Short, so that a killed worker's claims expire soon.
 _SEND: Final[Mapping[str, Any]] = {"deadline": "3s", "retention": "1h"}
 _RETRY: Final[Mapping[str, Any]] = {
@@ -75,7 +80,7 @@ _PROVIDERS: Final[Mapping[str, Mapping[str, Any]]] = {
     "email": {
         "name": "sandbox-mail",
         "type": "smtp",
-        "host": "127.0.0.1",
+        "host": "${NOTIFY_SANDBOX_HOST:-127.0.0.1}",
         "port": "${NOTIFY_SANDBOX_SMTP_PORT}",
         "security": "none",
         "sender": "drill@example.com",
@@ -107,8 +112,8 @@ class DrillSite:
     environ: Mapping[str, str]
     directory: Path
     gateways: DrillGateways
-    processes: Supervisor
-    injector: FaultInjector
+    processes: Supervisor | DrillHosts
+    injector: FaultInjector | DrillHosts
     broker_version: str
 
 
@@ -192,6 +197,44 @@ def start_site(
         )
 
 
+@contextmanager
+def start_three_hosts(
+    plan: DrillPlan,
+    items: tuple[TrafficItem, ...],
+    directory: Path,
+    announce: Callable[[str], None],
+) -> Iterator[DrillSite]:
+    """Like ``start_site``, for host-loss. Meanwhile the calling thread is in the hosts' network."""
+    with DrillHosts(directory, announce) as hosts:
+        _clear_directory(directory)
+        write_config(directory / "config", plan.drill)
+        with DrillGateways(directory / RECORD, items, plan.seed, host=BRIDGE_ADDRESS) as gateways:
+            own = {
+                "NOTIFY_CONFIG": str((directory / "config").absolute()),
+                "NOTIFY_ARCHIVE_URL": ARCHIVE_URL,
+                "NOTIFY_SANDBOX_HOST": BRIDGE_ADDRESS,
+                "NOTIFY_WEBHOOK_ALLOW": f"{BRIDGE_ADDRESS}/32",
+                "STATE_DIRECTORY": str(directory.absolute()),
+            }
+            environs = {}
+            for host in HOSTS:
+                servers = hosts.programs.servers(host)
+                environs[host] = environment(servers, gateways.sandbox, directory, NAMESPACE) | own
+            hosts.start(environs)
+            settings = hosts.settings[FIRST_HOST]
+            with closing(Management(settings.broker)) as api:
+                version = ".".join(map(str, api.version()))
+            yield DrillSite(
+                settings=settings,
+                environ=environs[FIRST_HOST],
+                directory=directory,
+                gateways=gateways,
+                processes=hosts,
+                injector=hosts,
+                broker_version=version,
+            )
+
+
 def _clear_directory(directory: Path) -> None:
     """Delete what the last drill left, except for accounts and servers."""
     for part in ("log", "config"):
@@ -224,7 +267,8 @@ def write_config(directory: Path, drill: Drill) -> None:
     """Writes ``notify.toml`` and one file for each channel that the drill uses."""
     channels = directory / "channels"
     channels.mkdir(parents=True, exist_ok=True)
-    (directory / "notify.toml").write_text(to_toml(_MAIN), encoding="utf-8")
+    main = THREE_HOSTS if drill.three_hosts else _MAIN
+    (directory / "notify.toml").write_text(to_toml(main), encoding="utf-8")
     for name in drill.channels:
         provider = {**_PROVIDERS[name], "breaker": _BREAKER}
         values = {
@@ -238,6 +282,8 @@ def write_config(directory: Path, drill: Drill) -> None:
         if drill.noisy:
             # These webhooks go to many servers: the queues and the breaker are shipped for that.
             values |= {"queues": {}, "providers": [_PROVIDERS[name]]}
+        if drill.three_hosts:
+            values = {"send": {"unknown": UNKNOWN[name]}, "providers": [_PROVIDERS[name]]}
         if drill.replayed:
             # An open breaker would keep the texts in their queue, and they are meant to die.
             provider["breaker"] = {"enabled": False}

@@ -4,16 +4,17 @@ import random
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from functools import cached_property
 from itertools import cycle, product
 from typing import Any, Final, Literal
 
-from notify.client import Client
+from notify.client import Client, Sent
 from notify.config import WORKERS, Settings
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
-from notify.errors import NotifyError, Unavailable
+from notify.errors import Unavailable
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Schedules
 from notify.testing.drill.plan import DrillPlan
@@ -172,6 +173,7 @@ class TrafficPublisher:
         self._noisy_urls = noisy_urls or {}
         self._rate = rate
         self._stopping = threading.Event()
+        self._finishing = False
         self._thread = threading.Thread(target=self._run, name="drill-publish", daemon=True)
         self.confirmed: set[str] = set()
         self.begun: dict[str, float] = {}
@@ -186,6 +188,12 @@ class TrafficPublisher:
         self._stopping.set()
         self._thread.join()
 
+    def finish(self) -> None:
+        """Publish no further items and drop them, but wait for the confirms of those begun."""
+        self._finishing = True
+        self._thread.join()
+        self.items = self.items[: len(self.begun)]
+
     def _run(self) -> None:
         size = max(1, round(self._rate * _TICK))
         try:
@@ -194,7 +202,7 @@ class TrafficPublisher:
                 for first in range(0, len(self.items), size):
                     # After a delay it goes on at the same rate: real callers keep no backlog.
                     due = max(due + size / self._rate, time.monotonic())
-                    if self._stopping.wait(due - time.monotonic()):
+                    if self._stopping.wait(due - time.monotonic()) or self._finishing:
                         return
                     self._publish(client, self.items[first : first + size])
         except Exception as error:  # the drill finds it here, and raises it
@@ -205,12 +213,8 @@ class TrafficPublisher:
         unconfirmed = {item.id: item for item in items}
         self.begun |= dict.fromkeys(unconfirmed, time.time())
         while unconfirmed and not self._stopping.is_set():
-            notifications = [
-                item.notification(self._noisy_urls.get(item.misbehaviour, self._http_url))
-                for item in unconfirmed.values()
-            ]
             error = None
-            for sent in client.send_many(notifications):
+            for sent in self._send(client, list(unconfirmed.values())):
                 error = sent.error or error
                 if sent.error is None:
                     self.confirmed.add(sent.id)
@@ -222,21 +226,40 @@ class TrafficPublisher:
             self.repeats += len(unconfirmed)
             self._stopping.wait(_TICK)
 
+    def _send(self, client: Client, items: Sequence[TrafficItem]) -> Iterable[Sent]:
+        return client.send_many(
+            item.notification(self._noisy_urls.get(item.misbehaviour, self._http_url))
+            for item in items
+        )
+
 
 class TrafficScheduler(TrafficPublisher):
     """Stores items as schedules for the beats to fire; a stored one counts as published."""
 
-    def _publish(self, client: Client, items: Sequence[TrafficItem]) -> None:
-        at = datetime.now(UTC).replace(microsecond=0) + _SCHEDULE_AHEAD
-        with Schedules(self._settings) as schedules:
-            if not all(schedules.put(self._schedule(schedules, item, at) for item in items)):
-                raise NotifyError("not scheduled: an id is in use")
-        self.confirmed |= {item.id for item in items}
+    @cached_property
+    def _schedules(self) -> Schedules:
+        return Schedules(self._settings)
 
-    def _schedule(self, schedules: Schedules, item: TrafficItem, at: datetime) -> Schedule:
+    def _run(self) -> None:
+        with self._schedules:
+            super()._run()
+
+    def _send(self, client: Client, items: Sequence[TrafficItem]) -> Iterable[Sent]:
+        now = datetime.now(UTC)
+        at = now.replace(microsecond=0) + _SCHEDULE_AHEAD
+        try:
+            # If a name is taken, an earlier try has stored that schedule.
+            self._schedules.put((self._schedule(item, at) for item in items), now)
+        except Unavailable as error:
+            return [Sent(id=item.id, error=error) for item in items]
+        return [Sent(id=item.id) for item in items]
+
+    def _schedule(self, item: TrafficItem, at: datetime) -> Schedule:
         """Return a one-shot schedule whose name is the notification's id."""
         fields = item.notification(self._http_url).to_dict()
         names = ("channel", "recipient", "priority", "subject", "body")
         values: dict[str, Any] = {name: fields[name] for name in names if name in fields}
         values["at"] = at
-        return read_schedule(self._settings, schedules.templates, item.id, values, origin="once")
+        return read_schedule(
+            self._settings, self._schedules.templates, item.id, values, origin="once"
+        )

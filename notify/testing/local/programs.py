@@ -31,8 +31,8 @@ collect_statistics_interval = 1000
 disk_free_limit.absolute = 50MB
 raft.wal_max_size_bytes = 64000000
 """
-# The node accepts Erlang's own connections on loopback only.
-ERLANG_FLAGS = "-kernel inet_dist_use_interface {127,0,0,1}"
+# The node accepts Erlang's own connections on its one address only.
+ERLANG_FLAGS = "-kernel inet_dist_use_interface {{{}}}"
 
 # Durable and never evicting, as the ledger needs it.
 REDIS_CONFIG = """\
@@ -57,6 +57,7 @@ RABBITMQ_PATTERNS = (
     "opt/rabbitmq*/sbin/rabbitmq-server",
 )
 EPMD_PATTERNS = ("usr/lib/erlang/erts-*/bin/epmd", "usr/lib/erlang/bin/epmd")
+POSTGRES_PATTERNS = ("usr/lib/postgresql/[1-9][0-9]/bin/postgres",)
 
 IDENTITY_FILE = "servers.json"
 PORTS = ("amqp", "management", "distribution", "epmd", "redis")
@@ -73,6 +74,7 @@ class Identity:
     user: str
     password: str
     ports: dict[str, int]
+    address: str = LOOPBACK
 
     @classmethod
     def new(cls) -> Self:
@@ -97,21 +99,21 @@ class Identity:
             return saved
         else:
             identity = replace(saved, ports=choose(PORTS))
-        _write_secret(path, json.dumps(asdict(identity), indent=2))
+        write_secret(path, json.dumps(asdict(identity), indent=2))
         return identity
 
     @property
     def broker_url(self) -> str:
-        return f"amqp://{self.user}:{self.password}@{LOOPBACK}:{self.ports['amqp']}/"
+        return f"amqp://{self.user}:{self.password}@{self.address}:{self.ports['amqp']}/"
 
     @property
     def management_url(self) -> str:
         port = self.ports["management"]
-        return f"http://{self.user}:{self.password}@{LOOPBACK}:{port}"
+        return f"http://{self.user}:{self.password}@{self.address}:{port}"
 
     @property
     def redis_url(self) -> str:
-        return f"redis://:{self.password}@{LOOPBACK}:{self.ports['redis']}/0"
+        return f"redis://:{self.password}@{self.address}:{self.ports['redis']}/0"
 
 
 def rabbitmq_program(executable: Path, directory: Path, identity: Identity) -> Program:
@@ -119,15 +121,15 @@ def rabbitmq_program(executable: Path, directory: Path, identity: Identity) -> P
     for part in ("home", "data", "log", "conf.d"):
         (directory / part).mkdir(parents=True, exist_ok=True)
     config = RABBITMQ_CONFIG.format(
-        host=LOOPBACK, user=identity.user, password=identity.password, **identity.ports
+        host=identity.address, user=identity.user, password=identity.password, **identity.ports
     )
-    _write_secret(directory / "rabbitmq.conf", config)
+    write_secret(directory / "rabbitmq.conf", config)
     (directory / "advanced.config").write_text("[].\n")
     (directory / "enabled_plugins").write_text("[rabbitmq_management].\n")
     # Whoever knows the cookie may run code in the node, and Erlang's own can be guessed.
     cookie = directory / "home" / ".erlang.cookie"
     if not cookie.exists():
-        _write_secret(cookie, secrets.token_hex(24))
+        write_secret(cookie, secrets.token_hex(24))
 
     # RabbitMQ needs a path in ASCII without spaces: 3.10 hands it to `df` unquoted, and management
     # fails on other letters. The node and its children have it as their working directory.
@@ -137,7 +139,7 @@ def rabbitmq_program(executable: Path, directory: Path, identity: Identity) -> P
         "RABBITMQ_NODENAME": identity.node,
         "RABBITMQ_DIST_PORT": str(identity.ports["distribution"]),
         "ERL_EPMD_PORT": str(identity.ports["epmd"]),
-        "ERL_EPMD_ADDRESS": LOOPBACK,
+        "ERL_EPMD_ADDRESS": identity.address,
         "ERL_CRASH_DUMP_SECONDS": "0",
         "RABBITMQ_MNESIA_BASE": str(root / "data"),
         "RABBITMQ_LOG_BASE": str(root / "log"),
@@ -148,7 +150,9 @@ def rabbitmq_program(executable: Path, directory: Path, identity: Identity) -> P
         "RABBITMQ_CONFIG_FILES": str(root / "conf.d"),
         "RABBITMQ_ADVANCED_CONFIG_FILE": str(root / "advanced.config"),
         "RABBITMQ_ENABLED_PLUGINS_FILE": str(root / "enabled_plugins"),
-        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS.format(
+            identity.address.replace(".", ",")
+        ),
         # The script then becomes the Erlang machine, instead of a shell that waits for it.
         "RUNNING_UNDER_SYSTEMD": "true",
     }
@@ -158,7 +162,7 @@ def rabbitmq_program(executable: Path, directory: Path, identity: Identity) -> P
         directory=directory,
         environment=environment,
         is_ready=lambda: (
-            _probe(identity.ports["amqp"], _AMQP_HEADER, _AMQP_METHOD_FRAME)
+            _probe(identity.address, identity.ports["amqp"], _AMQP_HEADER, _AMQP_METHOD_FRAME)
             and _probe_management(identity)
         ),
     )
@@ -170,10 +174,10 @@ def epmd_program(executable: Path, directory: Path, identity: Identity) -> Progr
     port = identity.ports["epmd"]
     return Program(
         name="epmd (Erlang's port mapper)",
-        command=(str(executable), "-address", LOOPBACK, "-port", str(port)),
+        command=(str(executable), "-address", identity.address, "-port", str(port)),
         directory=directory,
         environment=_erlang_environment(),
-        is_ready=lambda: _probe(port),
+        is_ready=lambda: _probe(identity.address, port),
     )
 
 
@@ -181,19 +185,19 @@ def redis_program(executable: Path, directory: Path, identity: Identity) -> Prog
     """Write Redis's configuration into ``directory``, and return how to run it there."""
     directory.mkdir(parents=True, exist_ok=True)
     config, port = directory / "redis.conf", identity.ports["redis"]
-    _write_secret(config, REDIS_CONFIG.format(host=LOOPBACK, port=port, password=identity.password))
-    # While Redis loads its files it accepts AUTH, but not yet PING.
-    ping = f"AUTH {identity.password}\r\nPING\r\n".encode()
+    write_secret(
+        config, REDIS_CONFIG.format(host=identity.address, port=port, password=identity.password)
+    )
     return Program(
         name="Redis",
         command=(str(executable), str(config)),
         directory=directory,
         environment=os.environ,
-        is_ready=lambda: _probe(port, ping, b"+OK\r\n+PONG"),
+        is_ready=lambda: probe_redis(identity.address, port, identity.password),
     )
 
 
-def _write_secret(path: Path, text: str) -> None:
+def write_secret(path: Path, text: str) -> None:
     """Replace a file by one that only its owner can read."""
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -207,10 +211,15 @@ def _erlang_environment() -> dict[str, str]:
     return kept | {"PATH": search_path(), "LANG": "C.UTF-8"}
 
 
-def _probe(port: int, request: bytes = b"", expected: bytes = b"") -> bool:
+def probe_redis(address: str, port: int, password: str) -> bool:
+    """Whether Redis is ready: while it loads its files it accepts AUTH, but not yet PING."""
+    return _probe(address, port, f"AUTH {password}\r\nPING\r\n".encode(), b"+OK\r\n+PONG")
+
+
+def _probe(address: str, port: int, request: bytes = b"", expected: bytes = b"") -> bool:
     """Whether the port accepts a connection and answers the request, if any, as expected."""
     try:
-        with socket.create_connection((LOOPBACK, port), _PROBE_TIMEOUT) as connection:
+        with socket.create_connection((address, port), _PROBE_TIMEOUT) as connection:
             if not request:
                 return True
             connection.sendall(request)
@@ -223,7 +232,7 @@ def _probe_management(identity: Identity) -> bool:
     """Whether the management API accepts our login: a first start creates the user late."""
     login = base64.b64encode(f"{identity.user}:{identity.password}".encode()).decode()
     connection = http.client.HTTPConnection(
-        LOOPBACK, identity.ports["management"], timeout=_PROBE_TIMEOUT
+        identity.address, identity.ports["management"], timeout=_PROBE_TIMEOUT
     )
     try:
         connection.request("GET", "/api/overview", headers={"Authorization": f"Basic {login}"})
@@ -246,9 +255,9 @@ class Executables:
 def find_executables(*, rabbitmq: bool, redis: bool) -> Executables:
     """Find what these servers need. Raises ``Unavailable`` with what to install."""
     found = Executables(
-        rabbitmq=_find_rabbitmq() if rabbitmq else None,
-        epmd=_find("epmd", EPMD_PATTERNS) if rabbitmq else None,
-        redis=_find("redis-server") if redis else None,
+        rabbitmq=find_rabbitmq() if rabbitmq else None,
+        epmd=find("epmd", EPMD_PATTERNS) if rabbitmq else None,
+        redis=find("redis-server") if redis else None,
     )
     missing = []
     if rabbitmq and not (found.rabbitmq and found.epmd):
@@ -264,16 +273,16 @@ def find_executables(*, rabbitmq: bool, redis: bool) -> Executables:
     return found
 
 
-def _find_rabbitmq() -> Path | None:
+def find_rabbitmq() -> Path | None:
     chosen = os.environ.get(RABBITMQ_OVERRIDE)
     if not chosen:
-        return _find("rabbitmq-server", RABBITMQ_PATTERNS)
+        return find("rabbitmq-server", RABBITMQ_PATTERNS)
     if not os.access(chosen, os.X_OK):
         raise Unavailable(f"{RABBITMQ_OVERRIDE} names {chosen}, which cannot be executed")
     return Path(chosen)
 
 
-def _find(name: str, patterns: tuple[str, ...] = ()) -> Path | None:
+def find(name: str, patterns: tuple[str, ...] = ()) -> Path | None:
     """The newest match of the first pattern that has one, else whatever PATH says."""
     for pattern in patterns:
         matches = sorted(Path("/").glob(pattern))

@@ -4,15 +4,13 @@ import os
 from contextlib import ExitStack
 from pathlib import Path
 from socket import SOMAXCONN, create_server, socket
-from typing import Final, Self
+from typing import Self
 
 from notify.errors import Unavailable
 from notify.testing.sandbox.answers import ACCEPT, Answer, AnswerScripts
 from notify.testing.sandbox.gateway import Gateway
 from notify.testing.sandbox.mailserver import MailServer
 from notify.testing.sandbox.records import Received, RequestLog, wait_for_items
-
-_HOST: Final = "127.0.0.1"
 
 
 class Sandbox:
@@ -24,7 +22,10 @@ class Sandbox:
         http_port: int = 0,
         smtp_port: int = 0,
         sync: bool = False,
+        *,
+        host: str = "127.0.0.1",
     ) -> None:
+        self.host = host
         self._record = record
         self._ports = http_port, smtp_port
         self._sync = sync
@@ -37,13 +38,13 @@ class Sandbox:
             self._log = RequestLog(self._record, sync=self._sync)
             starting.callback(self._log.close)
 
-            mail = MailServer(_listen(smtp_port), self._scripts, self._log)
+            mail = MailServer(_listen(self.host, smtp_port), self._scripts, self._log)
             mail.start()
             starting.callback(mail.close)
             self.smtp_port = mail.port
 
-            listening = _listen(http_port)
-            self.http_url = f"http://{_HOST}:{listening.getsockname()[1]}"
+            listening = _listen(self.host, http_port)
+            self.http_url = f"http://{self.host}:{listening.getsockname()[1]}"
             self._gateway = Gateway(listening, self._scripts, self._log, self.smtp_port)
             starting.callback(self._gateway.close)
             starting.callback(self._log.release)
@@ -80,10 +81,10 @@ class Sandbox:
         self._log.clear()
 
 
-def _listen(port: int) -> socket:
-    """Listen on a loopback port; 0 takes a free one."""
+def _listen(host: str, port: int) -> socket:
+    """Listen on a port; 0 takes a free one."""
     try:
-        return create_server((_HOST, port), backlog=SOMAXCONN)
+        return create_server((host, port), backlog=SOMAXCONN)
     except OSError as error:
         reason = os.strerror(error.errno or 0)
-        raise Unavailable(f"cannot listen on {_HOST}:{port}: {reason}") from error
+        raise Unavailable(f"cannot listen on {host}:{port}: {reason}") from error

@@ -139,7 +139,11 @@ class Publisher:
             written = True
             try:
                 shared.publish(exchange, message, deadline)
+            except Unconfirmed:
+                self._avoid(shared.connection.url)
+                raise
             except QueueFull:
+                self._avoid(shared.connection.url)
                 if not shared.connection.doubtful:
                     raise
                 # Try once more on a new connection, whose answer is final.
@@ -183,7 +187,9 @@ class Publisher:
         for the next confirm, after which all that are outstanding are ``Unconfirmed``. Time
         spent in ``items`` or in the caller does not count.
         """
-        pending = _Window(self._acquire, window, timeout or self._broker.confirm_timeout)
+        pending = _Window(
+            self._acquire, self._avoid, window, timeout or self._broker.confirm_timeout
+        )
         done = False
         try:
             for item in items:
@@ -244,10 +250,24 @@ class Publisher:
             connections.connecting.release()
 
     def _connect(self, deadline: float) -> Connection:
-        connection = connect(self._broker, deadline=deadline)
+        first = self._broker.urls[0]
+        try:
+            connection = connect(self._broker, deadline=deadline)
+        except BrokerUnavailable:
+            # A silent first node may have used up all the time.
+            self._avoid(first)
+            raise
         # Start with this node next time, so that a dead node costs its timeout only once.
         self._broker = self._broker.starting_with(connection.url)
         return connection
+
+    def _avoid(self, url: str) -> None:
+        """Makes the next connection try this node last.
+
+        A node that is cut off from its cluster may still accept connections, but confirms nothing.
+        """
+        urls = self._broker.urls
+        self._broker = self._broker.starting_with(urls[(urls.index(url) + 1) % len(urls)])
 
 
 def publish_outcome(error: NotifyError | None) -> str:
@@ -350,8 +370,15 @@ class _Window:
     source is slow to yield the next message, a background thread flushes the partial batch.
     """
 
-    def __init__(self, acquire: Callable[[float], Connection], size: int, timeout: float) -> None:
+    def __init__(
+        self,
+        acquire: Callable[[float], Connection],
+        avoid: Callable[[str], None],
+        size: int,
+        timeout: float,
+    ) -> None:
         self._acquire = acquire
+        self._avoid = avoid
         self._size = size
         self._timeout = timeout
         self._connection: Connection | None = None
@@ -456,6 +483,7 @@ class _Window:
             connection.close()
             self._unsent, self._to_repeat = self._to_repeat, []
         elif waits and not results and time.monotonic() >= deadline:
+            self._avoid(connection.url)
             results = self._fail(connection.timeout_error())
         return results
 
@@ -467,6 +495,7 @@ class _Window:
                 self._unsent.append(item)
                 continue
             if isinstance(error, QueueFull):
+                self._avoid(connection.url)
                 token = item.message.token
                 if connection.doubtful and token not in self._refused:
                     self._refused.add(token)

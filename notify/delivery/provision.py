@@ -40,7 +40,10 @@ def limits(settings: Settings, redis: SharedRedis | None = None) -> Limits:
 
 def suppressions(settings: Settings, redis: SharedRedis | None = None) -> SuppressionList:
     return SuppressionList(
-        redis or shared_redis(settings), settings.endpoints, prefix=settings.redis.prefix
+        redis or shared_redis(settings),
+        settings.endpoints,
+        prefix=settings.redis.prefix,
+        replicas=settings.redis.replicas,
     )
 
 

@@ -5,7 +5,6 @@ until replicas have a write. Both build on ``open_redis``, the one place where a
 Errors of redis-py leave this module as ``LedgerUnavailable``.
 """
 
-import copy
 import hashlib
 import os
 import threading
@@ -20,7 +19,7 @@ from redis.backoff import NoBackoff
 from redis.connection import PythonRespSerializer, SSLConnection, parse_url
 from redis.exceptions import NoScriptError
 from redis.retry import Retry
-from redis.sentinel import Sentinel, SentinelManagedConnection
+from redis.sentinel import MasterNotFoundError, Sentinel, SentinelManagedConnection
 
 from notify.config.certificates import SINCE_PYTHON_313
 from notify.config.types import read_sentinel_url
@@ -253,6 +252,19 @@ class Replication:
         self._redis.execute_alone(*commands, wait)
         return max(0, awaited - wait.reply)
 
+    def confirm(self, prefix: str, *commands: Command[Any]) -> None:
+        """Executes the commands, and raises ``LedgerUnavailable`` if a failover could undo them.
+
+        A repeated command may find its work done and write nothing. So a key below ``prefix`` is
+        written after it: a replica that has this key has all earlier writes.
+        """
+        marker = [Command[Any]("SET", f"{prefix}:probe", 1, "EX", 60)] if self.awaited() else []
+        if self.execute(*commands, *marker):
+            raise LedgerUnavailable(
+                "Redis: the change was made, but did not reach the replicas in time, so a failover"
+                " could undo it: repeat it"
+            )
+
     def awaited(self) -> int:
         """How many replicas a write waits for now."""
         if self._wanted is not None:
@@ -330,19 +342,36 @@ def _tls_options(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 class _Sentinels(Sentinel):
-    """redis-py's ``Sentinel``, made safe for threads.
+    """Asks a majority of the sentinels, and believes the one that knows the latest failover.
 
-    The original moves the sentinel that answered to the front of its list. When two threads do that
-    at once, one sentinel is listed twice and another is lost
-    (https://github.com/redis/redis-py/pull/4331).
+    redis-py believes the first that answers. A sentinel that is cut off together with the old
+    master goes on naming that one, so a client that reaches both sides would never find the new
+    one. redis-py's search is not safe for threads either (github.com/redis/redis-py/pull/4331).
     """
 
     def discover_master(self, service_name: str) -> tuple[str, int]:
-        search = copy.copy(self)
-        search.sentinels = list(self.sentinels)
-        address: tuple[str, int] = Sentinel.discover_master(search, service_name)
-        self.sentinels = search.sentinels
-        return address
+        sentinels, silent, states = self.sentinels, [], []
+        for sentinel in sentinels:
+            try:
+                masters: Any = sentinel.sentinel_masters()
+            except (redis.ConnectionError, redis.TimeoutError):
+                silent.append(sentinel)
+                continue
+            if state := masters.get(service_name):
+                states.append(state)
+            if len(states) > len(sentinels) // 2 and self._usable(states, service_name):
+                break
+        # A silent sentinel costs its timeout only once.
+        self.sentinels = sorted(sentinels, key=lambda each: each in silent)
+        if state := self._usable(states, service_name):
+            return state["ip"], state["port"]
+        raise MasterNotFoundError(service_name)
+
+    def _usable(self, states: Sequence[Any], service_name: str) -> Any:
+        """Returns an answer of the latest epoch that has the master up, or None."""
+        epoch = max((each["config-epoch"] for each in states), default=0)
+        latest = (each for each in states if each["config-epoch"] == epoch)
+        return next((each for each in latest if self.check_master_state(each, service_name)), None)
 
 
 class _MasterConnection(SentinelManagedConnection):

@@ -16,7 +16,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.recipients import RECIPIENT_CHECKS
 from notify.errors import InvalidInput
-from notify.ledger.connection import Command, Script, SharedRedis, translated
+from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.recipients import digest
 from notify.telemetry.logs import mask
 
@@ -87,9 +87,12 @@ class SuppressionList:
         endpoints: EndpointSettings | None = None,
         *,
         prefix: str = "notify",
+        replicas: int | None = None,
         clock: Callable[[], float] | None = None,
     ) -> None:
         self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
         self._endpoints = endpoints or EndpointSettings()
         self._suppressions = f"{prefix}:b"
         self._streaks = f"{prefix}:f"
@@ -149,7 +152,8 @@ class SuppressionList:
             return None
         threshold = int(settings.give_up_after * 1e6), settings.minimum_failures
         entry = ENDPOINT_FAILING, "notify", int(unreported)
-        return self._suppress(_COUNT_FAILURE, channel, recipient, *threshold, *entry)
+        reply = self._run(_COUNT_FAILURE, channel, recipient, recipient, *threshold, *entry)
+        return _read_added(channel, recipient, reply)
 
     def report(self, suppression: Suppression) -> Notification | None:
         """Returns the notification that reports a disabled endpoint, or None if none is due.
@@ -205,7 +209,11 @@ class SuppressionList:
         for name, text, most in (("reason", reason, 32), ("source", source, 32), ("by", by, 64)):
             if not text.isprintable() or len(text) > most:
                 raise InvalidInput(f"{name}: must be printable, and at most {most} characters")
-        return self._suppress(_ADD, channel, recipient, reason, source, by, int(unreported))
+        added = self._command(
+            _ADD, channel, recipient, recipient, reason, source, by, int(unreported)
+        )
+        self._replication.confirm(self._prefix, added)
+        return _read_added(channel, recipient, added.reply)
 
     def remove(self, channel: str, recipient: str) -> bool:
         """Ends a suppression and forgets the failures. Returns False if there was none."""
@@ -258,14 +266,6 @@ class SuppressionList:
         self._redis.execute(command)
         return command.reply
 
-    def _suppress(
-        self, script: Script, channel: str, recipient: str, *args: Any
-    ) -> Suppression | None:
-        """Runs a script that may suppress the recipient, and returns the suppression if it did."""
-        reply = self._run(script, channel, recipient, recipient, *args)
-        fields = dict(zip(reply[::2], reply[1::2], strict=True))
-        return _read(channel, digest(channel, recipient), fields)
-
     def _newest(self, index: str, limit: int) -> list[tuple[str, Mapping[str, str]]]:
         """Returns the newest digests of an index with their hashes, which are empty if gone."""
         with translated(self._redis.client):
@@ -274,6 +274,12 @@ class SuppressionList:
             for name in names:
                 pipeline.hgetall(f"{index}:{name}")
             return list(zip(names, pipeline.execute(), strict=True))
+
+
+def _read_added(channel: str, recipient: str, reply: Sequence[str]) -> Suppression | None:
+    """Reads the reply of a script that may suppress the recipient; None if it did not."""
+    fields = dict(zip(reply[::2], reply[1::2], strict=True))
+    return _read(channel, digest(channel, recipient), fields)
 
 
 def _read(channel: str, digest: str, values: Mapping[str, str]) -> Suppression | None:

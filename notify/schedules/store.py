@@ -35,7 +35,7 @@ from notify.errors import (
     NotFound,
     UsageError,
 )
-from notify.ledger.connection import Script, SharedRedis, appends, translated
+from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
 from notify.schedules.schedule import (
     AUDIENCE,
     CONTENT,
@@ -85,6 +85,8 @@ for n = 2, #KEYS do
 end
 return done
 """)
+# KEYS: the sorted set and the entry. Returns 0 if there was no trace of the entry.
+_REMOVE: Final = Script("return redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -217,6 +219,7 @@ class Schedules:
         self._shared = SharedRedis(
             settings.redis.url, settings.redis.timeout, errors="surrogateescape"
         )
+        self._replication = Replication(self._shared, settings.redis.replicas)
         self.redis: Any = self._shared.client
         self._due_key = f"{self.prefix}:schedule"
 
@@ -238,7 +241,7 @@ class Schedules:
         return schedule
 
     def send_at(self, notification: Notification, at: datetime) -> str:
-        """Schedules one notification, and returns its id once it is on Redis's disk.
+        """Schedules one notification, and returns its id once Redis's disk and replicas have it.
 
         Repeating the call with the same id, time and content changes nothing; another time or
         content raises ``InvalidInput``. An instant without an offset or in the past is refused, and
@@ -335,11 +338,10 @@ class Schedules:
 
     def remove(self, name: str) -> None:
         key = self.prefix + name
-        with translated(self.redis), self.redis.pipeline() as pipe:
-            pipe.delete(key)
-            pipe.zrem(self._due_key, key)
-            if not any(pipe.execute()):
-                raise _not_found(name)
+        removed: Command[int] = _REMOVE.command([self._due_key, key])
+        self._replication.confirm(self.settings.redis.prefix, removed)
+        if not removed.reply:
+            raise _not_found(name)
 
     def get(self, name: str) -> Entry:
         entry = self.read([name])[0]
@@ -351,7 +353,7 @@ class Schedules:
         """Stores new schedules, which fire only after ``now``; returns whether each name was
         free."""
         position = Position(watermark=now or datetime.now(UTC))
-        return self.write(new_entry(each, position) for each in schedules)
+        return self.write((new_entry(each, position) for each in schedules), replicated=True)
 
     def replace(self, entry: Entry, new: Schedule, *, anew: bool = False) -> bool:
         """Replaces an entry's schedule; returns False if the entry has changed since it was read.
@@ -360,7 +362,7 @@ class Schedules:
         same = old is not None and old.times() == new.times() and old.paused == new.paused
         if anew or not same:
             position = replace(position, watermark=datetime.now(UTC))
-        return self.write([entry.evolve(new, position)])[0]
+        return self.write([entry.evolve(new, position)], replicated=True)[0]
 
     def update(self, name: str, change: Callable[[Entry], Entry | None]) -> None:
         """Applies ``change`` to an entry, unless it returns None. Starts over if a beat or an edit
@@ -370,9 +372,13 @@ class Schedules:
             if new is None or self.write([new])[0]:
                 return
 
-    def write(self, entries: Iterable[Entry]) -> list[bool]:
+    def write(self, entries: Iterable[Entry], *, replicated: bool = False) -> list[bool]:
         """Writes each entry unless it has changed since it was read; returns whether each was
-        written. An entry without a score is removed."""
+        written. An entry without a score is removed.
+
+        A ``replicated`` write waits for Redis's replicas. A beat needs none: if a failover undoes
+        its progress, it publishes the same ids again.
+        """
         done: list[bool] = []
         for chunk in chunks(entries):
             arguments: list[str] = []
@@ -387,7 +393,12 @@ class Schedules:
                 arguments += [definition if edited else "", meta]
                 arguments.append("" if each.score is None else repr(each.score))
             keys = [self._due_key, *(self.prefix + each.name for each in chunk)]
-            done += map(bool, self._shared.run(_WRITE, keys, arguments))
+            written: Command[list[int]] = _WRITE.command(keys, arguments)
+            if replicated:
+                self._replication.confirm(self.settings.redis.prefix, written)
+            else:
+                self._shared.execute(written)
+            done += map(bool, written.reply)
         return done
 
     def due(self, now: datetime, limit: int = CHUNK) -> DueEntries:

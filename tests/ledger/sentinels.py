@@ -13,6 +13,7 @@ from urllib.parse import quote
 import redis
 
 from notify.testing.local.ports import LOOPBACK, choose
+from notify.testing.local.programs import probe_redis
 from tests.waiting import eventually
 
 PASSWORD, SENTINEL_PASSWORD = "hunter2/@:,", "other?&=,"
@@ -103,6 +104,15 @@ class Watched:
     def client(self, port: int) -> redis.Redis:
         """Of one server."""
         return self._client(port, PASSWORD)
+
+    @contextmanager
+    def outdated_sentinel(self, master: int) -> Iterator[str]:
+        """Yields ``url`` with another first sentinel, which has missed all failovers."""
+        self._ports |= choose(["outdated"])
+        with self._running("outdated", _SENTINEL.replace("{master}", str(master)), "--sentinel"):
+            port = self._ports["outdated"]
+            eventually(lambda: probe_redis(LOOPBACK, port, SENTINEL_PASSWORD), "a sentinel", 30)
+            yield self.url.replace(f":{self._ports[SENTINELS[0]]},", f":{port},")
 
     def kill(self, port: int) -> None:
         self._processes[port].kill()

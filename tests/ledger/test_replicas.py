@@ -5,17 +5,22 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 import redis
 
+from notify.config import RedisSettings, load_settings
+from notify.delivery import provision
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger, SharedRedis
 from notify.ledger.connection import Replication
+from notify.schedules.store import Schedules
 from notify.testing.local.ports import choose
+from tests.deployment import sms
 from tests.ledger.driver import ID, LedgerDriver
 from tests.ledger.relay import Relay
 from tests.waiting import eventually
@@ -200,3 +205,34 @@ def test_claim_and_wait_are_one_round_trip(primary: Server, start: Start) -> Non
         before = relay.trips
         assert isinstance(ours.claim(), Claimed)
         assert relay.trips - before == 1
+
+
+@pytest.mark.promise
+def test_schedules_and_suppressions_are_confirmed_only_when_a_replica_has_them(
+    primary: Server, start: Start
+) -> None:
+    """A primary that is cut off goes on taking writes for a moment, and they are lost with it."""
+    replica = replica_of(primary, start)
+    own = RedisSettings(url=primary.url, replicas=1, timeout=1.0)
+    settings = load_settings("config", {}).model_copy(update={"redis": own})
+    text, at = sms(), datetime.now(UTC) + timedelta(hours=1)
+    with Schedules(settings) as schedules, closing(provision.suppressions(settings)) as suppressed:
+        changes: list[Callable[[], object]] = [
+            lambda: schedules.send_at(text, at),
+            lambda: schedules.send_at(text, at),  # finds it there, and writes nothing
+            lambda: schedules.pause(text.id),
+            lambda: schedules.cancel(text.id),
+            lambda: suppressed.add("sms", text.recipient, reason="requested", source="operator"),
+        ]
+        with replica.frozen():
+            for change in changes:
+                with pytest.raises(LedgerUnavailable, match="did not reach the replicas"):
+                    change()
+
+        def scheduled() -> bool:
+            with suppress(LedgerUnavailable):
+                return schedules.send_at(text, at) == text.id
+            return False
+
+        eventually(scheduled, "a confirmed schedule", 30)
+        assert replica.client.exists(schedules.prefix + text.id)

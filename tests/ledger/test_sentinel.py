@@ -1,7 +1,7 @@
 """Redis with sentinels: whoever is the master now has the ledger."""
 
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -17,8 +17,9 @@ from notify.operations.doctor import redis_server
 from notify.schedules.store import Schedules
 from tests.deployment import sms
 from tests.ledger.driver import RETENTION, LedgerDriver
-from tests.ledger.sentinels import Watched
+from tests.ledger.sentinels import PASSWORD, Watched
 from tests.ledger.test_connection import check_interrupted, run
+from tests.ledger.test_replicas import server
 from tests.ledger.test_trusted import by_the_beat
 from tests.providers.peers import make_certificate
 from tests.waiting import eventually
@@ -88,6 +89,23 @@ def test_what_a_failover_lost_is_told_as_other_lost_keys_are(watched: Watched) -
         assert ledger.health().at_risk == 0
         claimed(ledger, sent)
         assert ledger.health().at_risk == 1
+
+
+def test_a_sentinel_that_missed_the_failover_is_outvoted(watched: Watched, tmp_path: Path) -> None:
+    """It was cut off together with the old master, which still runs."""
+    old = watched.master()
+    watched.kill(old)
+    new = watched.until_another(old)
+    with server(tmp_path / "cut-off") as cut_off:
+        cut_off.client.config_set("requirepass", PASSWORD)
+        with watched.outdated_sentinel(cut_off.port) as url:
+
+            def finds_the_new_master() -> bool:
+                with closing(SharedRedis(url, 5.0)) as shared, suppress(LedgerUnavailable):
+                    return bool(run(shared, "INFO")["tcp_port"] == new)
+                return False
+
+            eventually(finds_the_new_master, "the new master", 30)
 
 
 def claimed(ledger: Ledger, envelope: Envelope) -> Claimed:

@@ -9,7 +9,8 @@ Called by the command line (``notify up``, ``notify drill``), by tests and by be
 imports it.
 
 Touches RabbitMQ and Redis (private ones, or its own virtual host and key prefix on given ones),
-loopback ports, child processes and a data directory. It uses aiosmtpd and rich.
+loopback ports, child processes and a data directory. The drill host-loss also makes network
+namespaces, and runs a PostgreSQL in one. It uses aiosmtpd and rich.
 """
 
 from typing import TYPE_CHECKING, Any

@@ -69,7 +69,8 @@ def test_the_first_provider_is_away_in_the_middle_of_publishing(
 
 
 def test_the_outage_slows_no_other_drill() -> None:
-    others = [d for n, d in DRILLS.items() if n not in ("provider-outage", "outage-replay")]
+    own_rate = ("provider-outage", "outage-replay", "host-loss")
+    others = [d for n, d in DRILLS.items() if n not in own_rate]
     assert {drill.rate(100, 600.0) for drill in others} == {RATE}
 
 

@@ -158,6 +158,7 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
         "prometheus-alertmanager",
         "postgresql",
         "sqlite3",
+        "iproute2",
         *gateways,
     ]
 

@@ -33,6 +33,7 @@ NOT_RUN: Final = {
     "dpkg": _PACKAGE,
     "apt-get": _CHANGES,
     "install": _CHANGES,
+    "systemd-sysusers": _CHANGES,
     "chown": _CHANGES,
     "chmod": _CHANGES,
     "cp": _CHANGES,
@@ -59,7 +60,7 @@ NOT_RUN: Final = {
     "for": "a loop over the fixed ports of an installed system",
     "ops/demo": "installs what is missing: tests/local; then it is notify drill demo: tests/drill",
     "ops/test": "runs the tests",
-    ".venv/bin/notify": "notify up runs until it is stopped: tests/local/test_crashes.py",
+    ".venv/bin/notify": "up and drills run for long: tests/local/test_crashes.py, tests/drill",
     "celery": "tests/worker/test_tools.py",
 }
 

@@ -227,6 +227,8 @@ class HostRecovery:
     scheduled: float | None
     pause_at_return: float
     """The longest time without an urgent delivery while the host rejoined."""
+    slowest_retry: float
+    """The longest time from a failed attempt to the next one; it has no limit."""
 
     @property
     def problems(self) -> Iterator[str]:
@@ -251,6 +253,13 @@ def host_recoveries(evidence: Evidence) -> Iterator[HostRecovery]:
         elif arrival.accepted and (queue := evidence.queues.get(arrival.id, "")) in urgent:
             urgent[queue].append(arrival.at)
 
+    retries = [
+        (first.at, second.at)
+        for sends in _by_id(evidence.arrivals).values()
+        for first, second in pairwise(sends)
+        if not first.accepted
+    ]
+
     def gaps(flows: Iterable[list[float]], begin: float, end: float) -> list[tuple[float, float]]:
         within = (sorted(at for at in flow if begin < at < end) for flow in flows)
         return [gap for times in within for gap in pairwise([begin, *times, end])]
@@ -269,6 +278,14 @@ def host_recoveries(evidence: Evidence) -> Iterator[HostRecovery]:
                 urgent=resumed(urgent.values(), fault),
                 scheduled=resumed(scheduled.values(), fault),
                 pause_at_return=max(end - start for start, end in rejoining),
+                slowest_retry=max(
+                    (
+                        end - start
+                        for start, end in retries
+                        if end > fault.at and start < fault.returned
+                    ),
+                    default=0.0,
+                ),
             )
 
 

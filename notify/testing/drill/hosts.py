@@ -16,8 +16,8 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any, Final, Self
 
-from notify.config import Settings, load_settings
 from notify.broker.management import Management
+from notify.config import Settings, load_settings
 from notify.delivery.provision import declare_all, shared_redis
 from notify.errors import Unavailable
 from notify.ledger import Command, SharedRedis
@@ -200,7 +200,8 @@ class DrillHosts:
         def nodes_run(host: str) -> bool:
             with closing(Management(self.settings[host].broker)) as api:
                 nodes = api.ask("/nodes") or ()
-            return sum(node["running"] and not node.get("partitions") for node in nodes) == 3
+            whole = [node for node in nodes if node["running"] and not node.get("partitions")]
+            return len(whole) == len(HOSTS)
 
         def replicas_follow(host: str) -> bool:
             replicas = self._ask_sentinel(host, "SLAVES")

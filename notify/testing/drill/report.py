@@ -86,7 +86,8 @@ class DrillResult:
                     "urgent": each.urgent and round(each.urgent, 1),
                     "limit": RECOVERY_LIMITS[each.fault.kind],
                     "scheduled": each.scheduled and round(each.scheduled, 1),
-                    "pause at return": round(each.pause_at_return, 1),
+                    "return": round(each.pause_at_return, 1),
+                    "slowest retry": round(each.slowest_retry, 1),
                 }
                 for each in host_recoveries(self.evidence)
             ],
@@ -253,6 +254,8 @@ class DrillScreen:
                 *hosts[0], box=None, pad_edge=False, header_style="dim", title_justify="left"
             )
             table.title = "seconds from the fault until notifications arrive steadily again"
+            table.caption = "return: the longest pause of urgent ones while the host rejoined"
+            table.caption_justify = "left"
             for row in hosts:
                 table.add_row(*("never" if each is None else str(each) for each in row.values()))
             self._console.print(table)

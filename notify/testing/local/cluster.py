@@ -30,6 +30,9 @@ cluster_formation.classic_config.nodes.3 = rabbit@notify-3
 cluster_partition_handling = pause_minority
 net_ticktime = 10
 """
+RABBITMQ_ADVANCED_SETTINGS: Final = (
+    "[{rabbit, [{dead_letter_worker_publisher_confirm_timeout, 5000}]}].\n"
+)
 REDIS_SETTINGS: Final = """\
 bind 127.0.0.1 ADDRESS
 requirepass PASSWORD
@@ -128,6 +131,7 @@ class ClusterPrograms:
         program = programs.rabbitmq_program(self._rabbitmq, directory, self._identity(host))
         programs.write_secret(directory / "home" / ".erlang.cookie", self.password)
         (directory / "conf.d" / "cluster.conf").write_text(RABBITMQ_SETTINGS)
+        (directory / "advanced.config").write_text(RABBITMQ_ADVANCED_SETTINGS)
         # Erlang's own table of host names stands in for /etc/hosts.
         table = [
             f'{{host, {{{ip.replace(".", ",")}}}, ["{name}"]}}.\n' for name, ip in HOSTS.items()

@@ -96,8 +96,9 @@ def test_each_link_leads_somewhere(page: Path) -> None:
     for target, section in re.findall(r"\]\((?!https:)([^)#]*)#?([^)]*)\)", text):
         linked = page.parent / target if target else page
         assert linked.exists(), target
-        headings = re.findall(r"^#+ (.*)$", linked.read_text(encoding="utf-8"), flags=re.MULTILINE)
-        assert not section or section in {each.lower().replace(" ", "-") for each in headings}
+        if section:
+            headings = re.findall(r"^#+ (.*)$", linked.read_text(encoding="utf-8"), flags=re.M)
+            assert section in {each.lower().replace(" ", "-") for each in headings}
 
 
 def test_readme_is_read_in_three_minutes_and_leads_to_every_guide() -> None:

@@ -6,7 +6,8 @@ that loop one step at a time (``run``), so that every wait can have a deadline.
 
 import logging
 import time
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterator, Mapping
 from itertools import takewhile
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
@@ -41,6 +42,8 @@ _PORTS: Final = {"amqp": 5672, "amqps": 5671}
 _NOT_FOUND: Final = 404
 _BLOCKED_TIMEOUT: Final = 30.0
 _CLOSE_TIMEOUT: Final = 1.0
+# After so many seconds without a message, ``drain`` asks whether the queue is empty.
+_DRAINED_AFTER: Final = 1.0
 # A nack on a channel that is younger than this many seconds means that the queue is full.
 _FRESH_CHANNEL: Final = 1.0
 
@@ -71,7 +74,6 @@ class Connection:
         """By delivery tag: key, exchange and message."""
         self.unconfirmed_bytes = 0
         self._tag = 0
-        self._fetched: list[Any] = []
         self._returned: dict[str, str] = {}
         self._channel: Any = None
         self._loop = IOLoop()
@@ -115,9 +117,6 @@ class Connection:
         self._channel = connection.channel(on_open_callback=opened.append)
         self._channel.add_on_close_callback(self._on_closed)
         self._channel.add_on_return_callback(self._on_return)
-        self._channel.add_callback(
-            lambda _: self._fetched.append(None), [pika.spec.Basic.GetEmpty], one_shot=False
-        )
         self._wait_for(opened, deadline)
         self.call("confirm_delivery", self._on_confirm, deadline=deadline)
 
@@ -143,26 +142,36 @@ class Connection:
         self._wait_for(answers, deadline)
         return answers[0].method
 
-    def get(self, queue: str, *, deadline: float) -> tuple[int, Message] | None:
-        """Fetches the first ready message with its delivery tag, or None if there is none.
+    def drain(self, queue: str, *, prefetch: int, timeout: float) -> Iterator[tuple[int, Message]]:
+        """Yields a queue's messages with their delivery tags, until it has no more.
 
-        RabbitMQ keeps the message until ``acknowledge``. Raises ``BrokerUnavailable``.
+        RabbitMQ hands out ``prefetch`` messages ahead of ``acknowledge``, and takes back the rest
+        when the connection closes. Raises ``BrokerUnavailable`` after ``timeout`` silent seconds.
         """
-        if self.lost is None:
-            self._channel.basic_get(queue, lambda _, *delivery: self._fetched.append(delivery))
-        self._wait_for(self._fetched, deadline)
-        if (delivery := self._fetched.pop()) is None:
-            return None
-        method, properties, body = delivery
-        values = {name: value for name, value in vars(properties).items() if value is not None}
-        headers = values.pop("headers", {})
-        message = Message(
-            body=body, headers=headers, properties=values, routing_key=method.routing_key
-        )
-        return method.delivery_tag, message
+        received: deque[Any] = deque()
+        deadline = time.monotonic() + timeout
+        self.call("basic_qos", prefetch_count=prefetch, deadline=deadline)
+        self.call("basic_consume", queue, lambda *each: received.append(each), deadline=deadline)
+        while True:
+            started = time.monotonic()
+            while not received:
+                self.run(_DRAINED_AFTER)
+                if not received and (self.lost or time.monotonic() > started + _DRAINED_AFTER):
+                    left = self.call(
+                        "queue_declare", queue, passive=True, deadline=started + timeout
+                    )
+                    if not left.message_count and not received:
+                        return
+            _, method, properties, body = received.popleft()
+            values = {name: value for name, value in vars(properties).items() if value is not None}
+            headers = values.pop("headers", {})
+            message = Message(
+                body=body, headers=headers, properties=values, routing_key=method.routing_key
+            )
+            yield method.delivery_tag, message
 
     def acknowledge(self, tag: int) -> None:
-        """Removes a fetched message from its queue. If the connection is lost, it stays there."""
+        """Removes a drained message from its queue. If the connection is lost, it stays there."""
         if self.lost is None:
             self._channel.basic_ack(tag)
 

@@ -5,23 +5,22 @@ If the process is killed in between, there are two copies of one attempt, and th
 the first of them be sent.
 """
 
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
-from itertools import islice
+from itertools import islice, starmap
 from typing import Final
 
 from notify.broker import Outgoing, Publisher
-from notify.broker.connection import Connection, connect
+from notify.broker.connection import connect
 from notify.broker.queues import count_queues
 from notify.broker.topology import RETURN_EXCHANGE
 from notify.config import Settings
-from notify.core.message import ATTEMPT, RATE_LIMITED, header_count
+from notify.core.message import ATTEMPT, RATE_LIMITED, Message, header_count
 from notify.errors import UsageError
 from notify.operations.queues import delay_queues
 
-# At most so many messages are in both queues at a time.
+# So many messages may be unconfirmed at a time.
 _WINDOW: Final = 100
 
 
@@ -45,24 +44,24 @@ def retry_now(settings: Settings, counts: Mapping[str, int]) -> Iterator[str]:
     ``BrokerUnavailable`` and ``PublishError``; what was not moved then waits out its delay.
     """
     broker = settings.broker
-    with closing(connect(broker)) as source, closing(Publisher(broker)) as publisher:
+    with closing(Publisher(broker)) as publisher:
         for queue, count in counts.items():
-            messages = islice(_fetch(source, queue, broker.confirm_timeout), count)
-            for result in publisher.publish_many(messages, window=_WINDOW):
-                if result.error is not None:
-                    raise result.error
-                source.acknowledge(result.key)
-                yield queue
+            with closing(connect(broker)) as source:
+                waiting = source.drain(queue, prefetch=2 * _WINDOW, timeout=broker.confirm_timeout)
+                messages = starmap(_returning, islice(waiting, count))
+                for result in publisher.publish_many(messages, window=_WINDOW):
+                    if result.error is not None:
+                        raise result.error
+                    source.acknowledge(result.key)
+                    yield queue
 
 
-def _fetch(source: Connection, queue: str, timeout: float) -> Iterator[Outgoing]:
-    """Yields a delay queue's messages, addressed as if their delay had ended."""
-    while fetched := source.get(queue, deadline=time.monotonic() + timeout):
-        tag, message = fetched
-        # RabbitMQ's own headers, such as x-delivery-count, belong to the old queue.
-        headers = {k: v for k, v in message.headers.items() if not k.startswith("x-")}
-        # An early retry uses up none, or repeating this during an outage would use up all.
-        free = header_count(headers, RATE_LIMITED) + 1
-        if free < header_count(headers, ATTEMPT):
-            headers[RATE_LIMITED] = free
-        yield Outgoing(key=tag, exchange=RETURN_EXCHANGE, message=replace(message, headers=headers))
+def _returning(tag: int, message: Message) -> Outgoing:
+    """Addresses a delayed message as if its delay had ended."""
+    # RabbitMQ's own headers, such as x-delivery-count, belong to the old queue.
+    headers = {name: value for name, value in message.headers.items() if not name.startswith("x-")}
+    # An early retry uses up none, or repeating this during an outage would use up all.
+    free = header_count(headers, RATE_LIMITED) + 1
+    if free < header_count(headers, ATTEMPT):
+        headers[RATE_LIMITED] = free
+    return Outgoing(key=tag, exchange=RETURN_EXCHANGE, message=replace(message, headers=headers))

@@ -72,7 +72,11 @@ def read_queues(settings: Settings) -> QueueOverview:
         statuses[name] = replace(statuses[name], ready=count.ready, consumers=count.consumers)
     try:
         with closing(provision.ledger(settings)) as ledger:
-            reports = queue_reports(settings, statuses, ledger)
+            paused = paused_queues(settings, ledger)
+            reports = [
+                replace(each, paused=paused.get(each.name, ""))
+                for each in queue_reports(settings, statuses, ledger)
+            ]
             alarms += ledger_alarms(ledger.health())
     except LedgerUnavailable as error:
         reports = queue_reports(settings, statuses, None)
@@ -97,7 +101,6 @@ def queue_reports(
     names = [queue.name for queue in provision.wanted(settings).queues]
     progress = ledger.progress(names) if ledger else {}
     now = ledger.now().timestamp() if ledger else time.time()
-    paused = paused_queues(settings, ledger) if ledger else {}
     delays = delay_queues(settings)
     reports = []
     for name in names:
@@ -119,7 +122,6 @@ def queue_reports(
                 held_back=status.held_back,
                 consumers=status.consumers,
                 oldest_at_most=age,
-                paused=paused.get(name, ""),
             )
         )
     return reports

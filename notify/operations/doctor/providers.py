@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 
 from notify.config import AnyProvider, Settings
+from notify.core.times import utc
 from notify.delivery import provision
 from notify.limits import ProviderState
 from notify.operations.doctor.checks import Finding, critical, note, unless_fine, warning
@@ -39,10 +40,10 @@ def check_channel(
 def _out_of_use(provider: AnyProvider, state: ProviderState) -> str:
     """Why the provider gets no new notifications, or only urgent ones; empty if it gets all."""
     if state.mode != "enabled":
-        until = f" until {state.until:%Y-%m-%d %H:%M:%S} UTC" if state.until else ""
+        until = f" until {utc(state.until)} UTC" if state.until else ""
         return f"{state.mode} by {state.by or 'somebody'}{until}"
     if state.breaker != "closed":
-        since = f" since {state.opened_at:%Y-%m-%d %H:%M:%S} UTC" if state.opened_at else ""
+        since = f" since {utc(state.opened_at)} UTC" if state.opened_at else ""
         trial = f"in {state.retry_in:.0f} s" if state.breaker == "open" else "with the next message"
         return f"breaker open{since}, is tried again {trial}"
     cap = provider.limits.daily

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from notify.archive import Filter
+from notify.batches import Batch, open_batches
 from notify.broker.topology import delay_queue
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -95,7 +96,12 @@ def test_cancel_reaches_queued_retrying_and_scheduled_notifications_and_no_other
     assert listed["label campaign=spring"]["kept_until"] > datetime.fromisoformat(LATER).timestamp()
 
     run(site, "schedule fire daily --yes")
-    run(site, "cancel --schedule daily --yes")
+    with open_batches(site.settings) as batches:
+        for name in ("daily", "weekly"):
+            batches.add(Batch(name=f"of-{name}", source={"schedule": name}))
+        run(site, "cancel --schedule daily --yes")
+        assert batches.get("of-daily").state == "paused"
+    assert "notify cancel --batch of-weekly" in run(site, "cancel --template welcome")
     daily = facts(site, "schedule show daily")
     assert daily["state"] == "paused"
     site.send(sms("corrected", id="corrected", labels=SPRING), sms(id="ahead", template="welcome"))

@@ -201,6 +201,12 @@ def test_progress_is_kept_for_a_while(driver: LedgerDriver) -> None:
     assert DEAD.to_json() == '{"do": "dead", "reason": "refused", "detail": "HTTP 400"}'
 
 
+def test_a_long_history_keeps_its_beginning_and_the_latest_attempt(driver: LedgerDriver) -> None:
+    for attempt in range(1, 104):
+        driver.record(driver.claimed(1, attempt), "waiting")
+    assert [each["attempt"] for each in driver.ledger.attempts(ID)] == [*range(1, 100), 103]
+
+
 def test_the_letters_in_redis_stay_as_older_workers_know_them(driver: LedgerDriver) -> None:
     driver.arrange("expired", 2, 3)
     driver.claim(2, 3, resend=True)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from notify.archive import migrations
 from notify.archive.database import Database, translated
+from notify.broker.queues import reach
 from notify.config import Settings, load_settings
 from notify.delivery.provision import ledger
 from notify.errors import NotifyError
@@ -37,7 +38,8 @@ def back_up(archive: Database) -> None:
 
 def run(options: argparse.Namespace, settings: Settings) -> list[str]:
     """Run one step and return the problems that it finds. Raises ``NotifyError``."""
-    if options.step == "check-redis":
+    if options.step == "check-servers":
+        reach(settings.broker)
         return [f"Redis: {problem}" for problem in ledger(settings).check()]
     with closing(Database(settings.archive.url)) as archive:
         if options.step == "archive-dialect":
@@ -52,7 +54,7 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     steps = parser.add_subparsers(dest="step", required=True)
-    for step in ("check-redis", "archive-dialect", "back-up-archive"):
+    for step in ("check-servers", "archive-dialect", "back-up-archive"):
         steps.add_parser(step)
     steps.add_parser("downgrade-archive").add_argument("schema", type=int)
     os.umask(0o027)

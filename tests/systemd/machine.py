@@ -21,10 +21,12 @@ from tests.waiting import eventually
 _BOOT: Final = 240.0
 _WANTS_REBOOT: Final = 133
 # The overlay is mounted where only nspawn sees it, and goes away with it. SIGTERM powers it off.
+# It never waits for the disk (volatile), which leaves a mark in work/ that would stop a reboot.
 _BOOTED: Final = """
 set -e
 for group in "${@:4}"; do mkdir -p "$group" && echo $$ >"$group/cgroup.procs"; done
-mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$2/root"
+rm -rf "$2/work/work"
+mount -t overlay overlay -o "volatile,lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$2/root"
 exec setpriv --pdeathsig TERM systemd-nspawn -q -D "$2/root" --bind="$2/shared:/srv/shared" \
     --bind-ro="$3:/srv/wheels" \
     --machine="notify-$$" --hostname=notify-test \

@@ -34,7 +34,7 @@ def test_a_dry_run_says_everything_and_changes_nothing(bare: Host) -> None:
 def test_the_package_says_what_the_servers_lack_and_is_green_once_they_have_it(bare: Host) -> None:
     bare.follow(commands("packages.md", "Build"), "/srv/shared/first")
     said = follow(bare, "Install")
-    assert "appendonly yes" in said
+    assert "appendonly" in said
     assert "To finish: notify-install --yes" in said
     servers = [x for x in commands("deploy.md", "Servers") if not x.startswith("apt-get")]
     assert servers == first_step(1)

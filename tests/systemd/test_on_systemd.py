@@ -33,7 +33,7 @@ def statuses(host: Host) -> dict[str, str]:
 def test_a_fresh_installation_is_green_and_delivers_on_every_channel(host: Host) -> None:
     host.follow(first_step(3)[1:])
     host.wait_green()
-    host.follow(first_step(4))
+    assert "units: not looked at" not in host.follow(first_step(4))
     assert host.queue("notify.sms.urgent")["consumers"] == 1
     *sends, status, received = first_step(5)
     host.follow(sends)
@@ -349,7 +349,7 @@ def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     ended = host.machine.call([f"{checkout}/ops/install", "--yes"])
     assert ended.returncode == 1, ended.stdout
     assert f"switch /opt/notify/current to {third}" in ended.stdout
-    assert "RuntimeError: broken release" in ended.stdout
+    assert re.search(r"RuntimeError.* run_worker", ended.stdout)
     assert f"went back to {second}; all that is enabled runs it" in ended.stdout
     assert (host.version(), host.version("previous")) == (second, first)
 

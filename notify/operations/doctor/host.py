@@ -111,7 +111,7 @@ def check_disk(directory: Path) -> Iterator[Finding]:
 def check_units(states: Sequence[UnitState] | None, wanted: Sequence[str]) -> Iterator[Finding]:
     """``wanted`` names the units that together run the whole configuration on one host."""
     if states is None:
-        yield note("units", "not looked at: this machine is not run by systemd")
+        yield note("units", "not looked at: this machine is not run by systemd, or has no D-Bus")
         return
     found = []
     for unit in states:

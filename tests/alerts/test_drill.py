@@ -365,16 +365,17 @@ def the_beat_comes_back(stage: Stage, planned: datetime) -> None:
     """More than a minute late, and more than once."""
     late = planned + timedelta(seconds=62)
     eventually(lambda: datetime.now(UTC) > late, "a minute and more", 90)
-    for _ in range(4):
+    # This beat counts what is late and missed, so it must live until Prometheus has seen that.
+    stage.start("beat")
+    stage.witness.until("NotifyScheduleLate", "NotifyScheduleMisfired")
+    for _ in range(3):
         stage.kill("beat")
         stage.start("beat")
         until_shown(stage.first + OFFSETS["beat"])
         started = value(samples(stage.first + OFFSETS["beat"]), STARTED)
         this_beat = f'{STARTED}{{process="beat"}} == {started}'
         eventually(partial(stage.witness.query, this_beat), "a scrape of this beat")
-    names = ("NotifyScheduleLate", "NotifyScheduleMisfired", "NotifyProcessRestarts")
-    # The last one leads only when the locks of those that were killed have ended.
-    stage.witness.until(*names, seconds=150)
+    stage.witness.until("NotifyProcessRestarts")
 
 
 def redis_is_in_trouble(stage: Stage) -> None:

@@ -60,6 +60,10 @@ inhibit_rules:
   - source_matchers: [cause=~"Notify(WorkerPaused|NoConsumer|QueueMissing)", priority="urgent"]
     target_matchers: [alertname="NotifyUrgentLate"]
     equal: [channel]
+  # Without a provider, the channel's idle queues do not pause, but their heartbeats are dropped.
+  - source_matchers: [cause="NotifyWorkerPaused"]
+    target_matchers: [alertname="NotifyHeartbeatSilent"]
+    equal: [channel]
 
   # Work that nobody does mutes the process that should do it. The other way round, one host that
   # is down for maintenance would hide that the last worker on another host has gone too.

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.alerts.alertmanager import running_alertmanager
-from tests.alerts.cases import HEARTBEAT, SMS, TARGET, WORK
+from tests.alerts.cases import BULK, HEARTBEAT, SMS, TARGET, WORK
 from tests.alerts.promtool import RULES, alerts_of, promtool
 
 MINUTES = 25
@@ -28,7 +28,11 @@ STALLED = {
     f'notify_delivery_seconds_bucket{{{SMS},le="60.0"}}': "0x25",
 }
 UNCONSUMED = STALLED | {f"notify_queue_consumers{{{WORK}}}": DOWN}
-PAUSED = UNCONSUMED | {f"notify_paused{{{SMS}}}": RAISED}
+PAUSED = UNCONSUMED | {
+    f"notify_paused{{{SMS}}}": RAISED,
+    # An idle queue of the channel is not paused, and silent all the same.
+    f"{HEARTBEAT}{{{BULK}}}": "0+60x4 240x11 1020+60x8",
+}
 HELD = {f"notify_held{{{SMS}}}": RAISED}
 UNPUBLISHED = HELD | {'notify_publishes_total{outcome="unconfirmed"}': "0x4 9+9x9 90x10"}
 UNSEEN = {"notify_beat_leading": GONE, LOOKED: "0+60x4 stale _x9 900+60x10"}

@@ -14,14 +14,6 @@ _IMAGE = os.environ.get("NOTIFY_SYSTEMD_ROOT", "")
 collect_ignore = [] if _IMAGE else ["test_on_systemd.py", "test_package.py", "test_second_hour.py"]
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Keeps the tests of one machine in one process, under ``--dist loadgroup``."""
-    for item in items if _IMAGE else ():
-        for machine in {"bare", "host"}.intersection(getattr(item, "fixturenames", ())):
-            item.add_marker(pytest.mark.xdist_group(machine))
-
-
 @pytest.fixture(scope="module")
 def bare() -> Iterator[Host]:
     """A machine for one file: RabbitMQ and Redis as Debian installs them, and no Notify."""

@@ -85,6 +85,9 @@ def test_labels_are_those_that_the_metrics_have(file: str) -> None:
     for expression in expressions()[file]:
         used: set[str] = set()
         for name, selector in _METRIC.findall(expression):
+            if name == "ALERTS":
+                # Those of the alerts about queues, and the one that NotifyInhibitor adds.
+                used |= {"channel", "priority", "cause"}
             if name in FROM_PROMETHEUS:
                 continue
             own = known.get(name, set())  # process_… have none

@@ -1,6 +1,7 @@
 """A host as an operator knows it: checkouts, units, notifications that arrive."""
 
 import json
+import re
 import shutil
 from collections import Counter
 from pathlib import Path
@@ -66,10 +67,16 @@ class Host:
     def version(self, link: str = "current") -> str:
         return self.run("readlink", f"/opt/notify/{link}").strip()
 
-    def wait_green(self) -> None:
-        """Waits until the doctor has no warning: RabbitMQ counts consumers some seconds late."""
+    def wait_green(self, *, but: str = "") -> None:
+        """Waits until the doctor has no warning, except perhaps of the check ``but``."""
+
+        def green() -> bool:
+            ended = self.machine.call(["notify", "doctor"])
+            warnings = re.findall(r"^warning +([\w-]+):", ended.stdout, re.MULTILINE)
+            return ended.returncode == 0 or (ended.returncode, warnings) == (5, [but])
+
         try:
-            eventually(lambda: self.machine.ask("notify", "doctor"), "a green doctor")
+            eventually(green, "a green doctor")
         except AssertionError as error:
             error.add_note(self.run("notify", "doctor", check=False))
             raise

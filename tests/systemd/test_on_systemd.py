@@ -381,39 +381,6 @@ def test_the_next_installation_removes_the_version_that_failed_and_no_other(host
     assert re.findall(r"remove the version ([\d.]+)", said) == ["0.1.2"]
 
 
-def test_the_archive_and_redis_come_back_from_backups(host: Host) -> None:
-    def follow(part: str) -> str:
-        lines = commands("restore-from-backup.md", part)
-        return host.follow([x for x in lines if not x.startswith(("pg_", "notify doctor"))])
-
-    schedule = "notify schedule add {} sms +491701234574 --body Hello --every 24h"
-    host.dead_letter("before-backup")
-    host.wait_delivered(host.send("+491701234574", "--id", "sent-before-backup"))
-    host.run("notify", "suppression", "add", "sms", "+491701234575")
-    host.shell(schedule.format("in-backup"))
-    follow("Make backups")
-    letters = host.archived()
-    host.dead_letter("after-backup")
-    host.shell(schedule.format("in-copy"))
-    host.run("systemctl", "start", "notify-schedules")
-    host.shell('REDISCLI_AUTH="$(cat /etc/notify/secrets/redis-password)" redis-cli -e flushall')
-
-    assert "RDB looks OK" in follow("Diagnosis")
-    follow("Mitigation")
-    verified = follow("Verify")
-    assert "in-backup" in verified
-    assert "in-copy" in verified
-    assert host.archived() == letters
-    replaced = "sqlite3 /var/lib/notify/replaced.*/archive.sqlite3 'SELECT id FROM dead_letters'"
-    assert "after-backup" in host.shell(replaced)
-    assert "+491701234575" in host.run("notify", "suppression", "list", "--reveal")
-    host.send("+491701234574", "--id", "sent-before-backup")
-    host.wait_delivered(host.send("+491701234574"))
-    host.dead_letter("after-restore")
-    assert host.accepted()["sent-before-backup"] == 1
-    host.wait_green()
-
-
 def test_a_reboot_comes_back_by_itself(host: Host) -> None:
     waiting = host.send("+491701234572", "--priority", "urgent")
     host.machine.reboot()

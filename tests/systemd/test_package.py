@@ -49,6 +49,41 @@ def test_the_package_says_what_the_servers_lack_and_is_green_once_they_have_it(b
     assert bare.run("dpkg", "--verify", "notify-pipeline") == ""
 
 
+def test_the_archive_and_redis_come_back_from_backups(bare: Host) -> None:
+    """Not on the shared machine: the doctor may warn of the lost keys from then on."""
+
+    def restore(part: str) -> str:
+        lines = commands("restore-from-backup.md", part)
+        return bare.follow([x for x in lines if not x.startswith(("pg_", "notify doctor"))])
+
+    schedule = "notify schedule add {} sms +491701234574 --body Hello --every 24h"
+    bare.dead_letter("before-backup")
+    bare.wait_delivered(bare.send("+491701234574", "--id", "sent-before-backup"))
+    bare.run("notify", "suppression", "add", "sms", "+491701234575")
+    bare.shell(schedule.format("in-backup"))
+    restore("Make backups")
+    letters = bare.archived()
+    bare.dead_letter("after-backup")
+    bare.shell(schedule.format("in-copy"))
+    bare.run("systemctl", "start", "notify-schedules")
+    bare.shell('REDISCLI_AUTH="$(cat /etc/notify/secrets/redis-password)" redis-cli -e flushall')
+
+    assert "RDB looks OK" in restore("Diagnosis")
+    restore("Mitigation")
+    verified = restore("Verify")
+    assert "in-backup" in verified
+    assert "in-copy" in verified
+    assert bare.archived() == letters
+    replaced = "sqlite3 /var/lib/notify/replaced.*/archive.sqlite3 'SELECT id FROM dead_letters'"
+    assert "after-backup" in bare.shell(replaced)
+    assert "+491701234575" in bare.run("notify", "suppression", "list", "--reveal")
+    bare.send("+491701234574", "--id", "sent-before-backup")
+    bare.wait_delivered(bare.send("+491701234574"))
+    bare.dead_letter("after-restore")
+    assert bare.accepted()["sent-before-backup"] == 1
+    bare.wait_green(but="redis-keys-lost")
+
+
 def test_an_upgrade_keeps_what_was_edited_and_disabled(bare: Host) -> None:
     first = bare.version()
     bare.shell(f"echo '# mine' >>{SMS} && systemctl disable --now notify-exporter")
@@ -87,4 +122,4 @@ def test_a_purge_leaves_only_data_passwords_and_own_files(bare: Host) -> None:
         ),
     }
     assert not bare.machine.ask("test", "-e", "/usr/lib/notify")
-    assert bare.archived() == {"kept"}
+    assert "kept" in bare.archived()

@@ -113,14 +113,11 @@ def cron_text(expression: str) -> str:
 
 @lru_cache(maxsize=4096)
 def _analyse(expression: str) -> tuple[str, bool, bool]:
-    """Returns the expression with its hours written out, whether it fires in every hour, and
-    whether a repeated local time fires twice."""
+    """Returns the five fields, whether they fire in every hour, and whether a repeated local time
+    fires twice."""
     text = cron_text(expression)
-    minute, _, *days = text.split()
-    hours = sorted(CronSim(text, NAIVE).hours)
-    hourly = len(hours) == 24
-    written = " ".join([minute, ",".join(map(str, hours)), *days])
-    return written, hourly, hourly or minute.startswith("*")
+    hourly = len(CronSim(text, NAIVE).hours) == 24
+    return text, hourly, hourly or text.startswith("*")
 
 
 def _unwrap_ranges(field: str, names: tuple[str, ...], first: int, last: int) -> str:
@@ -141,9 +138,17 @@ def _unwrap_ranges(field: str, names: tuple[str, ...], first: int, last: int) ->
 
 def _local_times(times: str, after: datetime) -> Iterator[datetime]:
     """Yields the matching local times after ``after``, up to the end of the calendar."""
+    minute = after.replace(second=0, microsecond=0, fold=0)
     with suppress(OverflowError, ValueError):
-        # cronsim counts from whole seconds.
-        yield from CronSim(times, after.replace(microsecond=0, fold=0))
+        while following := _next_local_time(times, minute):
+            yield following
+            minute = following
+
+
+# cronsim parses the fields for every search, and local times are the same in all zones.
+@lru_cache(maxsize=8192)
+def _next_local_time(times: str, minute: datetime) -> datetime | None:
+    return next(CronSim(times, minute), None)
 
 
 def instants(local: datetime, tz: tzinfo) -> tuple[datetime, ...]:

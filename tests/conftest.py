@@ -22,7 +22,7 @@ from notify.config import BrokerSettings
 from notify.errors import BrokerUnavailable
 from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
 from notify.testing.sandbox import Sandbox
-from tests.deployment import Deployment
+from tests.deployment import Deployment, new_archive
 from tests.postgres import PostgresServer
 
 # A shell ignores SIGINT for what it starts in the background, and so would all our processes:
@@ -166,9 +166,9 @@ def empty_url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
 
 @pytest.fixture(params=["sqlite", "postgresql"])
 def archive_url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
-    """An archive of each kind of database; its tables may be there already."""
+    """An archive of each kind of database; its tables are there already."""
     if request.param == "sqlite":
-        yield f"sqlite:///{tmp_path}/archive.sqlite3"
+        yield new_archive(tmp_path)
         return
     with request.getfixturevalue("postgres").database() as url:
         yield url

@@ -7,10 +7,12 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterable, Mapping
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import closing, redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
 from urllib.parse import urlsplit
@@ -86,6 +88,22 @@ PROVIDERS = {
 }
 
 
+@cache
+def _empty_archive() -> bytes:
+    with TemporaryDirectory() as directory:
+        with closing(Store(f"sqlite:///{directory}/archive")) as store:
+            store.create()
+        return Path(directory, "archive").read_bytes()
+
+
+def new_archive(directory: Path) -> str:
+    """The URL of an archive in SQLite: a copy of one whose tables were made once."""
+    path = directory / "archive.sqlite3"
+    path.touch(0o640)
+    path.write_bytes(_empty_archive())
+    return f"sqlite:///{path}"
+
+
 class Process:
     """A ``notify`` process whose log is kept: a fork (``tests.forking``), or a new interpreter."""
 
@@ -157,13 +175,12 @@ class Deployment:
         redis = self.settings.redis
         self.ledger = Ledger(SharedRedis(redis.url, redis.timeout), prefix=redis.prefix)
         self.store = Store(self.settings.archive.url)
-        self.store.create()
 
     def _own(self, config: Path) -> dict[str, str]:
         return {
             "NOTIFY_CONFIG": str(config),
             "NOTIFY_BROKER_URLS": self.vhost_url,
-            "NOTIFY_ARCHIVE_URL": f"sqlite:///{self.directory}/archive.sqlite3",
+            "NOTIFY_ARCHIVE_URL": new_archive(self.directory),
             "NOTIFY_SANDBOX_HTTP": self.sandbox.http_url,
             "NOTIFY_SANDBOX_SMTP_PORT": str(self.sandbox.smtp_port),
             "NOTIFY_WEBHOOK_ALLOW": "127.0.0.0/8,::1/128",

@@ -70,13 +70,15 @@ class PostgresServer:
         secret = self.directory / "password"
         secret.write_text(f"{PASSWORD}\n", encoding="utf-8")
         secret.chmod(0o644)
-        options = ["--auth=scram-sha-256", f"--username={USER}", f"--pwfile={secret}"]
+        options = ["--auth-host=scram-sha-256", f"--username={USER}", f"--pwfile={secret}"]
+        options += ["--auth-local=trust"]  # the socket is in a private directory
         options += ["--encoding=UTF8", "--locale=C.UTF-8"]
         options += ["--locale-provider=icu", "--icu-locale=en"]
         command = [*_as_account(), str(programs() / "initdb"), *options, "-D", str(self.data)]
         _run(command)
         subject = ["-subj", "/CN=localhost", "-addext", f"subjectAltName=IP:{ports.LOOPBACK}"]
-        made = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", *subject]
+        key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+        made = ["openssl", "req", "-x509", *key, "-days", "2", *subject]
         _run([*_as_account(), *made, "-keyout", str(self.key), "-out", str(self.certificate)])
 
     @property
@@ -125,9 +127,10 @@ class PostgresServer:
         return f"postgresql://{USER}:{password}@{ports.LOOPBACK}:{self.port}/{database}"
 
     def execute(self, database: str, statement: str) -> list[tuple[object, ...]]:
-        """Outside of a transaction."""
-        options = {"host": ports.LOOPBACK, "port": self.port, "user": USER, "password": PASSWORD}
-        with psycopg.connect(dbname=database, autocommit=True, **options) as connection:  # type: ignore[arg-type]
+        """Outside of a transaction; through the socket, which needs neither TLS nor password."""
+        with psycopg.connect(
+            host=str(self.directory), port=self.port, user=USER, dbname=database, autocommit=True
+        ) as connection:
             cursor = connection.execute(statement)
             return list(cursor) if cursor.description else []
 
@@ -137,7 +140,7 @@ class PostgresServer:
         self._make_template()
         name = f"t{uuid4().hex[:12]}"
         template = "template0" if empty else TEMPLATE
-        self.execute("postgres", f"CREATE DATABASE {name} TEMPLATE {template}")
+        self.execute("postgres", f"CREATE DATABASE {name} TEMPLATE {template} STRATEGY file_copy")
         try:
             yield self.url(name)
         finally:

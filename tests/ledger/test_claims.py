@@ -226,11 +226,13 @@ import os, sys
 from datetime import UTC, datetime
 from notify.ledger import ClaimTerms, Ledger, SharedRedis
 from notify.core.message import Envelope
-from tests.deployment import sms
+from notify import Notification
 
 ledger = Ledger(SharedRedis(sys.argv[1]), prefix=sys.argv[2])
 first = datetime.fromisoformat(sys.argv[3])
-envelopes = [Envelope(notification=sms(id=f"n{n}"), first_queued=first) for n in range(100)]
+text = {"channel": "sms", "recipient": "+491701234567", "body": "Hello"}
+notifications = [Notification(id=f"n{n}", **text) for n in range(100)]
+envelopes = [Envelope(notification=each, first_queued=first) for each in notifications]
 ledger.now()
 print("ready", flush=True)
 sys.stdin.readline()

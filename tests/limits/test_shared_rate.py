@@ -11,7 +11,7 @@ import pytest
 
 from notify.limits import Granted, Limits
 from notify.testing.local import Servers
-from tests.deployment import ROOT
+from tests.forking import ROOT
 from tests.limits.driver import SMS, limited
 
 pytestmark = [pytest.mark.redis, pytest.mark.slow]

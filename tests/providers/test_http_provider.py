@@ -14,7 +14,7 @@ from notify.providers import build_provider
 from notify.providers.http_provider import HttpProvider
 from notify.testing.sandbox import Answer, Sandbox
 
-from .contracts import described, localised
+from .contracts import described, localised, serving
 from .peers import OK, Peer, read_request
 from .test_request_composer import profile
 from .values import (
@@ -163,10 +163,12 @@ def test_a_robot_by_another_name(sandbox: Sandbox) -> None:
     assert "271828" not in repr(settings)
 
 
-def test_secrets_do_not_come_back_in_any_form(sandbox: Sandbox) -> None:
-    local = localised("twilio", sandbox.http_url)
+def test_secrets_do_not_come_back_in_any_form() -> None:
     basic = "QUMwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMTp0b2tlbi0yNzE4Mjg="
-    error = failure(local.provider, local.notification)
+    echo = {"status": 404, "body": f"Accounts knows neither {basic} nor token-271828"}
+    with serving("twilio", echo) as peer:
+        local = localised("twilio", f"http://127.0.0.1:{peer.port}")
+        error = failure(local.provider, local.notification)
     assert "Accounts" in error.answer
     shown = f"{error!r} {error.answer} {local.provider.preview(local.notification)}"
     assert basic not in shown

@@ -12,7 +12,7 @@ from notify.client import Client, normalise_recipient
 from notify.config import Settings
 from notify.core.notification import VERSION, Notification
 from notify.errors import InvalidNotification
-from notify.ledger import BATCH
+from notify.ledger.cancellations import BATCH, IN_BATCH
 
 
 def run_batch(
@@ -77,9 +77,9 @@ def publish_with(client: Client, name: str) -> Send:
             notification = notification.evolve(priority=PRIORITY)
         # An id that consists of the batch's name and a number needs no label.
         prefix, _, number = notification.id.rpartition(":")
-        if (prefix == name and number.isdecimal()) or BATCH in notification.labels:
+        if (prefix == name and number.isdecimal()) or notification.labels.get(BATCH) == name:
             return notification
-        return labelled(notification, BATCH, name)
+        return labelled(notification, IN_BATCH if BATCH in notification.labels else BATCH, name)
 
     def send(rows: Sequence[Row]) -> Iterator[RowResult]:
         # Rows may share an id: a confirm belongs to the first waiting row with that id.

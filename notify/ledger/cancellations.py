@@ -22,6 +22,8 @@ REPLAY: Final = "replay"
 LABEL: Final = "label"
 TEMPLATE: Final = "template"
 SCHEDULE: Final = "schedule"
+IN_BATCH: Final = "notify.batch"
+"""The label that names a row's batch if the row has a label ``batch`` of its own."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -19,6 +19,7 @@ from notify.ledger import scripts
 from notify.ledger.cancellations import (
     BATCH,
     ID,
+    IN_BATCH,
     LABEL,
     REPLAY,
     SCHEDULE,
@@ -540,6 +541,8 @@ def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[
         found.append(f"{LABEL} {name}={value}")
         if name in (BATCH, REPLAY, SCHEDULE):
             found.append(f"{name} {value}")
+        elif name == IN_BATCH:
+            found.append(f"{BATCH} {value}")
     return found
 
 

@@ -27,9 +27,11 @@ def test_what_waits_in_a_queue_is_archived_and_not_sent(
     deployment: Deployment, shell: Callable[..., Ran], tmp_path: Path
 ) -> None:
     path = tmp_path / "people.csv"
-    ids = {5: "own", 6: "spring:own"}
-    rows = "".join(f"{ids.get(n, '')},sms,+49170{n:07},Hi\n" for n in range(ROWS))
-    path.write_text("id,channel,recipient,body\n" + rows)
+    ids, labels = {5: "own", 6: "spring:own", 7: "labelled"}, {7: "of-the-shop"}
+    rows = "".join(
+        f"{ids.get(n, '')},sms,+49170{n:07},Hi,{labels.get(n, '')}\n" for n in range(ROWS)
+    )
+    path.write_text("id,channel,recipient,body,label.batch\n" + rows)
     assert shell("send", "--file", str(path), "--name", "spring").code == 0
     deployment.send(sms(id="spring-2:7"), sms(id="spring:a"))
     for options, state in (

@@ -171,7 +171,9 @@ def _queue_lines(queues: Sequence[Mapping[str, Any]] | None) -> Iterator[str]:
         return
     yield f"{unknown} is" if queues else f"{unknown} has only just reached a worker"
     for queue in queues:
-        parts = [f"one of {queue['messages']} that wait in {queue['name']}"]
+        count = queue["messages"]
+        which = "the one that waits" if count == 1 else f"one of {count} that wait"
+        parts = [f"{which} in {queue['name']}"]
         if not queue["delay"]:
             if queue["oldest_at_most"] is not None:
                 parts.append(f"the oldest for at most {queue['oldest_at_most']:.0f} s")

@@ -197,7 +197,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     ),
     Reason.CANCELLED: Explanation(
         "somebody cancelled it while it waited, so nothing was sent",
-        "nothing; notify dead replay --reason cancelled sends it all the same",
+        "nothing; if that was a mistake, notify dead replay ID sends it",
         _NOT_DELIVERED,
     ),
     Reason.CONFLICT: Explanation(

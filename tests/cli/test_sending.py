@@ -28,7 +28,7 @@ def test_one_notification_from_the_shell_to_the_gateway(deployment: Deployment) 
     assert deployment.ready("sms", "urgent") == 1
     unknown = deployment.cli("status", id)
     assert unknown.returncode == 1
-    assert "one of 1 that wait in notify.sms.urgent, with no worker" in unknown.stdout
+    assert "the one that waits in notify.sms.urgent, with no worker" in unknown.stdout
 
     deployment.worker("sms", "urgent")
     assert [item.body for item in deployment.sandbox.wait_for(1, 20)] == ["您好 👋"]

@@ -216,6 +216,11 @@ def test_a_master_that_would_go_on_when_its_sentinels_have_chosen_another() -> N
     assert message(replace(facts, info=safe)) == "2 replicas online"
 
 
+def test_a_node_that_is_away_is_named() -> None:
+    findings = rabbitmq.check(replace(RABBIT, queues=[DEAD | {"online": ["a", "b"]}]))
+    assert any("2 of its 3 members are online (not c)" in each.message for each in findings)
+
+
 def test_a_redis_that_anybody_can_reach() -> None:
     assert severe(redis_server.check_go_live(replace(REDIS, exposed=True))) == {
         "redis-login": "warning"

@@ -265,9 +265,10 @@ def _check_consumer_timeout(facts: RabbitFacts) -> Iterator[Finding]:
 def _check_members(facts: RabbitFacts) -> Iterator[Finding]:
     for queue in facts.queues:
         members, online = queue.get("members") or [], queue.get("online") or []
-        if set(members) - set(online):
+        if offline := set(members) - set(online):
             message = (
                 f"queue {queue['name']}: {len(online)} of its {len(members)} members are online"
+                f" (not {', '.join(sorted(offline))})"
             )
             finding = warning if len(online) > len(members) / 2 else critical
             yield finding("rabbitmq-members", message)

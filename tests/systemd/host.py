@@ -156,11 +156,15 @@ class Host:
 
     def slow(self, recipient: str, seconds: float) -> None:
         """The gateway takes that long to answer for this recipient."""
+        self.script(recipient, f"then=Answer(delay={seconds})")
+
+    def script(self, recipient: str, answers: str) -> None:
+        """``answers`` is Python: the further arguments of ``SandboxClient.script``."""
         script = (
             "from notify.testing.sandbox.client import SandboxClient\n"
             "from notify.testing.sandbox.answers import Answer\n"
             "client = SandboxClient('http://127.0.0.1:8025')\n"
-            f"client.script({recipient!r}, then=Answer(delay={seconds}))\n"
+            f"client.script({recipient!r}, {answers})\n"
         )
         self.run("/opt/notify/current/bin/python", "-c", script)
 

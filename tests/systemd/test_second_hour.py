@@ -1,0 +1,139 @@
+"""An operator with sudo finds, stops and retries notifications, and connects an application."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.systemd.host import SANDBOX, Host
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(900)]
+
+CONNECTING = Path(__file__).parents[2] / "ops/runbooks/connect-an-application.md"
+
+
+def notify(host: Host, arguments: str) -> str:
+    return host.as_ada(f"sudo notify {arguments}")
+
+
+def until_printed(host: Host, arguments: str, pattern: str) -> str:
+    """Repeats a command, whatever its exit code, until its output matches; returns that output."""
+    outputs: list[str] = []
+
+    def matches() -> bool:
+        outputs.append(host.as_ada(f"sudo notify {arguments}", check=False))
+        return bool(re.search(pattern, outputs[-1]))
+
+    try:
+        eventually(matches, f"notify {arguments} prints {pattern}")
+    finally:
+        print(f"$ notify {arguments}", *outputs[-1:], sep="\n")  # noqa: T201
+    return outputs[-1]
+
+
+def test_a_wrong_batch_is_found_in_its_queue_and_cancelled_in_the_operators_name(
+    host: Host,
+) -> None:
+    notify(host, "providers disable sms sandbox-sms --for 15m")
+    try:
+        eventually(lambda: "provider changed" in host.journal("notify-worker@normal"), "it is seen")
+        rows = "".join(f"sms,+4917012346{n:02},Wrong\n" for n in range(30))
+        host.as_ada(f"umask 077; printf 'channel,recipient,body\n{rows}' >people.csv")
+        assert "30 of 30 published" in notify(host, "send --file people.csv --name oops")
+        right = host.send("+491701234580")
+
+        until_printed(host, "status oops:2", r"one of 3\d that wait in notify.sms.bulk.*disabled")
+        queues = until_printed(host, "queues", "notify.sms.bulk is paused: sandbox-sms: disabled")
+        assert "notify.delay.normal.3600s" not in queues
+        assert "notify.delay.normal.3600s" in notify(host, "queues --all")
+        until_printed(host, "doctor", r"(?s)providers: .*disabled.*workers-paused: ")
+
+        assert json.loads(notify(host, "cancel --batch oops --json"))["counts"] == {"waiting": 30}
+        notify(host, "cancel --batch oops --yes")
+    finally:
+        notify(host, "providers enable sms sandbox-sms")
+    wrong = {f"oops:{line}" for line in range(2, 32)}
+    eventually(lambda: wrong <= host.archived(), "all rows are archived")
+    host.wait_delivered(right)
+    assert not wrong & host.accepted().keys()
+    until_printed(host, "status oops:2", "batch oops was cancelled by ada")
+    audit = host.run("journalctl", "-o", "cat", "-t", "notify-audit")
+    assert re.search(r'"user": "ada".*cancel.*--yes', audit)
+
+
+def test_files_behind_sudo_have_the_operators_rights(host: Host) -> None:
+    for arguments in (
+        "send --file /etc/shadow",
+        "send --file /etc/notify/secrets/broker-password",
+        "dead export --output /etc/letters.csv",
+        "dead export --output /var/lib/notify/letters.csv",
+    ):
+        (line,) = host.as_ada(f"! sudo notify {arguments}").splitlines()
+        assert "Permission denied (behind sudo, files are opened as ada" in line
+    notify(host, "dead export --output letters.csv")
+    assert host.as_ada("stat -c '%U %a' letters.csv") == "ada 600\n"
+
+
+def test_a_retry_that_is_ten_minutes_away_is_made_now(host: Host) -> None:
+    host.script("+491701234581", "Answer(status=500, retry_after='600')")
+    id = host.send("+491701234581")
+    until_printed(host, f"status {id}", "waiting for a retry")
+    until_printed(host, "retry --yes", r"notify\.delay\.normal\.(640|1280)s")
+    until_printed(host, f"status {id}", r"(?s)delivered.*attempt 2 ")
+    assert host.accepted()[id] == 1
+
+
+def test_without_redis_every_tool_names_the_cause(host: Host) -> None:
+    since = f"--since=@{host.shell('date +%s').strip()}"
+    host.run("systemctl", "stop", "redis-server")
+    try:
+        id = host.send("+491701234582")
+        until_printed(host, "queues", r"(?s)notify.sms.normal +[1-9].*Redis")
+        doctor = until_printed(host, "doctor", "CRITICAL")
+        runbook, path = re.findall(r"notify runbook (\S+) +\((\S+)\)", doctor)[0]
+        assert runbook == "redis-down"
+        assert host.machine.read(path).splitlines()[0] in notify(host, f"runbook {runbook}")
+        eventually(lambda: "no answer from Redis" in host.status("notify-exporter"), "the status")
+        assert "at 127.0.0.1:6379" in host.journal("notify-*", "-p", "err", since)
+    finally:
+        host.run("systemctl", "start", "redis-server")
+        print(host.journal("notify-*", since))  # noqa: T201
+    host.wait_delivered(id)
+
+
+def test_an_application_is_connected_and_its_password_rotated_by_the_runbook(host: Host) -> None:
+    text = CONNECTING.read_text(encoding="utf-8")
+    files = dict(re.findall(r"(?ms)^```\w+ (\S+)\n(.*?)^```", text))
+    host.shell("useradd --system shop && python3 -m venv /srv/shop/venv")
+    host.follow(re.findall(r"(?m)^ {8}(.+)", text.partition("```")[0]))
+    host.machine.write("/etc/shop-notify/notify.toml", files["notify.toml"])
+    host.machine.write("/srv/shop/notifications.py", files["notifications.py"])
+    host.machine.write("/srv/shop/first.py", files["first.py"])
+    host.machine.write(
+        "/etc/systemd/system/shop.service",
+        "[Service]\nType=oneshot\nUser=shop\n"
+        "ExecStart=/srv/shop/venv/bin/python /srv/shop/first.py\n",
+    )
+    host.run("systemctl", "start", "shop")
+    host.wait_delivered("shop-1")
+
+    old = host.machine.read("/etc/shop-notify/secrets/publisher-password").strip()
+    host.machine.write("/srv/shop/first.py", files["first.py"].replace("shop-1", "shop-2"))
+    host.follow(re.findall(r"(?m)^ {4}(.+)", text.partition("## Rotate")[2]))
+    host.wait_delivered("shop-2")
+    assert not host.machine.ask("rabbitmqctl", "authenticate_user", "--", "notify-publisher", old)
+
+
+def test_the_doctor_names_a_dead_gateway(host: Host) -> None:
+    """This comes last, because it leaves the provider's breaker open for a while."""
+    host.run("systemctl", "stop", SANDBOX)
+    try:
+        rows = "".join(f"sms,+4917012347{n:02},Hello\n" for n in range(30))
+        host.run("notify", "send", "--file", "-", stdin=f"channel,recipient,body\n{rows}")
+        doctor = until_printed(host, "doctor", "providers: .*sandbox-sms.*breaker")
+        assert re.findall(r"notify runbook (\S+)", doctor)[0] == "provider-down"
+        assert "no worker consumes it" not in doctor
+    finally:
+        host.shell(f"systemctl daemon-reload && systemctl start {SANDBOX}")

@@ -9,11 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
-from notify.cli.drill import drill
+from notify.cli import main
 from notify.config import load_settings
-from notify.errors import Unavailable
 from notify.testing.drill.account import Arrival, Evidence, host_recoveries, take_account
 from notify.testing.drill.plan import Fault, FaultKind
 from notify.testing.drill.site import THREE_HOSTS
@@ -93,12 +91,15 @@ def test_only_the_instant_of_the_loss_excuses_a_repeat(first: float, excused: bo
 
 
 def test_all_that_is_missing_is_named_before_anything_starts(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr(programs, "search_path", lambda: str(tmp_path))
-    with pytest.raises(Unavailable, match=r"need root.* apt-get install iproute2 .*redis-server"):
-        CliRunner().invoke(drill, ["host-loss", "--data", str(tmp_path)], catch_exceptions=False)
+    with pytest.raises(SystemExit, match="4"):
+        main(["drill", "host-loss", "--data", str(tmp_path)])
+    assert re.search(
+        r"need root.* apt-get install iproute2 .*redis-server", capsys.readouterr().err
+    )
     assert not list(tmp_path.iterdir())
 
 

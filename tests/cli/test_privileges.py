@@ -136,9 +136,10 @@ def test_behind_sudo_the_files_of_root_and_notify_stay_closed(host: Path) -> Non
 
 @as_root
 def test_root_sends_its_own_file_and_must_name_it_again_to_resume(host: Path) -> None:
-    put(host / "root/a.csv", "channel,recipient,body\nsms,+491701234567,Hello\n", 0, 0, 0o600)
+    path = host / "root" / "a.csv"
+    put(path, "channel,recipient,body\nsms,+491701234567,Hello\n", 0, 0, 0o600)
     assert "RabbitMQ" in str(run(host, "send --file a.csv --name spring"))
-    assert f"repeat with --file {host}/root/a.csv" in run(host, "batch resume spring").err
+    assert f"repeat with --file {path}" in run(host, "batch resume spring").err
 
 
 @as_root

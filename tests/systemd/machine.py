@@ -21,12 +21,12 @@ from tests.waiting import eventually
 _BOOT: Final = 240.0
 _WANTS_REBOOT: Final = 133
 # The overlay is mounted where only nspawn sees it, and goes away with it. SIGTERM powers it off.
-# It never waits for the disk (volatile), which leaves a mark in work/ that would stop a reboot.
+# It never waits for the disk (volatile), and leaves a mark in its workdir that stops a reboot.
 _BOOTED: Final = """
 set -e
 for group in "${@:4}"; do mkdir -p "$group" && echo $$ >"$group/cgroup.procs"; done
-rm -rf "$2/work/work"
-mount -t overlay overlay -o "volatile,lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$2/root"
+rm -rf "$2/overlay/work"
+mount -t overlay overlay -o "volatile,lowerdir=$1,upperdir=$2/upper,workdir=$2/overlay" "$2/root"
 exec setpriv --pdeathsig TERM systemd-nspawn -q -D "$2/root" --bind="$2/shared:/srv/shared" \
     --bind-ro="$3:/srv/wheels" \
     --machine="notify-$$" --hostname=notify-test \
@@ -66,7 +66,7 @@ class Machine:
         self._nspawn: subprocess.Popen[bytes] | None = None
 
     def __enter__(self) -> Self:
-        for name in ("upper", "work", "root", "shared"):
+        for name in ("upper", "overlay", "root", "shared"):
             (self._place / name).mkdir(mode=0o755)
         try:
             self._boot()

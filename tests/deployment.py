@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import closing, redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -32,6 +32,7 @@ from notify.core.notification import Notification
 from notify.delivery import provision
 from notify.ledger import Ledger, Record, SharedRedis
 from notify.testing.local import Servers
+from notify.testing.local.ports import choose
 from notify.testing.sandbox import Sandbox
 from tests.amqpclient import connect, drop
 from tests.forking import Fork, run_python
@@ -201,6 +202,23 @@ class Deployment:
     def archiver(self) -> Process:
         process = self.start("archiver")
         self.until_logged(process, "archiver consuming")
+        return process
+
+    @cached_property
+    def api_url(self) -> str:
+        return f"http://127.0.0.1:{choose(['port'])['port']}"
+
+    @cached_property
+    def console_url(self) -> str:
+        return f"http://127.0.0.1:{choose(['port'])['port']}"
+
+    def api(self, *, console: bool = False) -> Process:
+        """``notify api``, which answers at ``api_url`` already, and perhaps at ``console_url``."""
+        self.environ["NOTIFY_API_LISTEN"] = urlsplit(self.api_url).netloc
+        if console:
+            self.environ["NOTIFY_CONSOLE_LISTEN"] = urlsplit(self.console_url).netloc
+        process = self.start("api")
+        self.until_logged(process, self.console_url if console else self.api_url)
         return process
 
     def until_logged(self, process: Process, text: str, seconds: float = 30.0) -> None:

@@ -54,6 +54,7 @@ _SECTIONS: Final = {
         "worker": ("programs", "Deliver notifications from the queues."),
         "archiver": ("programs", "Move dead letters from RabbitMQ into the archive."),
         "beat": ("programs", "Fire the schedules."),
+        "api": ("programs", "Serve the HTTP API, receipts and the console."),
         "exporter": ("programs", "Serve metrics to Prometheus, and publish heartbeats."),
     },
     "Developing": {

@@ -1,4 +1,4 @@
-"""The long-running commands: ``notify worker``, ``archiver``, ``beat``, ``exporter`` and ``up``.
+"""The long-running commands: ``worker``, ``archiver``, ``beat``, ``exporter``, ``api`` and ``up``.
 
 Each imports its program when it is run, so that no process loads another's code.
 """
@@ -58,6 +58,15 @@ def exporter(command: click.Context, context: Context) -> None:
     from notify.operations.exporter import run_exporter
 
     command.exit(run_exporter(context.settings))
+
+
+@click.command()
+@pass_context
+def api(context: Context) -> None:
+    """Serve the HTTP API, take the providers' receipts, and serve the console."""
+    from notify.web.server import run_api
+
+    run_api(context.settings)
 
 
 @click.command()

@@ -34,6 +34,8 @@ ENVIRONMENT_KEYS = {
     "NOTIFY_LOG_FORMAT": ("log", "format"),
     "NOTIFY_LOG_LEVEL": ("log", "level"),
     "NOTIFY_METRICS_FIRST_PORT": ("metrics", "first_port"),
+    "NOTIFY_API_LISTEN": ("api", "listen"),
+    "NOTIFY_CONSOLE_LISTEN": ("console", "listen"),
 }
 """Single keys from the environment, for services whose addresses are known at start only."""
 MODELS: Mapping[str, type[ChannelSettings]] = {

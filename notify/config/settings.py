@@ -31,6 +31,7 @@ from notify.config.types import (
     parse_duration,
     read_sentinel_url,
 )
+from notify.config.web import ApiSettings, ConsoleSettings
 from notify.core.notification import CHANNELS, PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS
 from notify.errors import ConfigError
@@ -45,6 +46,7 @@ PROCESSES: Final[tuple[tuple[str, ...], ...]] = (
     ("beat",),
     ("exporter",),
     *((channel, worker) for channel in CHANNELS for worker in WORKERS),
+    ("api",),
 )
 # The distance between the ports of two copies of a process; it leaves room for new processes.
 _PORTS_PER_COPY: Final = 20
@@ -197,7 +199,7 @@ class MetricsSettings(Strict):
     """Where each process answers GET /metrics."""
     first_port: Whole = Field(default=9464, ge=0, le=65000)
     """The port of "worker urgent"; worker normal, archiver, beat and exporter follow, then the
-    workers for single channels. 0 is none."""
+    workers for single channels, then the API. 0 is none."""
     # The exporter's watchdog waits for a look, and the alert about silence for two heartbeats.
     look_every: Duration = Field(default=15.0, le=60)
     """How often the exporter looks at RabbitMQ and Redis."""
@@ -233,6 +235,8 @@ class Settings(Strict):
     archive: ArchiveSettings = ArchiveSettings()
     log: LogSettings = LogSettings()
     metrics: MetricsSettings = MetricsSettings()
+    api: ApiSettings = ApiSettings()
+    console: ConsoleSettings = ConsoleSettings()
     application: ApplicationSettings = ApplicationSettings()
     channels: dict[ChannelName, ChannelSettings] = Field(default_factory=dict)
     # Set by the loader; these are not keys of any file.

@@ -195,6 +195,10 @@ class WorkerMetrics(ProcessMetrics):
                 self.attempts.labels(*queue, name, "unknown", reason)
 
 
+class WebMetrics(ProcessMetrics):
+    """The metrics of ``notify api``."""
+
+
 class ArchiverMetrics(ProcessMetrics):
     """The metrics of the archiver."""
 

@@ -29,6 +29,7 @@ ROOMS = (
     "batches",
     "schedules",
     "operations",
+    "web",
     "testing",
     "cli",
     "__main__",
@@ -45,6 +46,7 @@ OWNERS = {
     "click": {"cli"},
     "cronsim": {"schedules"},
     "dkim": {"config", "providers"},
+    "fastapi": {"web"},
     "idna": {"recipients", "providers"},
     "jinja2": {"templates"},
     "kombu": {"delivery"},
@@ -61,6 +63,7 @@ OWNERS = {
     "sqlalchemy": {"archive", "batches"},
     "standardwebhooks": {"providers"},
     "tenacity": {"broker"},
+    "uvicorn": {"web"},
 }
 # Values and decisions: the standard library, and each other.
 PURE = ("errors", "core")

@@ -1,0 +1,57 @@
+"""The record of a notification: who it was for and what became of it, without its content."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import StrEnum
+from typing import Any
+
+
+class State(StrEnum):
+    """Where a notification stands. The command line, the API and the console use these words."""
+
+    SCHEDULED = "scheduled"
+    QUEUED = "queued"
+    SENDING = "sending"
+    WAITING = "waiting"
+    """An attempt has failed, and another will follow."""
+    SENT = "sent"
+    """A provider has taken it. That is all that is known until a receipt comes."""
+    DELIVERED = "delivered"
+    """A receipt says that it arrived."""
+    UNDELIVERED = "undelivered"
+    """A receipt says that it did not arrive."""
+    FAILED = "failed"
+    """No provider has taken it; it is a dead letter."""
+    UNKNOWN = "unknown"
+    """A provider may have taken it; it is a dead letter."""
+    CANCELLED = "cancelled"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NotificationRecord:
+    """One generation of a notification; a replay begins the next generation.
+
+    ``recipient`` is masked, and ``recipient_key`` is the digest by which it is found. ``reason``
+    and ``code`` say why it did not arrive. ``attempts`` are the failed ones, as the ledger stores
+    them. ``callback`` names the application that is told of each change.
+    """
+
+    id: str
+    generation: int
+    state: State
+    channel: str
+    priority: str
+    recipient: str
+    recipient_key: str
+    created_at: datetime
+    changed_at: datetime
+    sent_at: datetime | None = None
+    template: str | None = None
+    labels: Mapping[str, str] = field(default_factory=dict)
+    callback: str | None = None
+    provider: str | None = None
+    provider_id: str | None = None
+    reason: str | None = None
+    code: str | None = None
+    attempts: tuple[dict[str, Any], ...] = ()

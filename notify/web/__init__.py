@@ -1,0 +1,9 @@
+"""The process ``notify api``: the HTTP API, the providers' receipts, and the console.
+
+``server`` runs two applications, each on a socket of its own: ``api`` for programs and ``console``
+for people. Their handlers work with ``services``, and call the same code as the commands do.
+
+Called by ``cli``.
+
+Touches RabbitMQ, Redis and the archive through the rooms above it. Uses FastAPI and uvicorn.
+"""

@@ -1,0 +1,1 @@
+"""The console for support and operators: ``app`` lists its screens."""

@@ -126,8 +126,8 @@ class RedisSettings(Strict):
     """How long to wait for Redis."""
     replicas: Whole | None = Field(default=None, ge=0, le=5)
     """How many replicas must have a claim before anything is sent under it; while fewer do,
-    workers pause. Schedules and suppressions wait for as many. Without this key one, while the
-    server has any replica."""
+    workers pause. Outcomes, schedules and suppressions wait for as many. Without this key one,
+    while the server has any replica."""
 
     @model_validator(mode="after")
     def _check_sentinels(self) -> Self:

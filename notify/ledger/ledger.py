@@ -150,7 +150,8 @@ class Ledger:
     """The records of all notifications. Thread-safe. Every method raises ``LedgerUnavailable``.
 
     A method that takes ``commands`` executes them after its own step, in the same round trip.
-    ``replicas`` must have a claim before it counts; None means one, if the server has any.
+    ``replicas`` must have a claim or an outcome before it counts; None means one, if the server
+    has any.
     """
 
     def __init__(
@@ -418,7 +419,9 @@ class Ledger:
 
     def erase(self, id: str) -> bool:
         """Removes the providers' answers and ids from a record. Returns False if there is none."""
-        return bool(self._run(scripts.ERASE, id))
+        erased: Command[int] = scripts.ERASE.command([self._key(id)])
+        self._replication.confirm(self._prefix, erased)
+        return bool(erased.reply)
 
     # The condition of the ledger, its server and the queues.
 
@@ -518,7 +521,10 @@ class Ledger:
         keys = self._key(id), self._marker
         arguments = (claim.owner, claim.generation, claim.attempt, *arguments, self._steps_seen)
         step: Command[list[Any]] = script.command(keys, arguments)
-        self._redis.execute(step, *commands)
+        # The caller repeats the step until the replicas have it, which must not count twice.
+        pending = (each for each in commands if each.read_only or not hasattr(each, "reply"))
+        if lacking := self._replication.execute(step, *pending):
+            raise _not_replicated(lacking, "an outcome")
         return bool(self._note_steps(step.reply)[0] == "ok")
 
     def _note_steps(self, reply: list[Any]) -> list[Any]:
@@ -572,8 +578,8 @@ def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:
     return Duplicate()
 
 
-def _not_replicated(lacking: int) -> LedgerUnavailable:
-    return LedgerUnavailable(f"Redis: a claim did not reach {lacking} more replicas in time")
+def _not_replicated(lacking: int, what: str = "a claim") -> LedgerUnavailable:
+    return LedgerUnavailable(f"Redis: {what} did not reach {lacking} more replicas in time")
 
 
 def _ms(seconds: float) -> int:

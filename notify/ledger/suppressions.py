@@ -217,14 +217,18 @@ class SuppressionList:
 
     def remove(self, channel: str, recipient: str) -> bool:
         """Ends a suppression and forgets the failures. Returns False if there was none."""
-        return bool(self._run(_REMOVE, channel, recipient))
+        removed = self._command(_REMOVE, channel, recipient)
+        self._replication.confirm(self._prefix, removed)
+        return bool(removed.reply)
 
     def erase(self, channel: str, recipient: str) -> bool:
         """Forgets the recipient's address and failures. Returns False if it is not suppressed.
 
         The suppression itself stays, under the digest: a person who opted out remains opted out.
         """
-        return bool(self._run(_ERASE, channel, recipient, "erased"))
+        erased = self._command(_ERASE, channel, recipient, "erased")
+        self._replication.confirm(self._prefix, erased)
+        return bool(erased.reply)
 
     def page(self, channel: str, *, limit: int = 100) -> list[Suppression]:
         """Returns the newest suppressions of a channel, newest first."""

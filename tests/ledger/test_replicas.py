@@ -145,6 +145,37 @@ def test_a_claim_that_no_replica_has_is_given_back(
         assert ours.ledger.attempts(ID) == ()
 
 
+@pytest.mark.parametrize("state", ["sent", "waiting"])
+@pytest.mark.promise
+def test_an_outcome_that_only_the_lost_primary_had_is_written_again_on_the_next(
+    state: str, primary: Server, start: Start
+) -> None:
+    """Its message would be acknowledged, and the next primary would say "sending" for ever."""
+    replica = replica_of(primary, start)
+    with driver(primary, 1) as ours:
+        eventually(lambda: primary.client.wait(1, 100), "a replica that keeps up", 30)
+        claim = ours.claimed()
+        replica.client.execute_command("REPLICAOF", "NO", "ONE")
+        for _ in range(2):  # the second time the script finds its work done
+            with pytest.raises(LedgerUnavailable, match="an outcome did not reach"):
+                ours.record(claim, state)
+    with driver(replica, 0) as promoted:
+        assert promoted.record(claim, state)
+        found = promoted.ledger.record(ID)
+    assert found is not None and found.state == state
+
+
+def test_lifting_and_erasing_are_confirmed_only_when_a_replica_has_them(primary: Server) -> None:
+    own = RedisSettings(url=primary.url, replicas=1, timeout=1.0)
+    settings = load_settings("config", {}).model_copy(update={"redis": own})
+    with driver(primary, 1) as ours, closing(provision.suppressions(settings)) as suppressed:
+        for change in (suppressed.remove, suppressed.erase):
+            with pytest.raises(LedgerUnavailable, match="did not reach the replicas"):
+                change("sms", sms().recipient)
+        with pytest.raises(LedgerUnavailable, match="did not reach the replicas"):
+            ours.ledger.erase(ID)
+
+
 def test_a_number_of_replicas_is_insisted_on(primary: Server) -> None:
     with driver(primary, 2) as ours:
         assert "Redis: 0 replicas are connected, redis.replicas asks for 2" in ours.ledger.check()

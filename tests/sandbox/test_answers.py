@@ -45,6 +45,7 @@ def test_missing_keys_have_their_defaults() -> None:
         ({"retry_after": "1\r\n"}, "retry_after"),
         ({"delay": -1}, "delay: must be a time"),
         ({"drip": float("nan")}, "drip: must be a time"),
+        ({"receipts": "lost"}, "receipts: must be one of delivered"),
         ({"reset": "now"}, "reset: must be"),
         ({"smtp_stage": "quit", "smtp_drop": True}, "smtp_stage: must be one of connect"),
         ({"smtp_stage": "rcpt"}, "needs smtp_reply, smtp_drop or reset"),

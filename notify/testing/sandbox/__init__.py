@@ -1,6 +1,7 @@
 """A local SMS, webhook and mail gateway whose answers can be scripted per recipient.
 
-It records durably what it received and when: for the demo, tests, drills and benchmarks.
+It records durably what it received and when: for the demo, tests, drills and benchmarks. It posts
+delivery receipts for texts, and writes bounces for mails.
 """
 
 from notify.testing.sandbox.answers import (
@@ -11,6 +12,7 @@ from notify.testing.sandbox.answers import (
     Answer,
 )
 from notify.testing.sandbox.client import SandboxClient
+from notify.testing.sandbox.receipts import RECEIPTS, PostedReceipt, bounce
 from notify.testing.sandbox.records import Received, read_record
 from notify.testing.sandbox.server import Sandbox
 
@@ -18,10 +20,13 @@ __all__ = [
     "ACCEPT",
     "EVERYONE",
     "HTTP_CONNECTION",
+    "RECEIPTS",
     "SMTP_CONNECTION",
     "Answer",
+    "PostedReceipt",
     "Received",
     "Sandbox",
     "SandboxClient",
+    "bounce",
     "read_record",
 ]

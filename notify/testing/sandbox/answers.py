@@ -9,6 +9,7 @@ from types import NoneType
 from typing import Final, Literal, Self, get_args
 
 from notify.errors import InvalidInput
+from notify.testing.sandbox.receipts import RECEIPTS
 
 Reset = Literal["", "before", "after"]
 SmtpStage = Literal["", "connect", "ehlo", "mail", "rcpt", "data", "dot"]
@@ -33,6 +34,7 @@ _TYPES: Final[Mapping[str, tuple[type, ...]]] = {
     "retry_after": (str, NoneType),
     "reset": (str,),
     "drip": (int, float),
+    "receipts": (str,),
     "smtp_stage": (str,),
     "smtp_reply": (str,),
     "smtp_drop": (bool,),
@@ -52,6 +54,9 @@ class Answer:
 
     For HTTP: ``status``, ``body``, ``headers`` and ``retry_after`` make the response.
 
+    For a text with a ``receipt_url``: ``receipts`` names what is posted there, one of ``RECEIPTS``.
+    Without it an accepted text is ``delivered``, and any other gets no receipt.
+
     For SMTP: at ``smtp_stage`` the server sends ``smtp_reply``, or hangs up (``smtp_drop``).
     """
 
@@ -62,6 +67,7 @@ class Answer:
     retry_after: str | None = None
     reset: Reset = ""
     drip: float = 0.0
+    receipts: str = ""
     smtp_stage: SmtpStage = ""
     smtp_reply: str = ""
     smtp_drop: bool = False
@@ -79,6 +85,8 @@ class Answer:
             _require(_is_value(value), "headers", f"{name} has a value no header can carry")
         _require(_is_value(self.retry_after or ""), "retry_after", "is no header value")
         _require(self.reset in get_args(Reset), "reset", "must be '', 'before' or 'after'")
+        kinds = ", ".join(RECEIPTS)
+        _require(self.receipts in ("", *RECEIPTS), "receipts", f"must be one of {kinds}")
 
         stages = get_args(SmtpStage)
         _require(self.smtp_stage in stages, "smtp_stage", f"must be one of {', '.join(stages[1:])}")
@@ -138,6 +146,16 @@ def _is_value(value: object) -> bool:
 
 ACCEPT: Final = Answer()
 
+MAGIC_NUMBERS: Final[Mapping[str, Answer]] = {
+    "+491709990001": Answer(receipts="undelivered"),
+    "+491709990002": Answer(receipts="dead-number"),
+    "+491709990003": Answer(receipts="opt-out"),
+    "+491709990004": Answer(receipts="late"),
+    "+491709990005": Answer(receipts="none"),
+    "+491709990006": Answer(reset="after", receipts="late"),
+}
+"""What texts to these numbers get unless a script says otherwise, for trying things by hand."""
+
 
 @dataclass(kw_only=True)
 class _AnswerQueue:
@@ -170,7 +188,7 @@ class AnswerScripts:
         """Return the next answer for a recipient."""
         with self._lock:
             script = self._scripts.get(recipient) or self._scripts.get(EVERYONE)
-            return script.take() if script else ACCEPT
+            return script.take() if script else MAGIC_NUMBERS.get(recipient, ACCEPT)
 
     def take_for_connection(self) -> Answer:
         """Return the next answer for a new HTTP connection."""

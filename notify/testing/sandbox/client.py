@@ -7,6 +7,7 @@ from urllib.parse import urlencode, urlsplit
 
 from notify.errors import InvalidInput, Unavailable
 from notify.testing.sandbox.answers import ACCEPT, Answer
+from notify.testing.sandbox.receipts import PostedReceipt
 from notify.testing.sandbox.records import Received, wait_for_items
 
 _TIMEOUT: Final = 30.0
@@ -44,6 +45,11 @@ class SandboxClient:
             items, following = self._page(position, recipient, 0.0)
             found += items
         return found
+
+    def receipts(self, id: str | None = None) -> list[PostedReceipt]:
+        """Return each attempt to post a receipt, for one notification or for all."""
+        posted = (PostedReceipt(**each) for each in self._call("GET", "receipts"))
+        return [each for each in posted if id in (None, each.id)]
 
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True

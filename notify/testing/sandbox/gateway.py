@@ -22,6 +22,7 @@ from urllib.parse import parse_qs, parse_qsl, unquote, urlsplit
 
 from notify.errors import InvalidInput
 from notify.testing.sandbox.answers import Answer, AnswerScripts
+from notify.testing.sandbox.receipts import ReceiptSender
 from notify.testing.sandbox.records import Received, RequestLog
 
 MAX_BODY: Final = 20 * 1024 * 1024
@@ -48,6 +49,7 @@ class Gateway(ThreadingMixIn, TCPServer):
         self.smtp_port = smtp_port
         self.numbers = count(1)
         self.closing = Event()
+        self.receipts = ReceiptSender(self.closing)
         self._live: set[Any] = set()
         self._changed = Condition()
         Thread(
@@ -140,6 +142,8 @@ class _GatewayHandler(BaseHTTPRequestHandler):
                 since, wait = int(_number(query, "since")), min(_number(query, "wait"), _MAX_WAIT)
                 items, following = log.page(since, query.get("recipient", [None])[0], wait)
                 return {"items": [item.to_json() for item in items], "next": following}
+            case "GET", "receipts":
+                return [vars(each) for each in self.server.receipts.posted]
             case "DELETE", "received":
                 log.clear()
                 return {"status": "cleared"}
@@ -152,9 +156,10 @@ class _GatewayHandler(BaseHTTPRequestHandler):
         if self.command != "POST":
             raise _BadRequest(HTTPStatus.METHOD_NOT_ALLOWED, f"{path} takes POST only")
         headers = {name.lower(): ", ".join(self.headers.get_all(name, [])) for name in self.headers}
+        receipt_url = ""
         if path == "/sms":
             body = self._read_body()
-            recipient, text, id = _parse_sms(headers, body)
+            recipient, text, id, receipt_url = _parse_sms(headers, body)
             answer = self.server.scripts.take(recipient)
         else:
             # A webhook's recipient is its path, so it can be reset before its body is read.
@@ -176,15 +181,18 @@ class _GatewayHandler(BaseHTTPRequestHandler):
             accepted=answer.http_outcome.startswith("2"),
             answered=answer.http_outcome,
         )
-        self._perform(answer, item)
+        self._perform(answer, item, receipt_url)
 
-    def _perform(self, answer: Answer, item: Received) -> None:
+    def _perform(self, answer: Answer, item: Received, receipt_url: str) -> None:
         """Record a request, then do with it what the script says."""
         if answer.reset != "before":
             self.server.log.add(item)
         if answer.delay and self.server.closing.wait(answer.delay):
             self.close_connection = True
             return
+        number = f"{item.channel}-{next(self.server.numbers):06}"
+        if answer.receipts or item.accepted:
+            self.server.receipts.send(answer.receipts or "delivered", receipt_url, item, number)
         if answer.reset:
             self._reset()
             return
@@ -193,7 +201,6 @@ class _GatewayHandler(BaseHTTPRequestHandler):
             headers["retry-after"] = answer.retry_after
         body = answer.body
         if body is None:
-            number = f"{item.channel}-{next(self.server.numbers):06}"
             status = "accepted" if item.accepted else "refused"
             body = json.dumps({"id": number, "status": status})
         response = _response(answer.status, body, headers)
@@ -267,8 +274,8 @@ def _response(status: int, body: str, headers: Mapping[str, str] | None = None) 
     return f"{start}{lines}\r\n".encode("latin-1") + content
 
 
-def _parse_sms(headers: Mapping[str, str], body: bytes) -> tuple[str, str, str]:
-    """Read recipient, text and id from the body of ``POST /sms``: JSON, or a form."""
+def _parse_sms(headers: Mapping[str, str], body: bytes) -> tuple[str, str, str, str]:
+    """Read recipient, text, id and receipt URL from the body of ``POST /sms``: JSON, or a form."""
     try:
         values: object
         if headers.get("content-type", "").startswith("application/x-www-form-urlencoded"):
@@ -280,10 +287,11 @@ def _parse_sms(headers: Mapping[str, str], body: bytes) -> tuple[str, str, str]:
     if not isinstance(values, dict):
         raise InvalidInput("sms: the body must be an object")
     values.setdefault("id", headers.get("idempotency-key", ""))
-    for key in ("to", "text", "id"):
+    values.setdefault("receipt_url", "")
+    for key in ("to", "text", "id", "receipt_url"):
         if not isinstance(values.get(key), str):
             raise InvalidInput(f"sms: {key}: must be a string")
-    return values["to"], values["text"], values["id"]
+    return values["to"], values["text"], values["id"], values["receipt_url"]
 
 
 def _parse_script(body: bytes) -> tuple[str, list[Answer], Answer]:

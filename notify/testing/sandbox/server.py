@@ -10,6 +10,7 @@ from notify.errors import Unavailable
 from notify.testing.sandbox.answers import ACCEPT, Answer, AnswerScripts
 from notify.testing.sandbox.gateway import Gateway
 from notify.testing.sandbox.mailserver import MailServer
+from notify.testing.sandbox.receipts import PostedReceipt
 from notify.testing.sandbox.records import Received, RequestLog, wait_for_items
 
 
@@ -69,6 +70,10 @@ class Sandbox:
     def received(self, recipient: str | None = None) -> list[Received]:
         """Return what was received, in order of arrival."""
         return self._log.received(recipient)
+
+    def receipts(self, id: str | None = None) -> list[PostedReceipt]:
+        """Return each attempt to post a receipt, for one notification or for all."""
+        return [each for each in self._gateway.receipts.posted if id in (None, each.id)]
 
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True

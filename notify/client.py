@@ -174,10 +174,18 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
         raise InvalidNotification("channel", f"{notification.channel} is not configured")
     if notification.expired(now):
         raise InvalidNotification("expires_at", "is in the past")
+    if notification.callback is not None:
+        check_callback(notification.callback, settings)
     check_size(notification, channel.send.max_bytes)
     if notification.attachments:
         check_attached(settings, notification.attachments)
     return prepare_sms(notification, settings)
+
+
+def check_callback(name: str, settings: Settings) -> None:
+    """Raises ``InvalidNotification`` if it is certain that no callback has this name."""
+    if name not in settings.callbacks and settings.knows_all_callbacks:
+        raise InvalidNotification("callback", "is not a name in callbacks.toml")
 
 
 def prepare_sms(notification: Notification, settings: Settings) -> Notification:

@@ -34,7 +34,7 @@ from notify.templates import Templates
 STDIN: Final = "-"
 COLUMNS: Final = (
     *("id", "channel", "recipient", "priority", "subject", "body", "html", "data", "expires_at"),
-    "template",
+    *("template", "callback"),
 )
 LONGEST_ROW: Final = 1 << 20
 LONGEST_CELL: Final = 1 << 17
@@ -52,7 +52,17 @@ _UNDECODED: Final = re.compile("[\udc80-\udcff]")
 _OTHER_ENCODING: Final = "has bytes that are not of this encoding; --encoding names another"
 _FIELDS: Final = {each.name for each in fields(Notification)} - {"template_version"}
 _ALLOWED_WITH_TEMPLATE: Final = frozenset(
-    ("id", "channel", "recipient", "priority", "expires_at", "labels", "unsubscribe", "template")
+    (
+        "id",
+        "channel",
+        "recipient",
+        "priority",
+        "expires_at",
+        "labels",
+        "unsubscribe",
+        "template",
+        "callback",
+    )
 )
 _CHUNK: Final = 1 << 16
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)

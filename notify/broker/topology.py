@@ -15,6 +15,9 @@ from notify.core.notification import PRIORITIES
 
 RETURN_EXCHANGE: Final = "notify.return"
 DEAD: Final = "notify.dead"
+RECEIPTS: Final = "notify.receipts"
+ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS)
+"""What the archiver consumes. Each queue is fed by an exchange of the same name."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -61,7 +64,7 @@ class Topology:
     def policies(self, version: tuple[int, ...]) -> tuple[Policy, ...]:
         """The policies for a broker of ``version``, for example (4, 0, 5).
 
-        The dead-letter queue must never drop a message. From 4.0 a quorum queue has a delivery
+        The archiver's queues must never drop a message. From 4.0 a quorum queue has a delivery
         limit of 20 unless that is set to -1, a value that earlier versions do not know.
 
         From 4.3 a queue waits a minute before it redelivers what it handed out through a node that
@@ -74,7 +77,9 @@ class Topology:
             definition={"delivery-limit": self.delivery_limit} | redelivery,
         )
         dead = Policy(
-            name="notify-dead", pattern=r"^notify\.dead$", definition={"delivery-limit": -1}
+            name="notify-dead",
+            pattern=r"^notify\.(dead|receipts)$",
+            definition={"delivery-limit": -1},
         )
         return (work, dead) if version >= (4, 0) else (work,)
 
@@ -84,14 +89,14 @@ def build(
 ) -> Topology:
     """The topology with a work queue for each (channel, priority), and the delay queues."""
     exchanges = [
-        Exchange(name=DEAD),
+        *(Exchange(name=name) for name in ARCHIVER_QUEUES),
         Exchange(name=EXCHANGE),
         # A returning message whose queue is gone is archived. Otherwise it would stay at the
         # head of its delay queue, and 32 such messages would stop that queue.
         Exchange(name=RETURN_EXCHANGE, arguments={"alternate-exchange": DEAD}),
     ]
-    queues = [Queue(name=DEAD, arguments={"x-queue-type": "quorum"})]
-    bindings = [Binding(exchange=DEAD, queue=DEAD, routing_key="#")]
+    queues = [Queue(name=name, arguments={"x-queue-type": "quorum"}) for name in ARCHIVER_QUEUES]
+    bindings = [Binding(exchange=name, queue=name, routing_key="#") for name in ARCHIVER_QUEUES]
 
     queues += [Queue(name=work_queue(*pair), arguments=_lossless(DEAD)) for pair in pairs]
     bindings += [

@@ -83,6 +83,7 @@ content_options = options(
         help="Set a variable of the template.",
     ),
     click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."),
+    click.option("--callback", metavar="NAME", help="Tell this application what becomes of it."),
     click.option("--unsubscribe", help="Give a mail this https link for unsubscribing."),
     click.option("--expires-after", help="Never send later than this after the planned time."),
     click.option(

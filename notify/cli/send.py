@@ -74,6 +74,7 @@ _STDOUT: Final = "-"
 @click.option("--unsubscribe", metavar="URL", help="Give a mail this https link for unsubscribing.")
 @click.option("--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00.")
 @click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
+@click.option("--callback", metavar="NAME", help="Tell this application what becomes of it.")
 @content_options
 @click.option(
     "--preview",
@@ -219,11 +220,14 @@ def _send_file(
     if path == STDIN and takes_piped_text(command):
         raise UsageError("--file -: standard input is the file, and no other text")
     # Options that do not apply to a file are refused, not ignored: above all --preview.
-    allowed = {"template", "variables", "as_json", "by", *(each.name for each in fields(file))}
+    allowed = {"template", "variables", "callback", "as_json", "by"}
+    allowed |= {each.name for each in fields(file)}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
             raise UsageError(f"--file: the columns of the file say all, not {parameter.opts[0]}")
     cells = {"template": content.template} if content.template else {}
+    if callback := command.params["callback"]:
+        cells["callback"] = callback
     cells |= {f"var.{key}": text for key, text in pairs(content.variables, "--var").items()}
     file_format = FileFormat(path=path, encoding=file.encoding or "", defaults=cells)
     command.exit(send_file(context, file_format, file, as_json=as_json))

@@ -13,13 +13,14 @@ from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
+from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
 from notify.config.profiles import Profile, shipped_names
 from notify.config.providers import PROVIDER_TYPES, ProfileProvider
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
 from notify.config.types import Strict, describe_error, root_causes
-from notify.core.notification import CHANNELS
+from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE, CHANNELS
 from notify.errors import ConfigError
 
 ENVIRONMENT_KEYS = {
@@ -108,13 +109,17 @@ class _Loader:
                 channels[path.stem] = channel
         if not channels and not self.problems:
             self._add_problem(folder, "no channel is configured")
+        callbacks = dict(self._read_callbacks(channels.get("webhook")))
+        if callbacks and (webhook := channels.get("webhook")):
+            providers = (*webhook.providers, *(v.provider(k) for k, v in callbacks.items()))
+            channels["webhook"] = webhook.model_copy(update={"providers": providers})
         if settings is None or main in self.problems or folder in self.problems:
             raise ConfigError([line for found in self.problems.values() for line in found])
         problems = {
             path.stem if path.parent == folder else path.name: found
             for path, found in self.problems.items()
         }
-        settings = settings.model_copy(update={"channels": channels})
+        settings = settings.model_copy(update={"channels": channels, "callbacks": callbacks})
         return with_passwords(settings.read_from(self.root, problems))
 
     def _read_profiles(self) -> Iterator[tuple[str, Profile | None]]:
@@ -128,6 +133,26 @@ class _Loader:
                 values = None
             named = None if values is None else {**values, "name": path.stem}
             yield path.stem, None if named is None else self._validate(Profile, named, path)
+
+    def _read_callbacks(
+        self, webhook: ChannelSettings | None
+    ) -> Iterator[tuple[str, CallbackSettings]]:
+        """Yields the valid tables of ``callbacks.toml``, which need not exist."""
+        path = self.root / CALLBACKS_FILE
+        if self.for_application or not os.path.lexists(path):
+            return
+        taken = [each.name for each in webhook.providers] if webhook else []
+        for name, values in (self._read(path) or {}).items():
+            if not isinstance(values, dict):
+                self._add_problem(path, f"{name}: belongs below a name, such as [shop]")
+            elif not CALLBACK_NAME.fullmatch(name):
+                self._add_problem(path, f"{name}: a name must be {CALLBACK_NAME_RULE}")
+            elif not (self.root / "channels" / "webhook.toml").exists():
+                self._add_problem(path, f"{name}: needs channels/webhook.toml, which may be empty")
+            elif f"callback-{name}" in taken:
+                self._add_problem(path, f"{name}: channel webhook has a provider callback-{name}")
+            elif callback := self._validate(CallbackSettings, values, path, name):
+                yield name, callback
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
@@ -205,7 +230,12 @@ class _Loader:
                 values[section][key] = text.split(",") if key == "urls" else text
         return values
 
-    def _validate(self, model: type[_Model], values: dict[str, Any], path: Path) -> _Model | None:
+    def _validate(
+        self, model: type[_Model], values: dict[str, Any], path: Path, *tables: str
+    ) -> _Model | None:
+        if model is Settings and "callbacks" in values:
+            self._add_problem(path, f"callbacks: belongs in {path.with_name(CALLBACKS_FILE)}")
+            return None
         if model is Settings and "channels" in values:
             self._add_problem(path, f"channels: belongs in {path.parent}/channels/NAME.toml")
             return None
@@ -218,7 +248,7 @@ class _Loader:
                 if location[:1] == ["providers"] and len(location) > 2:
                     # pydantic inserts the provider's type here, which is no key in the file.
                     del location[2]
-                key = ".".join(map(str, location))
+                key = ".".join(map(str, [*tables, *location]))
                 variable = next(
                     (n for n, at in ENVIRONMENT_KEYS.items() if key.startswith(".".join(at))), ""
                 )

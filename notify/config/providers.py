@@ -29,6 +29,7 @@ from notify.config.types import (
     is_loopback,
     read_signing_secret,
 )
+from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.notification import Notification
 from notify.core.recipients import NULL_RECIPIENTS
 
@@ -193,6 +194,10 @@ class ProfileProvider(AnyProvider):
             for name, secret in self.secrets.items()
         }
         return {**values, **secrets}
+
+
+class CallbackProvider(ProfileProvider):
+    """The provider that a table of ``callbacks.toml`` adds to channel webhook."""
 
 
 def _require(key: str, given: Mapping[str, Any], known: Mapping[str, bool]) -> None:
@@ -362,6 +367,9 @@ _Settings = TypeVar("_Settings", bound=AnyProvider)
 
 def accepts(settings: AnyProvider, notification: Notification) -> bool:
     """Whether a provider can be given this notification at all."""
+    # Or any publisher could have events of its own making signed.
+    if type(settings) is CallbackProvider and not notification.id.startswith(CALLBACK_PREFIX):
+        return False
     matches = settings.matches
     return not matches or any(match.holds(notification.recipient) for match in matches)
 

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, get_args
 from pydantic import BaseModel, BeforeValidator
 from pydantic.fields import FieldInfo
 
+from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import ChannelSettings
 from notify.config.load import ENVIRONMENT_KEYS, MODELS
 from notify.config.settings import Settings
@@ -30,6 +31,7 @@ def reference() -> list[dict[str, str]]:
     """One row for each key; ``of`` lists the files or provider types that have the key."""
     owners: dict[Key, dict[str, None]] = {}
     files: dict[str, type[BaseModel]] = {"notify.toml": Settings, **MODELS}
+    files[CALLBACKS_FILE] = CallbackSettings
     for file, model in files.items():
         for owner, key in _keys(model, file):
             owners.setdefault(key, {})[owner] = None
@@ -48,7 +50,7 @@ def _keys(
     meanings = _meanings(model)
     overrides = model.DEFAULTS if issubclass(model, ChannelSettings) else {}
     for name, item in model.model_fields.items():
-        if model is Settings and name == "channels":
+        if model is Settings and name in ("channels", "callbacks"):
             continue
         key = f"{tables}{item.alias or name}"
         default = getattr(values, name) if values else item.get_default(call_default_factory=True)

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr, model_validator
 
+from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import (
     AttachmentSettings,
     ChannelSettings,
@@ -239,6 +240,7 @@ class Settings(Strict):
     console: ConsoleSettings = ConsoleSettings()
     application: ApplicationSettings = ApplicationSettings()
     channels: dict[ChannelName, ChannelSettings] = Field(default_factory=dict)
+    callbacks: dict[str, CallbackSettings] = Field(default_factory=dict)
     # Set by the loader; these are not keys of any file.
     _directory: Path = PrivateAttr(default=Path("config"))
     _problems: Mapping[str, Sequence[str]] = PrivateAttr(default_factory=dict)
@@ -269,6 +271,11 @@ class Settings(Strict):
         """Raises ``ConfigError`` if errors in the channel's file kept it out of ``channels``."""
         if channel in self._problems:
             raise ConfigError(self._problems[channel])
+
+    @property
+    def knows_all_callbacks(self) -> bool:
+        """False for an application, which has no ``callbacks.toml``, and while that has errors."""
+        return not self.application.channels and CALLBACKS_FILE not in self._problems
 
     @property
     def attachments(self) -> AttachmentSettings:

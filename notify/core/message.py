@@ -45,10 +45,10 @@ HEARTBEAT: Final = "notify-heartbeat"
 
 
 _HEADER_PREFIX: Final = "notify-"
-# The ids of schedule occurrences, their rows, heartbeats and notices. A publisher that used such an
-# id first would keep Notify's notification from its recipient.
+# The ids of schedule occurrences, their rows, heartbeats, notices and callbacks. A publisher that
+# used such an id first would keep Notify's notification from its recipient.
 _RESERVED_ID: Final = re.compile(
-    r"(?:schedule|heartbeat|endpoint-disabled):"
+    r"(?:schedule|heartbeat|endpoint-disabled|status):"
     r"|schedule-[A-Za-z0-9_-]+-[0-9]{8}T[0-9]{6,12}Z:"
 )
 

@@ -25,9 +25,12 @@ PRIORITIES: Final = ("urgent", "normal", "bulk")
 # Safe in Redis keys, AMQP and HTTP headers, and in signed content, where Standard Webhooks
 # separates the id from what follows by a full stop.
 ID_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_:-]{0,127}")
+# Part of a host name, and of a provider's name.
+CALLBACK_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,21}[a-z0-9])?")
+CALLBACK_NAME_RULE: Final = "1 to 23 lower-case letters, digits or inner '-'"
 _FIELD_NAME = re.compile(r"[A-Za-z_][A-Za-z_-]{0,39}")
 _ONE_LINE_FIELDS = ("recipient", "subject", "unsubscribe", "template", "template_version")
-_TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html")
+_TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html", "callback")
 
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
@@ -58,7 +61,8 @@ class Notification:
     delivers it once. ``recipient`` is a phone number in E.164 form (sms), an address
     (email) or an http(s) URL (webhook). ``data`` is any JSON value and is what a webhook
     posts; without it ``subject`` and ``body`` are posted. An email may have ``attachments``
-    and an https URL to ``unsubscribe``. Nothing is sent after ``expires_at``. Raises
+    and an https URL to ``unsubscribe``. Nothing is sent after ``expires_at``. ``callback``
+    names the application in ``callbacks.toml`` that is told what becomes of it. Raises
     ``InvalidNotification``, naming the field.
     """
 
@@ -76,6 +80,7 @@ class Notification:
     template_version: str | None = None
     expires_at: datetime | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
+    callback: str | None = None
     created_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     _digest: str = field(default="", init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
@@ -105,6 +110,8 @@ class Notification:
             check_attachments(self.channel, self.attachments, self.html)
         if self.labels != {}:
             _check_labels(self.labels)
+        if self.callback is not None and not CALLBACK_NAME.fullmatch(self.callback):
+            raise InvalidNotification("callback", f"must be a name of {CALLBACK_NAME_RULE}")
         if self.expires_at is not None:
             _check_instant("expires_at", self.expires_at)
         _check_instant("created_at", self.created_at)

@@ -1,8 +1,15 @@
 """Delivery receipts: what a provider says about a notification after it has taken it."""
 
-from dataclasses import dataclass
-from datetime import datetime
+import json
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
 from enum import StrEnum
+from typing import Final, get_type_hints
+
+from notify.core.message import CONTENT_TYPE, Message, read_json
+from notify.errors import MessageError
+
+VERSION: Final = 1
 
 
 class ReceiptState(StrEnum):
@@ -37,3 +44,39 @@ class DeliveryReceipt:
     reason: str = ""
     detail: str = ""
     suppress: bool = False
+
+
+_TYPES: Final = get_type_hints(DeliveryReceipt)
+
+
+def encode_receipt(receipt: DeliveryReceipt) -> Message:
+    """Builds the message for the exchange ``notify.receipts``."""
+    return Message(
+        body=json.dumps({"v": VERSION, **asdict(receipt)}, default=datetime.isoformat).encode(),
+        headers={},
+        properties={"content_type": CONTENT_TYPE, "delivery_mode": 2, "type": "notify.receipt"},
+        routing_key=f"{receipt.channel}.{receipt.provider}",
+    )
+
+
+def decode_receipt(body: bytes) -> DeliveryReceipt:
+    """Reads what ``encode_receipt`` made, ignoring fields that a later release may add.
+
+    Raises ``MessageError``, which quotes nothing of the message.
+    """
+    try:
+        values = read_json(body)
+        if values["v"] != VERSION:
+            raise ValueError
+        values["state"] = ReceiptState(values["state"])
+        for name in ("at", "received_at"):
+            values[name] = datetime.fromisoformat(values[name]).astimezone(UTC)
+        known = {name: value for name, value in values.items() if name in _TYPES}
+        if not all(isinstance(value, _TYPES[name]) for name, value in known.items()):
+            raise ValueError
+        receipt = DeliveryReceipt(**known)
+        if not 0 <= (receipt.generation or 0) < 2**31:
+            raise ValueError
+    except (KeyError, OverflowError, TypeError, ValueError):
+        raise MessageError(f"it is not a receipt of version {VERSION}") from None
+    return receipt

@@ -17,7 +17,7 @@ from notify.batches import open_batches, outcomes
 from notify.batches.batch import CANCELLED, PAUSED, PUBLISHED, RUNNING
 from notify.batches.cancelling import cancel_batch
 from notify.batches.replay import open_replays
-from notify.broker.topology import DEAD
+from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import Reason
@@ -134,7 +134,7 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
             report.queued_at_most = None
             report.notes.append(f"The queues could not be counted: {error}")
         else:
-            queued = sum(each.messages for each in queues if each.name != DEAD)
+            queued = sum(each.messages for each in queues if each.name not in ARCHIVER_QUEUES)
             report.queued_at_most = 1 if request.kind == ID else queued
     return report
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from notify.broker import Publisher
 from notify.broker.management import Management
-from notify.broker.topology import DEAD, delay_queue, work_queue
+from notify.broker.topology import DEAD, RECEIPTS, delay_queue, work_queue
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
 from notify.delivery import provision
@@ -93,7 +93,8 @@ class Sampler:
             for seconds in settings.broker.retry_delays
         ]
         # Name, role, channel and priority of each queue.
-        self._labels = {each[0]: each for each in [(DEAD, "dead", "", ""), *work, *delays]}
+        archiver = [(DEAD, "dead", "", ""), (RECEIPTS, "receipts", "", "")]
+        self._labels = {each[0]: each for each in [*archiver, *work, *delays]}
         self._down_since: dict[str, datetime] = {}
         self._evicted: int | None = None
         self._intact_since: datetime | None = None

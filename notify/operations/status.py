@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.batches.replay import Replays
-from notify.broker.topology import DEAD
+from notify.broker.topology import ARCHIVER_QUEUES
 from notify.core.times import utc
 from notify.errors import Unavailable
 from notify.ledger import Cancellation, Ledger, Record
@@ -78,7 +78,7 @@ def read_status(id: str, replays: Replays, schedules: Schedules) -> dict[str, An
                 asdict(each)
                 | {"messages": each.messages, "delay": each.name in delay_queues(settings)}
                 for each in read_queues(settings).queues
-                if each.messages and each.name != DEAD
+                if each.messages and each.name not in ARCHIVER_QUEUES
             ]
         except Unavailable:
             status["queues"] = None

@@ -38,7 +38,16 @@ _CHECKED_ROWS: Final = 20
 _RETENTION: Final = timedelta(days=90)
 # After this many seconds the snapshot of an unfinished batch is deleted.
 _ABANDONED_AFTER: Final = 7 * 86400.0
-_CELLS: Final = ("channel", "priority", "subject", "body", "html", "unsubscribe", "template")
+_CELLS: Final = (
+    "channel",
+    "priority",
+    "subject",
+    "body",
+    "html",
+    "unsubscribe",
+    "template",
+    "callback",
+)
 # Fields that are dropped from a ``Notification`` that a function yields.
 _GENERATED_FIELDS: Final = ("v", "id", "created_at", "template", "template_version")
 

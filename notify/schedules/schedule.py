@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import BeforeValidator, Field, ValidationError, field_validator, model_validator
 from pydantic_core import PydanticSerializationError, to_json
 
-from notify.client import from_texts, normalise_recipient, prepare
+from notify.client import check_callback, from_texts, normalise_recipient, prepare
 from notify.config import Settings
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
@@ -95,6 +95,7 @@ class Schedule(Recurrence):
     variables: dict[str, Any] = Field(default_factory=dict)
     attachments: tuple[dict[str, Any], ...] = ()
     labels: dict[str, str] = Field(default_factory=dict)
+    callback: str | None = None
     expires_after: Duration | None = None
 
     @model_validator(mode="after")
@@ -191,6 +192,7 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
         "priority": schedule.priority,
         "expires_at": schedule.expires_at(planned),
         "labels": firing_labels(schedule, planned),
+        "callback": schedule.callback,
         **{key: getattr(schedule, key) for key in CONTENT},
     }
     if schedule.attachments:
@@ -310,6 +312,8 @@ def _problems(
     if schedule.for_many:
         if schedule.channel is not None and schedule.channel not in settings.channels:
             yield f"channel: {schedule.channel} is not configured"
+        if schedule.callback is not None:
+            check_callback(schedule.callback, settings)
         for key in ("data", "attachments"):
             if getattr(schedule, key):
                 yield f"{key}: is not for many; their rows have their own"

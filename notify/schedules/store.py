@@ -249,7 +249,7 @@ class Schedules:
         """
         if notification.attachments:
             raise InvalidNotification("attachments", "cannot be sent at an instant")
-        names = ("channel", "recipient", "priority", *CONTENT)
+        names = ("channel", "recipient", "priority", "callback", *CONTENT)
         values = {name: getattr(notification, name) for name in names}
         values |= {"at": at, "labels": dict(notification.labels)}
         return self.add_once(notification.id, values, notification.expires_at).name

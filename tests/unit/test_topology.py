@@ -27,6 +27,7 @@ def test_the_topology_is_exactly_as_designed() -> None:
     delay_queues = [f"notify.delay.{priority}.{seconds}s" for priority, seconds in delays]
     assert plan.exchanges == (
         Exchange(name="notify.dead", type="topic"),
+        Exchange(name="notify.receipts", type="topic"),
         Exchange(name="notify", type="topic"),
         Exchange(
             name="notify.return", type="topic", arguments={"alternate-exchange": "notify.dead"}
@@ -35,6 +36,7 @@ def test_the_topology_is_exactly_as_designed() -> None:
     )
     assert plan.queues == (
         Queue(name="notify.dead", arguments={"x-queue-type": "quorum"}),
+        Queue(name="notify.receipts", arguments={"x-queue-type": "quorum"}),
         Queue(name="notify.sms.urgent", arguments=WORK),
         Queue(name="notify.sms.normal", arguments=WORK),
         *(
@@ -44,6 +46,7 @@ def test_the_topology_is_exactly_as_designed() -> None:
     )
     assert set(plan.bindings) == {
         Binding(exchange="notify.dead", queue="notify.dead", routing_key="#"),
+        Binding(exchange="notify.receipts", queue="notify.receipts", routing_key="#"),
         *(
             Binding(exchange=exchange, queue=f"notify.sms.{p}", routing_key=f"sms.{p}")
             for exchange in ("notify", "notify.return")
@@ -55,7 +58,7 @@ def test_the_topology_is_exactly_as_designed() -> None:
 
 def test_every_queue_is_quorum_and_every_exchange_topic_or_fanout() -> None:
     plan = topology.build(ALL_PAIRS, Settings().broker.retry_delays, 10)
-    assert len(plan.queues) == 1 + 9 + 3 * 11
+    assert len(plan.queues) == 2 + 9 + 3 * 11
     assert {queue.arguments["x-queue-type"] for queue in plan.queues} == {"quorum"}
     assert {exchange.type for exchange in plan.exchanges} == {"topic", "fanout"}
     names = [exchange.name for exchange in plan.exchanges]
@@ -130,6 +133,6 @@ def test_each_policy_covers_its_queues_only() -> None:
     work, dead = topology.build(ALL_PAIRS, [5], 10).policies((4, 0))
     queues = [queue.name for queue in topology.build(ALL_PAIRS, [5], 10).queues]
     assert {q for q in queues if work.covers(q)} == {topology.work_queue(*p) for p in ALL_PAIRS}
-    assert {q for q in queues if dead.covers(q)} == {"notify.dead"}
+    assert {q for q in queues if dead.covers(q)} == {"notify.dead", "notify.receipts"}
     assert not work.covers("other.notify.sms.urgent")
     assert not work.covers("notify.sms.urgent.old")

@@ -1,0 +1,47 @@
+"""``callbacks.toml``: the applications that are told what became of their notifications."""
+
+from typing import Annotated, Final, Literal
+
+from pydantic import BeforeValidator, Field, SecretStr
+
+from notify.config.providers import CallbackProvider
+from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
+from notify.core.callbacks import callback_host
+
+CALLBACKS_FILE: Final = "callbacks.toml"
+SigningSecret = Annotated[SecretStr, BeforeValidator(read_signing_secret)]
+EventName = Literal["sent", "delivered", "undelivered", "failed", "unknown", "cancelled"]
+
+
+class CallbackSettings(Strict):
+    """One table of the file. Notifications choose it by its name."""
+
+    url: HttpUrl = Field(repr=False)
+    """Where the events are posted. It may be in a private network."""
+    secret_file: SigningSecret
+    """The key that signs them (Standard Webhooks), as "openssl rand -base64 32" makes one."""
+    previous_file: SigningSecret | None = None
+    """The key before it, while the application changes from one to the other."""
+    events: tuple[EventName, ...] = ("delivered", "undelivered", "failed", "unknown")
+    """The states that are reported. There are also "cancelled", and "sent", which costs a webhook
+    for each notification."""
+    channels: tuple[Literal["sms", "email", "webhook"], ...] = ("sms", "email", "webhook")
+    """The channels whose notifications are reported."""
+    proxy: ProxyUrl = Field(default=None, repr=False)
+    """An HTTP proxy, perhaps with user and password."""
+    ca_file: CertificateFile | None = Field(default=None, repr=False)
+    """Certificates (PEM) that are trusted instead of what this machine trusts."""
+
+    def provider(self, name: str) -> CallbackProvider:
+        """The provider of channel webhook that signs this callback's events and posts them."""
+        secrets = {"secret_file": self.secret_file, "previous_file": self.previous_file}
+        values = {
+            "name": f"callback-{name}",
+            "type": "profile",
+            "profile": "standard-webhooks",
+            "match": [{"host": callback_host(name)}],
+            "url_file": SecretStr(self.url),
+            "secrets": {key: secret for key, secret in secrets.items() if secret},
+            "proxy": self.proxy,
+        }
+        return CallbackProvider.model_validate(values).model_copy(update={"ca_file": self.ca_file})

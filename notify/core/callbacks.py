@@ -1,0 +1,73 @@
+"""Callbacks: webhooks that tell an application what became of its notifications."""
+
+import hashlib
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from notify.core.notification import Notification
+from notify.core.record import NotificationRecord, State
+
+CALLBACK_PREFIX: Final = "status:"
+"""How the id of a callback begins. No publisher may use such an id."""
+# The order in which the states of one generation can follow each other.
+_RANKS: Final = {
+    State.CANCELLED: 1,
+    State.FAILED: 2,
+    State.UNKNOWN: 3,
+    State.SENT: 4,
+    State.DELIVERED: 5,
+    State.UNDELIVERED: 6,
+}
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CallbackEvent:
+    """A change that is reported to the application ``name``.
+
+    ``id`` is that of the webhook, by which its own fate can be looked up. ``published_at`` is None
+    until RabbitMQ has confirmed it.
+    """
+
+    id: str
+    name: str
+    generation: int
+    state: State
+    at: datetime
+    published_at: datetime | None
+
+
+def callback_host(name: str) -> str:
+    """The host that stands for an application in the recipient of its callbacks.
+
+    The worker puts the configured URL in its place, so a retry or a replay follows an application
+    that has moved. No host in ``.invalid`` exists (RFC 6761), so a worker that does not know the
+    name cannot post the event unsigned.
+    """
+    return f"{name}.callback.invalid"
+
+
+def callback_for(name: str, record: NotificationRecord) -> Notification:
+    """The webhook that reports a record's state. The same record gives the same id and body."""
+    event = f"{record.id} {record.created_at.timestamp()} {record.generation} {record.state}"
+    at = record.changed_at.isoformat()
+    data = {
+        "id": record.id,
+        "state": record.state.value,
+        "sequence": record.generation * 10 + _RANKS[record.state],
+        "at": at,
+        "channel": record.channel,
+        "provider": record.provider,
+        "reason": record.reason,
+        "code": record.code,
+        "generation": record.generation,
+        "labels": dict(record.labels),
+    }
+    return Notification(
+        id=CALLBACK_PREFIX + hashlib.sha256(event.encode()).hexdigest()[:32],
+        channel="webhook",
+        recipient=f"https://{callback_host(name)}/",
+        data={"type": f"notification.{record.state}", "timestamp": at, "data": data},
+        labels={"callback": name},
+        created_at=record.changed_at,
+    )

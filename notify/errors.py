@@ -13,6 +13,7 @@
     │   ├── ManagementUnavailable     RabbitMQ's management API cannot be reached
     │   ├── LedgerUnavailable         Redis cannot be reached or refuses writes
     │   └── StoreUnavailable          the archive's database cannot be used
+    │       └── QueryTimeout          a query was stopped at its time limit
     ├── PublishError                  a publish that was not confirmed
     │   ├── Unroutable                no queue is bound for the routing key
     │   ├── QueueFull                 the queue refused the message (nack)
@@ -99,6 +100,10 @@ class LedgerUnavailable(Unavailable):
 
 class StoreUnavailable(Unavailable):
     """The archive's database cannot be used."""
+
+
+class QueryTimeout(StoreUnavailable):
+    """The archive did not answer this query in time."""
 
 
 class PublishError(NotifyError):

@@ -5,8 +5,10 @@ import logging
 import os
 import sqlite3
 import stat
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -32,7 +34,7 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from notify.archive import migrations
 from notify.archive.schema import METADATA
-from notify.errors import StoreUnavailable
+from notify.errors import QueryTimeout, StoreUnavailable
 from notify.telemetry.logs import event as fields
 
 log = logging.getLogger(__name__)
@@ -72,6 +74,10 @@ SELECT set_config('lock_timeout', '0', true), set_config('statement_timeout', '0
 _SAFE_SQLSTATES: Final = ("08", "25", "28", "3D", "40", "42", "53", "55", "57", "58")
 _MAX_MESSAGE: Final = 300
 
+_TIME_LIMIT: Final[ContextVar[float | None]] = ContextVar("time_limit", default=None)
+# SQLite looks at the clock after so many steps of its virtual machine: every few milliseconds.
+_STEPS_PER_CHECK: Final = 100_000
+
 
 class Database:
     """The archive's database at an SQLAlchemy URL; each transaction either reads or writes.
@@ -106,7 +112,8 @@ class Database:
 
     @contextmanager
     def reading(self) -> Iterator[Connection]:
-        with translated(), self._engine.connect() as connection:
+        """Open a read transaction. Within ``time_limit`` it may raise ``QueryTimeout``."""
+        with translated(), self._engine.connect() as connection, _limited(connection):
             yield connection
 
     @contextmanager
@@ -151,6 +158,40 @@ class Database:
     def close(self) -> None:
         with translated():
             self._engine.dispose()
+
+
+@contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    """Give each read transaction in this context so long, whichever store opens it."""
+    token = _TIME_LIMIT.set(seconds)
+    try:
+        yield
+    finally:
+        _TIME_LIMIT.reset(token)
+
+
+@contextmanager
+def _limited(connection: Connection) -> Iterator[None]:
+    """Make the database itself stop a query at the context's time limit, if there is one."""
+    seconds = _TIME_LIMIT.get()
+    if seconds is None:
+        yield
+        return
+    driver, deadline = connection.connection.driver_connection, time.monotonic() + seconds
+    try:
+        if isinstance(driver, sqlite3.Connection):
+            driver.set_progress_handler(lambda: time.monotonic() > deadline, _STEPS_PER_CHECK)
+        else:
+            connection.exec_driver_sql(f"SET LOCAL statement_timeout = {seconds * 1000:.0f}")
+        yield
+    except OperationalError as error:
+        interrupted = getattr(error.orig, "sqlite_errorcode", None) == sqlite3.SQLITE_INTERRUPT
+        if interrupted or getattr(error.orig, "sqlstate", None) == "57014":  # query_canceled
+            raise QueryTimeout(f"the archive did not answer within {seconds:g} s") from error
+        raise
+    finally:
+        if isinstance(driver, sqlite3.Connection) and not connection.invalidated:
+            driver.set_progress_handler(None, 0)
 
 
 def disable_timeouts(connection: Connection) -> None:

@@ -40,6 +40,7 @@ from notify.recipients import digest
 INDEXES: Final = {
     "id": ("id",),
     "recipient": ("recipient",),
+    "recipient_key": ("recipient_key",),
     "labels": ("labels",),
     **{name: (name,) for name in ("batch", "schedule", "template", "code")},
     "channel, reason": ("channel", "reason"),
@@ -47,6 +48,7 @@ INDEXES: Final = {
 }
 _EXACT_FIELDS: Final = (
     *("id", "batch", "schedule", "template", "code", "channel", "reason", "provider", "state"),
+    "recipient_key",
 )
 _MAX_OFFSET: Final = 2**63 - 1
 # Counting an index's entries stops here, which takes about a millisecond.
@@ -69,7 +71,8 @@ class Filter:
 
     An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
     must have all ``labels``. ``text`` is a case-insensitive substring of subject, body, data or
-    detail; it has no index, so every letter that matches the rest is read.
+    detail; it has no index, so every letter that matches the rest is read. ``recipient_key`` is a
+    recipient's digest. ``up_to`` is a letter's number, and leaves out those archived after it.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -80,6 +83,7 @@ class Filter:
     provider: str | None = None
     id: str | None = None
     recipient: str | None = None
+    recipient_key: str | None = None
     state: str | None = None
     code: str | None = None
     schedule: str | None = None
@@ -89,6 +93,7 @@ class Filter:
     text: str | None = None
     since: datetime | None = None
     until: datetime | None = None
+    up_to: int | None = None
     limit: int | None = 50
     offset: int = 0
     after: int | None = None
@@ -169,6 +174,8 @@ class Search:
                 other = LABELS.alias()
                 same = (other.c.dead_seq == letters.seq, other.c.dead_at == letters.dead_at)
                 found.append(exists().where(*_is_label(other, label), *same))
+        if wanted.up_to is not None:
+            found.append(letters.seq + 0 <= wanted.up_to)
         if wanted.text:
             text = clean(wanted.text.casefold())
             found.append(_Position(letters.words, literal(text, Text)) > 0)

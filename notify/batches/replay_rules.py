@@ -196,6 +196,10 @@ class ReplayRequest:
         if isinstance(self.wanted, Filter):
             # Stored fingerprints include this former field of the filter.
             values["wanted"]["begin"] = None
+            # They lack these later ones.
+            for name in ("recipient_key", "up_to"):
+                if values["wanted"][name] is None:
+                    del values["wanted"][name]
         text = json.dumps(values, sort_keys=True, default=str)
         return hashlib.sha256(text.encode()).hexdigest()
 
@@ -250,7 +254,7 @@ class ReplayRequest:
                 continue
             if name == "recipient":
                 value = mask(value)
-            elif name == "text":
+            elif name in ("text", "recipient_key"):
                 value = "…"
             elif name == "labels":
                 value = [f"{label}={text}" for label, text in value]

@@ -13,11 +13,9 @@ import click
 
 from notify.archive import Filter
 from notify.batches import Batch, Row, check_name, open_batches
-from notify.batches.batch import CANCELLED, FINISHED, PAUSED, RUNNING
-from notify.batches.engine import run
+from notify.batches.batch import CANCELLED, PAUSED
 from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
 from notify.batches.preview import BatchPreview, estimate, preview
-from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
 from notify.batches.replay import open_replays
 from notify.batches.replay_rules import OWN, ReplayRequest
@@ -35,14 +33,21 @@ from notify.cli.context import (
     pass_context,
     show,
 )
-from notify.cli.progress import duration, progress, run_watched
+from notify.cli.progress import progress, run_watched
 from notify.cli.replay import plan_or_run, resume_replay
 from notify.cli.send_options import FileOptions
-from notify.cli.tables import csv_cell, show_fields, show_rows
-from notify.client import Client
+from notify.cli.tables import show_fields, show_rows
 from notify.config import Settings
-from notify.core.times import utc
+from notify.core.times import duration, utc
 from notify.errors import InvalidInput, LedgerUnavailable, UsageError
+from notify.operations.batches import (
+    check_resumable,
+    format_of,
+    open_stored,
+    pause_batch,
+    publish_file,
+)
+from notify.operations.spreadsheets import csv_cell
 from notify.schedules.audience import firing_of, open_audience, run_audience
 
 _COLUMNS = ("name", "state", "rows", "published", "rejected", "not_published", "created_at")
@@ -179,13 +184,7 @@ def _refuse_file(batch: Batch, path: str | None) -> None:
 
 @contextmanager
 def _reopen_file(context: Context, batch: Batch, path: str | None) -> Iterator[RecipientFile]:
-    if batch.is_replay:
-        raise UsageError(f"{batch.name} is a replay: notify dead replays show {batch.name}")
-    if not batch.source:
-        raise UsageError(f"batch {batch.name} is from a program, which can run it again")
-    file_format = FileFormat(**{**batch.source, "path": path or batch.source["path"]})
-    if file_format.path == STDIN and path is None:
-        raise UsageError(f"batch {batch.name} came through a pipe: give --file")
+    file_format = format_of(batch, path)
     source = (
         _open_stored(context.caller, batch)
         if path is None
@@ -208,13 +207,7 @@ def _open_stored(caller: Caller, batch: Batch) -> BinaryIO:
     the caller's permissions: whoever can write to the archive could read root's files."""
     path = Path(batch.source["path"])
     caller.check_readable(path)
-    try:
-        return path.open("rb")
-    except OSError as error:
-        hint = f"--file {path}" if isinstance(error, PermissionError) else "--file and its new path"
-        raise InvalidInput(
-            f"{path}: cannot be read: {error.strerror}; repeat with {hint}"
-        ) from error
+    return open_stored(path)
 
 
 @batch.command()
@@ -224,8 +217,7 @@ def _open_stored(caller: Caller, batch: Batch) -> BinaryIO:
 def pause(context: Context, name: str) -> None:
     """Stop publishing a batch until it is resumed."""
     with open_batches(context.settings) as batches:
-        if not batches.set_state(name, PAUSED, (RUNNING,)):
-            raise UsageError(f"batch {name} is {batches.get(name).state}")
+        pause_batch(batches, name)
     echo(f"{name}: paused")
 
 
@@ -251,8 +243,7 @@ def resume(
     """
     with open_batches(context.settings) as batches:
         batch = batches.get(name)
-        if batch.state in (CANCELLED, FINISHED):
-            raise UsageError(f"batch {name} is {batch.state}")
+        check_resumable(batch)
         if batch.is_replay:
             with open_replays(context.settings) as replays:
                 command.exit(resume_replay(replays, name, as_json=as_json))
@@ -434,10 +425,7 @@ def _publish_file(
     """Publishes the remaining rows and prints the result; returns the exit code."""
     if batch.is_published and not batch.failed:
         echo(f"batch {batch.name} was published before", err=True)
-    rows = partial(file.rows, batch.name)
-    with Client(settings) as client:
-        send = publish_with(client, batch.name)
-        batch = run_watched(batch, partial(run, batches, batch.name, rows, send))
+    batch = run_watched(batch, partial(publish_file, settings, batches, batch.name, file))
     return report(batches, batch, as_json=as_json)
 
 

@@ -31,7 +31,7 @@ from notify.cli.context import (
 from notify.cli.dead_filter import filter_options, find_letters, has_filter, to_filter
 from notify.cli.progress import progress
 from notify.cli.replay import replay, replays
-from notify.cli.tables import csv_cell, print_table, show_rows
+from notify.cli.tables import print_table, show_rows
 from notify.config import archive_url
 from notify.core.times import utc
 from notify.errors import ConfigError, UsageError
@@ -219,7 +219,7 @@ def export(context: Context, /, style: str, output: str, reveal: bool, **filters
             for row in store.stream(selection):
                 written += 1
                 if table:
-                    table.writerow(map(csv_cell, csv_row(row, reveal)))
+                    table.writerow(csv_row(row, reveal))
                 else:
                     file.write(json.dumps(export_facts(row, reveal), default=str) + "\n")
     echo(f"{written} dead letters in {output}")

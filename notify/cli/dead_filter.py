@@ -1,7 +1,7 @@
 """How the commands of ``notify dead`` select dead letters: by options, id or number."""
 
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from typing import Any, Final
 
 import click
@@ -13,11 +13,11 @@ from notify.cli.context import (
     pairs,
 )
 from notify.client import normalise_recipient
-from notify.config.types import parse_duration
 from notify.core.notification import CHANNELS
 from notify.core.outcomes import Reason
 from notify.core.recipients import channel_of
 from notify.errors import InvalidNotification, NotFound, UsageError
+from notify.operations.dead_letters import past_instant
 
 # The key in click's ``meta`` for --since and --until as they were typed.
 TYPED_TIMES: Final = "notify.times"
@@ -36,14 +36,9 @@ class _PastInstant(click.ParamType[datetime]):
         if ctx is not None:
             ctx.meta.setdefault(TYPED_TIMES, []).append(f"{param and param.name} {value}")
         try:
-            return datetime.now(UTC) - timedelta(seconds=parse_duration(value))
-        except (ValueError, OverflowError):
-            pass
-        try:
-            time = datetime.fromisoformat(value)
-        except ValueError:
-            self.fail("must be like 2027-03-01, 2027-03-01T09:00, or 24h for a day ago", param, ctx)
-        return time if time.utcoffset() is not None else time.replace(tzinfo=UTC)
+            return past_instant(value)
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
 
 
 filter_options = options(

@@ -14,6 +14,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 
 from notify.batches import Batch, Options
 from notify.cli.context import echo
+from notify.core.times import duration
 from notify.telemetry.logs import legible
 
 _T = TypeVar("_T")
@@ -86,13 +87,3 @@ def run_watched(before: Batch, run: Callable[[Options], _T]) -> _T:
         finally:
             for number, handler in handlers.items():
                 signal.signal(number, handler)
-
-
-def duration(seconds: float) -> str:
-    """Formats a duration in the most readable unit."""
-    whole = round(max(0.0, seconds))
-    if whole < 120:
-        return f"{whole} s"
-    if whole < 7200:
-        return f"{whole / 60:.0f} min"
-    return f"{whole / 3600:.1f} h" if whole < 172_800 else f"{whole / 86400:.1f} d"

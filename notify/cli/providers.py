@@ -26,9 +26,9 @@ from notify.config.profiles import shipped, shipped_names
 from notify.config.types import read_signing_secret
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
-from notify.core.times import utc
-from notify.errors import InvalidInput, NotFound, UsageError
-from notify.limits import Mode, ProviderAccount, ProviderState
+from notify.errors import InvalidInput, NotFound
+from notify.limits import Mode, ProviderAccount
+from notify.operations.providers import find_provider, provider_health, switch_provider
 from notify.providers import build_provider
 
 _COLUMNS: Final = (
@@ -48,55 +48,8 @@ def providers(click_context: click.Context, as_json: bool) -> None:
         return
     context: Context = click_context.obj
     with context.limits() as limits:
-        rows = [
-            _health_row(channel, provider, states[provider.name])
-            for channel, configured in context.settings.channels.items()
-            for states in [limits.states(channel, [each.name for each in configured.providers])]
-            for provider in configured.providers
-        ]
+        rows = provider_health(context.settings, limits)
     show_rows(rows, _COLUMNS, as_json=as_json)
-
-
-def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> dict[str, Any]:
-    sends = state.ok + state.failed
-    is_open = state.breaker == "open"
-    until = utc(state.until) if state.until else None
-    opened_at = utc(state.opened_at) if state.opened_at else None
-    notes = []
-    if state.mode != "enabled":
-        notes.append(f"by {state.by or 'somebody'}{f' until {until} UTC' if until else ''}")
-    if is_open:
-        notes.append(f"down since {opened_at} UTC, tried in {state.retry_in:.0f} s")
-    if state.slowed:
-        notes.append(f"it asked for less: {state.factor:.0%} of the rate")
-    status: str = state.mode
-    if state.mode == "enabled":
-        usual = "slowed down" if state.slowed else "in use"
-        by_breaker = {"closed": usual, "open": "breaker open", "half_open": "on trial"}
-        status = by_breaker[state.breaker]
-    return {
-        "channel": channel,
-        "provider": provider.name,
-        "state": status,
-        "mode": state.mode,
-        "by": state.by,
-        "until": state.until and state.until.isoformat(),
-        "breaker": state.breaker,
-        "open_since": state.opened_at and state.opened_at.isoformat(),
-        "tried_again_in": round(state.retry_in, 1) if is_open else None,
-        "per_second": round(state.rate, 2),
-        "limit_per_second": provider.limits.rate,
-        "limit_unit": provider.limits.unit,
-        "slowed_to": round(state.factor, 2) if state.slowed else None,
-        "sends": sends,
-        "errors": round(state.failed / sends, 3) if sends else None,
-        "latency_ms": round(state.latency_ms) if sends else None,
-        "in_flight": state.in_flight if provider.limits.concurrency else None,
-        "concurrency": provider.limits.concurrency,
-        "today": round(state.daily_used) if provider.limits.daily else None,
-        "daily": provider.limits.daily,
-        "notes": "; ".join(notes),
-    }
 
 
 def _add_mode_command(name: str, mode: Mode, help: str) -> None:
@@ -109,10 +62,10 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     @by_option
     @pass_context
     def switch(context: Context, /, channel: str, provider: str, span: str | None) -> None:
-        _find_provider(context, provider, channel)
         account = ProviderAccount(channel=channel, provider=provider)
         with context.limits() as limits:
-            limits.set_mode(account, mode, by=context.by, until_seconds=seconds("--for", span))
+            lasting = seconds("--for", span)
+            switch_provider(context.settings, limits, account, mode, by=context.by, seconds=lasting)
         echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
 
 
@@ -199,7 +152,7 @@ def test(
 
     It bypasses the queues and the ledger. Request and answer are shown without secrets.
     """
-    channel, settings = _find_provider(context, name, channel)
+    channel, settings = find_provider(context.settings, name, channel)
     recipient = normalise_recipient(channel, recipient, context.settings)
     content: dict[str, Any] = {"subject": subject, "body": body}
     if data is not None:
@@ -225,21 +178,6 @@ def test(
         if outcome.suppress:
             echo("it asks for: nothing more for this recipient")
         command.exit(FAILED)
-
-
-def _find_provider(context: Context, name: str, channel: str | None) -> tuple[str, AnyProvider]:
-    found = [
-        (each, settings)
-        for each, configured in context.settings.channels.items()
-        for settings in configured.providers
-        if settings.name == name and channel in (None, each)
-    ]
-    if not found:
-        where = f" of {channel}" if channel else ""
-        raise NotFound(f"no provider {name}{where} is configured")
-    if len(found) > 1:
-        raise UsageError(f"--channel: is needed, {' and '.join(each for each, _ in found)} have it")
-    return found[0]
 
 
 def _test_send(

@@ -29,10 +29,10 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.dead_filter import TYPED_TIMES, filter_options, find_letters, has_filter, to_filter
-from notify.cli.progress import duration, run_watched
+from notify.cli.progress import run_watched
 from notify.cli.tables import show_fields, show_rows
 from notify.core.notification import PRIORITIES
-from notify.core.times import utc
+from notify.core.times import duration, utc
 from notify.errors import NotFound, UsageError
 
 _MAX_LINES: Final = 50

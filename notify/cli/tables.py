@@ -1,10 +1,9 @@
 """How commands show rows: for people as a table, for programs as JSON, for spreadsheets as CSV."""
 
-import re
 import sys
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import Any
 
 from rich.console import Console
 from rich.table import Table
@@ -12,11 +11,6 @@ from rich.table import Table
 from notify.cli.context import echo, print_json
 from notify.core.times import utc
 from notify.telemetry.logs import legible
-
-# The characters that start a formula, full-width forms included, wherever a cell may begin: at the
-# start, and after anything that some program takes for a separator.
-_FORMULA: Final = re.compile('(^|[;|\t\r\n])([ "]*)(?=[=+\\-@\uff1d\uff0b\uff0d\uff20])')
-_NUMBER: Final = re.compile(r"\+[0-9*]+")
 
 
 def show_rows(rows: Sequence[Mapping[str, Any]], columns: Sequence[str], *, as_json: bool) -> None:
@@ -63,13 +57,3 @@ def _text(value: object) -> str:
     if isinstance(value, list | tuple):
         return ", ".join(map(_text, value))
     return str(value)
-
-
-def csv_cell(value: Any) -> str:
-    """Escapes what a spreadsheet would run as a formula, whichever separator it uses: Excel splits
-    at commas in English and at semicolons in German (OWASP, "CSV Injection").
-
-    Phone numbers, masked or not, and ids are left unchanged.
-    """
-    text = "" if value is None else legible(str(value).replace("\r\n", "\n"))
-    return text if _NUMBER.fullmatch(text) else _FORMULA.sub(r"\1\2'", text)

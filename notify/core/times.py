@@ -6,3 +6,13 @@ from datetime import UTC, datetime
 def utc(time: datetime) -> str:
     """Formats a time the way all commands show it: in UTC, like "2027-03-01 08:00:00"."""
     return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S}"
+
+
+def duration(seconds: float) -> str:
+    """Formats a duration in the most readable unit."""
+    whole = round(max(0.0, seconds))
+    if whole < 120:
+        return f"{whole} s"
+    if whole < 7200:
+        return f"{whole / 60:.0f} min"
+    return f"{whole / 3600:.1f} h" if whole < 172_800 else f"{whole / 86400:.1f} d"

@@ -7,7 +7,8 @@ publisher, so each of its fields may be missing or malformed.
 
 import json
 from collections.abc import Iterator, Mapping
-from datetime import datetime
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
@@ -15,8 +16,10 @@ from notify.batches.batch import Batch
 from notify.batches.replay import Replays
 from notify.batches.store import FAILED, SENT
 from notify.config import Settings
+from notify.config.types import parse_duration
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
+from notify.operations.spreadsheets import csv_cell
 from notify.providers.explanations import enhanced_code, enhanced_meaning, explain, meaning
 from notify.telemetry.logs import mask
 
@@ -40,6 +43,19 @@ CSV_COLUMNS: Final = (
     *("archived_at", "state", "count", "attempts", "answer", "labels", "subject", "body"),
 )
 """The columns of an export as CSV."""
+
+
+def past_instant(text: str) -> datetime:
+    """Reads a date or time, by default in UTC, or a duration that means so long ago.
+
+    Raises ``ValueError``.
+    """
+    with suppress(ValueError, OverflowError):
+        return datetime.now(UTC) - timedelta(seconds=parse_duration(text))
+    with suppress(ValueError):
+        time = datetime.fromisoformat(text)
+        return time if time.utcoffset() is not None else time.replace(tzinfo=UTC)
+    raise ValueError("must be like 2027-03-01, 2027-03-01T09:00, or 24h for a day ago")
 
 
 def list_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
@@ -77,14 +93,14 @@ def export_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
     return _printable(facts | (_content_of(row) if reveal else {}))
 
 
-def csv_row(row: ArchivedLetter, reveal: bool) -> list[Any]:
+def csv_row(row: ArchivedLetter, reveal: bool) -> list[str]:
     """One row of an export as CSV. Of the attempts it has the number and the last answer."""
     facts = export_facts(row, reveal)
     last = facts["attempts"][-1] if facts["attempts"] else {}
     facts |= {"answer": last.get("answer"), "attempts": len(facts["attempts"])}
     facts |= {"labels": json.dumps(facts["labels"]) if facts["labels"] else ""}
     facts |= {name: (facts.get("notification") or {}).get(name) for name in ("subject", "body")}
-    return [facts[name] for name in CSV_COLUMNS]
+    return [csv_cell(facts[name]) for name in CSV_COLUMNS]
 
 
 def letter_history(row: ArchivedLetter, replays: Replays, reveal: bool) -> dict[str, Any]:

@@ -1,0 +1,79 @@
+"""Pauses and resumes batches of every kind: files, replays, and the recipients of schedules."""
+
+from functools import partial
+from pathlib import Path
+from typing import BinaryIO
+
+from notify.batches.batch import CANCELLED, FINISHED, PAUSED, RUNNING, Batch
+from notify.batches.engine import Options, run
+from notify.batches.publishing import publish_with
+from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
+from notify.batches.replay import Replays
+from notify.batches.store import BatchStore
+from notify.client import Client
+from notify.config import Settings
+from notify.errors import InvalidInput, UsageError
+from notify.schedules.audience import firing_of, run_audience
+from notify.templates import Templates
+
+
+def pause_batch(batches: BatchStore, name: str) -> None:
+    """Makes the batch's owner stop within a second. Raises ``UsageError`` and ``NotFound``."""
+    if not batches.set_state(name, PAUSED, (RUNNING,)):
+        raise UsageError(f"batch {name} is {batches.get(name).state}")
+
+
+def check_resumable(batch: Batch) -> None:
+    """Raises ``UsageError`` for a batch that has ended."""
+    if batch.state in (CANCELLED, FINISHED):
+        raise UsageError(f"batch {batch.name} is {batch.state}")
+
+
+def resume_batch(replays: Replays, batch: Batch, options: Options) -> Batch:
+    """Continues a batch from the source that it began with, until it ends, pauses or is stopped.
+
+    Raises ``UsageError`` if the source cannot be read or has changed, and what publishing raises.
+    """
+    settings = replays.settings
+    if batch.is_replay:
+        return replays.resume(batch.name, options).batch
+    if "schedule" in batch.source:
+        return run_audience(settings, *firing_of(batch), options, resume=True)
+    file_format, templates = format_of(batch), Templates(settings.templates)
+    with (
+        open_stored(Path(file_format.path)) as opened,
+        open_recipient_file(file_format, opened, settings, templates) as file,
+    ):
+        file.check_same(batch)
+        return publish_file(settings, replays.batches, batch.name, file, options)
+
+
+def publish_file(
+    settings: Settings, batches: BatchStore, name: str, file: RecipientFile, options: Options
+) -> Batch:
+    """Publishes the remaining rows of a stored batch. Raises as ``engine.run`` does."""
+    with Client(settings) as client:
+        return run(batches, name, partial(file.rows, name), publish_with(client, name), options)
+
+
+def format_of(batch: Batch, path: str | None = None) -> FileFormat:
+    """Says how to read a batch's file again, at ``path`` if it has moved. Raises ``UsageError``."""
+    if batch.is_replay:
+        raise UsageError(f"{batch.name} is a replay: notify dead replays show {batch.name}")
+    if not batch.source:
+        raise UsageError(f"batch {batch.name} is from a program, which can run it again")
+    file_format = FileFormat(**{**batch.source, "path": path or batch.source["path"]})
+    if file_format.path == STDIN and path is None:
+        raise UsageError(f"batch {batch.name} came through a pipe: give --file")
+    return file_format
+
+
+def open_stored(path: Path) -> BinaryIO:
+    """Opens the file that the archive names for a batch. Raises ``InvalidInput``."""
+    try:
+        return path.open("rb")
+    except OSError as error:
+        hint = f"--file {path}" if isinstance(error, PermissionError) else "--file and its new path"
+        raise InvalidInput(
+            f"{path}: cannot be read: {error.strerror}; repeat with {hint}"
+        ) from error

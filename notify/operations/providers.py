@@ -1,0 +1,92 @@
+"""The health of the providers, and switching them off and on."""
+
+from typing import Any
+
+from notify.config import AnyProvider, Settings
+from notify.core.times import utc
+from notify.errors import NotFound, UsageError
+from notify.limits import Limits, Mode, ProviderAccount, ProviderState
+
+
+def provider_health(settings: Settings, limits: Limits) -> list[dict[str, Any]]:
+    """Returns the rows of ``notify providers``. Raises ``LedgerUnavailable``."""
+    rows = []
+    for channel, configured in settings.channels.items():
+        states = limits.states(channel, [each.name for each in configured.providers])
+        rows += [_health_row(channel, each, states[each.name]) for each in configured.providers]
+    return rows
+
+
+def switch_provider(
+    settings: Settings,
+    limits: Limits,
+    account: ProviderAccount,
+    mode: Mode,
+    *,
+    by: str,
+    seconds: float | None,
+) -> None:
+    """Sets a provider's mode for all workers, for so many ``seconds`` or until it is changed.
+
+    Raises ``NotFound``, ``InvalidInput`` and ``LedgerUnavailable``.
+    """
+    find_provider(settings, account.provider, account.channel)
+    limits.set_mode(account, mode, by=by, until_seconds=seconds)
+
+
+def find_provider(settings: Settings, name: str, channel: str | None) -> tuple[str, AnyProvider]:
+    """Returns a provider with its channel. Raises ``NotFound``, and ``UsageError`` for several."""
+    found = [
+        (each, provider)
+        for each, configured in settings.channels.items()
+        for provider in configured.providers
+        if provider.name == name and channel in (None, each)
+    ]
+    if not found:
+        where = f" of {channel}" if channel else ""
+        raise NotFound(f"no provider {name}{where} is configured")
+    if len(found) > 1:
+        raise UsageError(f"--channel: is needed, {' and '.join(each for each, _ in found)} have it")
+    return found[0]
+
+
+def _health_row(channel: str, provider: AnyProvider, state: ProviderState) -> dict[str, Any]:
+    sends = state.ok + state.failed
+    is_open = state.breaker == "open"
+    until = utc(state.until) if state.until else None
+    opened_at = utc(state.opened_at) if state.opened_at else None
+    notes = []
+    if state.mode != "enabled":
+        notes.append(f"by {state.by or 'somebody'}{f' until {until} UTC' if until else ''}")
+    if is_open:
+        notes.append(f"down since {opened_at} UTC, tried in {state.retry_in:.0f} s")
+    if state.slowed:
+        notes.append(f"it asked for less: {state.factor:.0%} of the rate")
+    status: str = state.mode
+    if state.mode == "enabled":
+        usual = "slowed down" if state.slowed else "in use"
+        by_breaker = {"closed": usual, "open": "breaker open", "half_open": "on trial"}
+        status = by_breaker[state.breaker]
+    return {
+        "channel": channel,
+        "provider": provider.name,
+        "state": status,
+        "mode": state.mode,
+        "by": state.by,
+        "until": state.until and state.until.isoformat(),
+        "breaker": state.breaker,
+        "open_since": state.opened_at and state.opened_at.isoformat(),
+        "tried_again_in": round(state.retry_in, 1) if is_open else None,
+        "per_second": round(state.rate, 2),
+        "limit_per_second": provider.limits.rate,
+        "limit_unit": provider.limits.unit,
+        "slowed_to": round(state.factor, 2) if state.slowed else None,
+        "sends": sends,
+        "errors": round(state.failed / sends, 3) if sends else None,
+        "latency_ms": round(state.latency_ms) if sends else None,
+        "in_flight": state.in_flight if provider.limits.concurrency else None,
+        "concurrency": provider.limits.concurrency,
+        "today": round(state.daily_used) if provider.limits.daily else None,
+        "daily": provider.limits.daily,
+        "notes": "; ".join(notes),
+    }

@@ -1,0 +1,21 @@
+"""Cells of CSV files that are safe to open in a spreadsheet."""
+
+import re
+from typing import Any, Final
+
+from notify.telemetry.logs import legible
+
+# The characters that start a formula, full-width forms included, wherever a cell may begin: at the
+# start, and after anything that some program takes for a separator.
+_FORMULA: Final = re.compile('(^|[;|\t\r\n])([ "]*)(?=[=+\\-@\uff1d\uff0b\uff0d\uff20])')
+_NUMBER: Final = re.compile(r"\+[0-9*]+")
+
+
+def csv_cell(value: Any) -> str:
+    """Escapes what a spreadsheet would run as a formula, whichever separator it uses: Excel splits
+    at commas in English and at semicolons in German (OWASP, "CSV Injection").
+
+    Phone numbers, masked or not, and ids are left unchanged.
+    """
+    text = "" if value is None else legible(str(value).replace("\r\n", "\n"))
+    return text if _NUMBER.fullmatch(text) else _FORMULA.sub(r"\1\2'", text)

@@ -46,9 +46,9 @@ class Client:
         client.send(Notification(channel="sms", recipient="+491701234567", body="Hello"))
     """
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, *, publisher: Publisher | None = None) -> None:
         self._settings = settings
-        self._publisher = Publisher(settings.broker)
+        self._publisher = publisher or Publisher(settings.broker)
         self._templates = Templates(settings.templates)
         # Not in the first send: a fork during an import in another thread can hang the child.
         load_numbering_plans()

@@ -218,7 +218,7 @@ class Deployment:
         if console:
             self.environ["NOTIFY_CONSOLE_LISTEN"] = urlsplit(self.console_url).netloc
         process = self.start("api")
-        self.until_logged(process, self.console_url if console else self.api_url)
+        self.until_logged(process, '"event":"ready"')
         return process
 
     def until_logged(self, process: Process, text: str, seconds: float = 30.0) -> None:

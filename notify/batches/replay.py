@@ -120,11 +120,15 @@ class ReplayProgress:
 
 
 @contextmanager
-def open_replays(settings: Settings) -> Iterator["Replays"]:
-    """Connects to the archive now, and to other servers on demand. Raises ``StoreUnavailable``."""
+def open_replays(settings: Settings, *, create: bool = True) -> Iterator["Replays"]:
+    """Connects to the archive now, and to other servers on demand. Raises ``StoreUnavailable``.
+
+    Without ``create`` it connects to the archive on demand too, and the caller creates its tables.
+    """
     with ExitStack() as stack:
         archive = stack.enter_context(closing(Store(settings.archive.url)))
-        archive.create()
+        if create:
+            archive.create()
         yield Replays(
             settings=settings,
             archive=archive,

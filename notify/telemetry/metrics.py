@@ -196,7 +196,20 @@ class WorkerMetrics(ProcessMetrics):
 
 
 class WebMetrics(ProcessMetrics):
-    """The metrics of ``notify api``."""
+    """The metrics of ``notify api``. ``app`` is "api" or "console", and ``route`` a pattern."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.requests = self._counter(
+            "notify_http_requests", "Requests, by their answer", "app", "method", "route", "status"
+        )
+        self.request_seconds = self._histogram(
+            "notify_http_request_seconds",
+            "From a request's headers until its answer",
+            "app",
+            "route",
+            buckets=_COMMIT,
+        )
 
 
 class ArchiverMetrics(ProcessMetrics):

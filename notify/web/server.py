@@ -1,39 +1,157 @@
-"""Serves the API and the console with uvicorn."""
+"""``notify api``: serves the API and the console with uvicorn.
+
+Each has a thread with its own event loop, and so its own pool of threads for handlers: slow pages
+cannot take the threads that sending needs. The main thread takes the signals, and feeds systemd's
+watchdog while every loop runs.
+"""
 
 import asyncio
+import logging
+import signal
+import socket
+import threading
+import time
+from collections.abc import Mapping
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
+from typing import Final
 
 import uvicorn
-from fastapi import FastAPI
+from starlette.types import ASGIApp
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from notify.config import Settings
-from notify.config.web import socket_address
-from notify.telemetry.logs import set_up_logging
+from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.reloading import Reloader, adopt_log
+from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.web.api.app import build_api
 from notify.web.console.app import build_console
+from notify.web.monitoring import RequestMonitor
 from notify.web.services import open_services
+from notify.web.sockets import address_of, open_sockets
+
+log = logging.getLogger(__name__)
+
+_APPLICATIONS: Final = {"api": build_api, "console": build_console}
+_NEED_RESTART: Final = ("broker", "redis", "archive", "metrics")
+# The seconds in which a client must have sent its whole request.
+REQUEST_TIMEOUT: Final = 60.0
+_MAX_HEADER_BYTES: Final = 65_536
 
 
 def run_api(settings: Settings) -> None:
-    """Serves until SIGTERM or SIGINT."""
+    """Serves until SIGTERM or SIGINT, and then answers the requests that have begun.
+
+    It starts while RabbitMQ, Redis or the archive is away. Raises ``ConfigError``.
+    """
     set_up_logging(settings.log.level, settings.log.format)
-    with open_services(settings) as services:
-        services.metrics.serve(settings, "api")
-        servers = [_server(build_api(services), settings.api.listen)]
-        if settings.console.listen:
-            servers.append(_server(build_console(services), settings.console.listen))
+    stop = threading.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+    reporter = Reporter()
+    with open_sockets(settings) as sockets:
+        addresses = {name: address_of(listener) for name, listener in sockets.items()}
+        with open_services(_listening_at(addresses, settings)) as services:
 
-        async def serve() -> None:
-            await asyncio.gather(*(server.serve() for server in servers))
+            def adopt(old: Settings, new: Settings) -> Settings:
+                new = new.model_copy(update={name: getattr(old, name) for name in _NEED_RESTART})
+                if new.problems:  # A channel whose file is wrong now stays as it was.
+                    new = new.model_copy(update={"channels": old.channels | new.channels})
+                services.adopt(_listening_at(addresses, new))
+                adopt_log(old, new)
+                return _listening_at({"api": old.api.listen, "console": old.console.listen}, new)
 
-        asyncio.run(serve())
+            sections = list(Settings.model_fields)
+            Reloader(settings, adopt=adopt, sections=sections, then=reporter.resumed).watch()
+            servers = {
+                name: WebServer(RequestMonitor(build(services), name, services.metrics))
+                for name, build in _APPLICATIONS.items()
+                if name in sockets
+            }
+            services.metrics.serve(settings, "api")
+            with ThreadPoolExecutor() as pool:
+                running = [pool.submit(servers[name].run, [sockets[name]]) for name in servers]
+                log.info("ready", extra=event(what="api", **addresses))
+                reporter.status(", ".join(f"{name} at {at}" for name, at in addresses.items()))
+                while not stop.is_set() and not wait(running, 0.2, FIRST_COMPLETED).done:
+                    if all(time.monotonic() - each.last_tick < 1 for each in servers.values()):
+                        reporter.alive()
+                tell_stopping("answering the last requests")
+                for server in servers.values():
+                    server.should_exit = True
+                for future in running:
+                    future.result()
+    log.info("stopped", extra=event(what="api"))
 
 
-def _server(app: FastAPI, listen: str) -> uvicorn.Server:
-    # A path can hold a secret, so there is no access log.
-    config = uvicorn.Config(app, log_config=None, access_log=False, proxy_headers=False)
-    address = socket_address(listen)
-    if isinstance(address, str):
-        config.uds = address
-    else:
-        config.host, config.port = address
-    return uvicorn.Server(config)
+def _listening_at(addresses: Mapping[str, str | None], settings: Settings) -> Settings:
+    """Returns the settings with these addresses as ``api.listen`` and ``console.listen``."""
+    sections = {
+        name: getattr(settings, name).model_copy(update={"listen": addresses.get(name)})
+        for name in _APPLICATIONS
+    }
+    return settings.model_copy(update=sections)
+
+
+class WebServer(uvicorn.Server):
+    """Serves one application, drops clients that stall, and stops without losing a request."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        config = uvicorn.Config(
+            app,
+            http=BoundedProtocol,
+            ws="none",
+            log_config=None,
+            log_level=logging.WARNING,
+            access_log=False,
+            proxy_headers=False,
+            server_header=False,
+            # Longer than proxies keep an idle connection, so that they never use one that we close.
+            timeout_keep_alive=75,
+            # For a second, open connections may bring one more request; its answer closes them.
+            timeout_lame_duck=1,
+            # Less than TimeoutStopSec in systemd/notify-api.service.
+            timeout_graceful_shutdown=20,
+        )
+        super().__init__(config)
+        self.last_tick = time.monotonic()
+
+    async def on_tick(self, counter: int) -> bool:
+        self.last_tick = now = time.monotonic()
+        for connection in self.server_state.connections:
+            assert isinstance(connection, BoundedProtocol)
+            if connection.reading_since and now - connection.reading_since > REQUEST_TIMEOUT:
+                connection.transport.abort()
+        return await super().on_tick(counter)
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        # uvicorn would accept connections to the last moment, and close the newest unanswered. This
+        # leaves them in systemd's socket, for the next process.
+        for listener in sockets or ():
+            asyncio.get_running_loop().remove_reader(listener)
+        await super().shutdown(sockets)
+
+
+class BoundedProtocol(HttpToolsProtocol):
+    """A connection of uvicorn, which by itself limits neither a request's time nor its headers."""
+
+    reading_since: float | None = None
+    _header_bytes = 0
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self.reading_since = time.monotonic()
+
+    def data_received(self, data: bytes) -> None:
+        self.reading_since = self.reading_since or time.monotonic()
+        self._header_bytes += len(data)
+        super().data_received(data)
+        if self._header_bytes > _MAX_HEADER_BYTES and not self.transport.is_closing():
+            self.send_400_response("The request's headers are too large.")
+
+    def on_body(self, body: bytes) -> None:
+        self._header_bytes = 0
+        super().on_body(body)
+
+    def on_message_complete(self) -> None:
+        self.reading_since, self._header_bytes = None, 0
+        super().on_message_complete()

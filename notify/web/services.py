@@ -1,45 +1,92 @@
 """What the handlers work with: the settings, and the connections that all requests share."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import Annotated
+import asyncio
+import logging
+import threading
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field, replace
+from typing import Annotated, Final
 
 from fastapi import Depends, Request
 
+from notify.archive import Store
 from notify.batches.replay import Replays, open_replays
+from notify.broker import Publisher
 from notify.client import Client
 from notify.config import Settings
+from notify.errors import StoreUnavailable
 from notify.schedules.store import Schedules
+from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import WebMetrics
+from notify.templates import Templates
+
+log = logging.getLogger(__name__)
+
+# How many of the API's 40 threads may wait for the archive, and the seconds that a request waits to
+# become one of them.
+_ARCHIVE_SLOTS: Final = 8
+_SLOT_TIMEOUT: Final = 5.0
+# The seconds between two tries to open the archive; the start waits as long for the first.
+_ARCHIVE_RETRY: Final = 2.0
 
 
 @dataclass(kw_only=True, slots=True)
 class Services:
-    """All of these are thread-safe. ``settings`` is replaced when the configuration is reloaded."""
+    """All of these are thread-safe. A reload replaces some, so handlers keep none of them."""
 
     settings: Settings
     metrics: WebMetrics
+    publisher: Publisher
     client: Client
+    templates: Templates
     replays: Replays
     schedules: Schedules
+    archive_slots: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
+    )
+
+    def adopt(self, settings: Settings) -> None:
+        """Takes new settings and reads the templates anew, on the connections that are open."""
+        self.client = Client(settings, publisher=self.publisher)
+        self.replays = replace(self.replays, settings=settings)
+        self.templates = self.schedules.templates = Templates(settings.templates)
+        self.settings = self.schedules.settings = settings
 
 
 @contextmanager
 def open_services(settings: Settings) -> Iterator[Services]:
-    """Opens the connections, and closes them at the end."""
-    with (
-        Client(settings) as client,
-        open_replays(settings) as replays,
-        Schedules(settings) as schedules,
-    ):
+    """Needs no server to answer: each connection is made when it is first used."""
+    metrics, closed = WebMetrics(), threading.Event()
+    publisher = Publisher(settings.broker, metrics)
+    with ExitStack() as stack:
+        replays = stack.enter_context(open_replays(settings, create=False))
+        stack.callback(closed.set)
+        creating = threading.Thread(
+            target=_create_tables, args=(replays.archive, closed), daemon=True
+        )
+        creating.start()
+        creating.join(_ARCHIVE_RETRY)
         yield Services(
             settings=settings,
-            metrics=WebMetrics(),
-            client=client,
+            metrics=metrics,
+            publisher=publisher,
+            client=stack.enter_context(Client(settings, publisher=publisher)),
+            templates=Templates(settings.templates),
             replays=replays,
-            schedules=schedules,
+            schedules=stack.enter_context(Schedules(settings)),
         )
+
+
+def _create_tables(archive: Store, closed: threading.Event) -> None:
+    """Creates or migrates the archive's tables as soon as its database answers."""
+    while not closed.is_set():
+        try:
+            archive.create()
+            return
+        except StoreUnavailable as error:
+            log.warning("waiting for the archive", extra=recurring(problem=str(error)))
+            closed.wait(_ARCHIVE_RETRY)
 
 
 # FastAPI would give an ordinary function a thread.
@@ -49,3 +96,18 @@ async def _of_request(request: Request) -> Services:
 
 
 ServicesDep = Annotated[Services, Depends(_of_request)]
+
+
+async def _hold_archive_slot(services: ServicesDep) -> AsyncIterator[None]:
+    try:
+        await asyncio.wait_for(services.archive_slots.acquire(), _SLOT_TIMEOUT)
+    except TimeoutError:
+        raise StoreUnavailable("the archive is busy with other requests") from None
+    try:
+        yield
+    finally:
+        services.archive_slots.release()
+
+
+ArchiveSlot = Depends(_hold_archive_slot, scope="function")
+"""For the API's routes that query SQL, so that a slow archive leaves threads for sending."""

@@ -62,6 +62,7 @@ OWNERS = {
     "rich": {"testing", "cli"},
     "sqlalchemy": {"archive", "batches"},
     "standardwebhooks": {"providers"},
+    "starlette": {"web"},
     "tenacity": {"broker"},
     "uvicorn": {"web"},
 }

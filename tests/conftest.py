@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -116,6 +116,12 @@ def restartable(own_servers: PrivateServers | None, servers: Servers) -> Private
 
 @pytest.fixture
 def vhost(servers: Servers, own_servers: PrivateServers | None) -> Iterator[Vhost]:
+    with new_vhost(servers, own_servers) as made:
+        yield made
+
+
+@contextmanager
+def new_vhost(servers: Servers, own_servers: PrivateServers | None) -> Iterator[Vhost]:
     name = f"test-{uuid4().hex[:12]}"
     api = f"{servers.management_url}/api"
     user = quote(urlsplit(servers.broker_urls[0]).username or "guest")

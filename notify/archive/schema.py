@@ -115,6 +115,21 @@ REVEALS: Final = Table(
     sqlite_autoincrement=True,
 )
 
+# Who changed what in the console. Each row is written before its change.
+ACTIONS: Final = Table(
+    "actions",
+    METADATA,
+    Column("seq", SERIAL, primary_key=True, autoincrement=True),
+    Column("at", BigInteger, nullable=False),
+    Column("actor", Text, nullable=False),
+    Column("action", Text, nullable=False),
+    Column("subject", _indexed_text(), nullable=False),
+    Column("detail", Text, nullable=False),
+    Index("actions_at", "at"),
+    Index("actions_subject", "subject"),
+    sqlite_autoincrement=True,
+)
+
 # The progress and the owner of each batch. A replay of dead letters is a batch too.
 BATCHES: Final = Table(
     "batches",

@@ -48,7 +48,7 @@ OWNERS = {
     "dkim": {"config", "providers"},
     "fastapi": {"web"},
     "idna": {"recipients", "providers"},
-    "jinja2": {"templates"},
+    "jinja2": {"templates", "web"},
     "kombu": {"delivery"},
     "phonenumbers": {"recipients"},
     "pika": {"broker", "archive"},

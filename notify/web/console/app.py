@@ -1,11 +1,105 @@
-"""Puts the console together."""
+"""Puts the console together: its screens, what protects all of them, and its error pages."""
 
-from fastapi import FastAPI
+import logging
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final
 
+from fastapi import APIRouter, FastAPI, Request, Response
+from fastapi.exceptions import RequestValidationError
+from fastapi.staticfiles import StaticFiles
+from starlette.exceptions import HTTPException
+
+from notify.errors import (
+    LedgerUnavailable,
+    NotFound,
+    NotifyError,
+    PublishError,
+    StoreUnavailable,
+    Unavailable,
+    UsageError,
+)
+from notify.telemetry.logs import event, safe_traceback
+from notify.web.console.pages import render
 from notify.web.services import Services
+
+log = logging.getLogger(__name__)
+
+SCREENS: Final[tuple[APIRouter, ...]] = ()
+
+_HEADERS: Final = {
+    "Content-Security-Policy": (
+        "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self';"
+        " connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+    ),
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    # With "no-referrer" the Origin of our own forms would be null.
+    "Referrer-Policy": "same-origin",
+    "X-Content-Type-Options": "nosniff",
+}
+_MAX_FORM_BYTES: Final = 100_000
+# The first class that fits an error decides its status and its title.
+_ERRORS: Final = (
+    (NotFound, 404, "Not found"),
+    (UsageError, 400, "That cannot be done"),
+    (LedgerUnavailable, 503, "Redis does not answer"),
+    (StoreUnavailable, 503, "The archive does not answer"),
+    (Unavailable, 503, "RabbitMQ does not answer"),
+    (PublishError, 503, "RabbitMQ has not confirmed it"),
+    (NotifyError, 503, "Notify is not set up for this"),
+)
 
 
 def build_console(services: Services) -> FastAPI:
-    app = FastAPI(openapi_url=None)
+    app = FastAPI(openapi_url=None, redirect_slashes=False, max_body_size=_MAX_FORM_BYTES)
     app.state.services = services
+    for router in SCREENS:
+        app.include_router(router)
+    app.mount("/static", StaticFiles(directory=Path(__file__).with_name("static")))
+    app.middleware("http")(_protect)
+    for kind in (HTTPException, RequestValidationError):
+        app.add_exception_handler(kind, _error_page)
     return app
+
+
+async def _protect(request: Request, handle: Callable[[Request], Awaitable[Response]]) -> Response:
+    """Refuses forged forms, turns errors into pages, and adds the headers."""
+    headers = request.headers
+    try:
+        if request.method not in ("GET", "HEAD"):
+            # Browsers say where a form came from, so no token is needed (as in Go's net/http).
+            if "sec-fetch-site" in headers:
+                ours = headers["sec-fetch-site"] == "same-origin"
+            else:
+                ours = headers.get("origin", "").partition("://")[2] == (headers.get("host") or "?")
+            if not ours:
+                raise HTTPException(403, "This form did not come from a page of the console.")
+        response = await handle(request)
+    except Exception as error:
+        response = _error_page(request, error)
+    response.headers.update(_HEADERS)
+    static = request.scope["path"].startswith("/static/")
+    response.headers["Cache-Control"] = "no-cache" if static else "no-store"
+    return response
+
+
+def _error_page(request: Request, error: Exception) -> Response:
+    headers = None
+    if isinstance(error, HTTPException):
+        status, text, headers = error.status_code, error.detail, error.headers
+        title = {403: "Not allowed", 404: "Not found"}.get(status, "That cannot be done")
+        text = "There is no such page." if text == "Not Found" else text
+    elif isinstance(error, RequestValidationError):
+        status, title = 400, "That cannot be done"
+        text = "; ".join(f"“{each['loc'][-1]}”: {each['msg']}" for each in error.errors())
+    elif isinstance(error, NotifyError):
+        _, status, title = next(each for each in _ERRORS if isinstance(error, each[0]))
+        text = str(error)
+    else:
+        log.error("a page of the console is broken", extra=event(error=safe_traceback(error)))
+        status, title = 500, "Something is broken"
+        text = "This is a fault in Notify. The log of notify api says where it happened."
+    response = render(request, "error.html", status=status, title=title, text=text, code=status)
+    response.headers.update(headers or {})
+    return response

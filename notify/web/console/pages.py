@@ -1,0 +1,114 @@
+"""What a handler answers with: a page, or after a change a redirect with a message."""
+
+from datetime import UTC, datetime
+from typing import Any, Final
+from urllib.parse import quote, unquote, urlencode
+
+from fastapi import Request, Response
+from fastapi.responses import HTMLResponse, RedirectResponse
+from jinja2 import Environment, PackageLoader, StrictUndefined
+
+from notify.archive.actions import note_action
+from notify.core.times import utc
+from notify.telemetry.logs import legible, mask
+
+PAGE_SIZE: Final = 50
+_MESSAGE_COOKIE: Final = "notify_message"
+_MAX_MESSAGE: Final = 300
+
+
+def render(request: Request, template: str, /, *, status: int = 200, **values: Any) -> Response:
+    """Answers with a page.
+
+    Beside ``values``, a template sees ``request``, ``user`` and ``settings``. The value ``errors``
+    maps the names of fields to what is wrong with them; "" stands for the form as a whole.
+    """
+    message = unquote(request.cookies.get(_MESSAGE_COOKIE, ""))
+    shared = {
+        "request": request,
+        "user": getattr(request.state, "user", None),
+        "settings": request.app.state.services.settings,
+        "flash": message,
+        "errors": {},
+    }
+    html = _TEMPLATES.get_template(template).render(shared | values)
+    # Strangers' text may hold lone surrogates, and characters that reorder what stands around them.
+    response = HTMLResponse(legible(html), status)
+    if message:
+        response.delete_cookie(_MESSAGE_COOKIE)
+    return response
+
+
+def redirect(path: str, message: str = "") -> Response:
+    """Ends a POST, so that reloading repeats nothing. The next page shows ``message`` once."""
+    response = RedirectResponse(path, 303)
+    if message:
+        text = quote(message[:_MAX_MESSAGE], safe="", errors="replace")
+        response.set_cookie(_MESSAGE_COOKIE, text, max_age=60, httponly=True)
+    return response
+
+
+def record_action(request: Request, action: str, subject: str, detail: str = "") -> None:
+    """Records what the user is about to do, in the words of its command, like "provider pause".
+
+    Call it before the change: it raises ``StoreUnavailable``, and so nothing is done off the
+    record. ``subject`` and ``detail`` must hold no personal data.
+    """
+    archive = request.app.state.services.replays.archive
+    note_action(archive, request.state.user.name, action, subject, detail)
+
+
+def record_reveal(request: Request, subject: str, count: int = 1) -> None:
+    """Records that the user is about to see personal data, as ``--reveal`` does for a command."""
+    archive = request.app.state.services.replays.archive
+    archive.note_reveal(request.state.user.name, f"console: {subject}", count)
+
+
+def url(path: str, /, *segments: object, **query: Any) -> str:
+    """Builds an address of the console. Segments are quoted, and empty parameters left out."""
+    path += "".join(f"/{quote(str(each), safe=':', errors='replace')}" for each in segments)
+    given = {name: value for name, value in query.items() if value not in (None, "", [])}
+    return f"{path}?{urlencode(given, doseq=True, errors='replace')}" if given else path
+
+
+def with_query(request: Request, /, **changes: Any) -> str:
+    """The address of this page with some parameters changed; None removes one."""
+    query = {name: request.query_params.getlist(name) for name in request.query_params}
+    return url(quote(request.scope["path"], safe="/:"), **(query | changes))
+
+
+def duration(seconds: float) -> str:
+    """A rough length of time, like "3 minutes"."""
+    for unit, length in (("days", 86400), ("hours", 3600), ("minutes", 60)):
+        if seconds >= 2 * length:
+            return f"{seconds / length:,.0f} {unit}"
+    return "1 second" if round(seconds) == 1 else f"{seconds:.0f} seconds"
+
+
+def ago(time: datetime) -> str:
+    """A time as seen from now, like "3 minutes ago" or "in 2 days"."""
+    seconds = (datetime.now(UTC) - time).total_seconds()
+    if abs(seconds) < 1:
+        return "just now"
+    return f"{duration(seconds)} ago" if seconds > 0 else f"in {duration(-seconds)}"
+
+
+def sentence(text: object) -> str:
+    """Makes a sentence of a message that was written for the command line."""
+    words = str(text).strip()
+    return words[:1].upper() + words[1:] + ("" if words[-1:] in ".?!" else ".")
+
+
+_TEMPLATES: Final = Environment(
+    loader=PackageLoader("notify.web.console"),
+    autoescape=True,
+    undefined=StrictUndefined,
+    finalize=lambda value: "" if value is None else value,
+    trim_blocks=True,
+    lstrip_blocks=True,
+    auto_reload=False,
+)
+_TEMPLATES.globals.update(url=url, with_query=with_query)
+_TEMPLATES.filters.update(
+    ago=ago, duration=duration, mask=mask, number="{:,.0f}".format, sentence=sentence, utc=utc
+)

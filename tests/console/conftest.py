@@ -1,0 +1,93 @@
+"""Debian's Chromium and a site with a console: one of each for all tests of a module."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from typing import Any
+from uuid import uuid4
+
+import pytest
+from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
+
+from notify.testing.local import PrivateServers, Servers
+from notify.testing.sandbox import Sandbox
+from tests.conftest import new_vhost
+from tests.console.browser import DESK
+from tests.deployment import Deployment
+
+expect.set_options(timeout=30_000)
+
+
+@pytest.fixture(scope="module")
+def site_options() -> dict[str, Any]:
+    """The options of ``site``, for a module to override."""
+    return {}
+
+
+@pytest.fixture(scope="module")
+def site(
+    servers: Servers,
+    own_servers: PrivateServers | None,
+    tmp_path_factory: pytest.TempPathFactory,
+    site_options: dict[str, Any],
+) -> Iterator[Deployment]:
+    """A deployment whose console runs, without a login. It has no worker and no archiver yet."""
+    with new_vhost(servers, own_servers) as vhost, Sandbox() as sandbox:
+        deployment = Deployment(
+            directory=tmp_path_factory.mktemp("site"),
+            sandbox=sandbox,
+            servers=servers,
+            vhost_url=vhost.url,
+            prefix=f"t{uuid4().hex[:8]}",
+            options=site_options,
+        )
+        with closing(deployment):
+            process = deployment.api(console=True)
+            yield deployment
+            assert "is broken" not in process.text(), process.text()
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    """While Playwright lives, its event loop counts as running: so it ends with the module."""
+    chromium = shutil.which("chromium")
+    assert chromium, "the console's tests need a browser: apt-get install chromium"
+    with sync_playwright() as playwright:
+        launched = playwright.chromium.launch(executable_path=chromium, args=["--disable-gpu"])
+        with closing(launched):
+            yield launched
+
+
+@contextmanager
+def watched_page(browser: Browser, url: str, **options: Any) -> Iterator[Page]:
+    """A page that must see no script error, no violation of the policy, and no other host."""
+    problems: list[object] = []
+    requested: list[str] = []
+
+    def logged(message: ConsoleMessage) -> None:
+        # A refusal is logged with its status, too.
+        refusal = "status of" in message.text and "/static/" not in message.location["url"]
+        if message.type == "error" and not refusal:
+            problems.append(message.text)
+
+    with browser.new_context(base_url=url, viewport=DESK, **options) as context:
+        page = context.new_page()
+        page.on("console", logged)
+        page.on("pageerror", lambda error: problems.append(error))
+        page.on("request", lambda request: requested.append(request.url))
+        yield page
+    assert problems == []
+    assert [each for each in requested if not each.startswith((f"{url}/", "data:"))] == []
+
+
+@pytest.fixture
+def page(browser: Browser, site: Deployment) -> Iterator[Page]:
+    with watched_page(browser, site.console_url) as opened:
+        yield opened
+
+
+@pytest.fixture
+def plain_page(browser: Browser, site: Deployment) -> Iterator[Page]:
+    """A page in a browser that runs no script."""
+    with watched_page(browser, site.console_url, java_script_enabled=False) as opened:
+        yield opened

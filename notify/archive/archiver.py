@@ -16,13 +16,14 @@ from concurrent.futures import Future, wait
 from contextlib import closing, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
-from notify.archive.consumer import DeadLetterConsumer, QueueMissing, connect
+from notify.archive.consumer import ArchiveConsumer, QueueMissing, Reader, connect, read_dead_letter
+from notify.archive.jobs import Job, Jobs
 from notify.archive.retention import purging
 from notify.archive.store import Store
 from notify.broker import Publisher
-from notify.broker.topology import direct_to_queue
+from notify.broker.topology import DEAD, direct_to_queue
 from notify.config import BrokerSettings, Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.message import (
@@ -51,7 +52,8 @@ from notify.telemetry.systemd import Reporter, since
 
 log = logging.getLogger(__name__)
 
-QUEUE: Final = "notify.dead"
+_Item = TypeVar("_Item", contravariant=True)
+
 CONNECTING: Final = "connecting to RabbitMQ"
 _CONFIG_SECTIONS: Final = ("archive", "broker", "log")
 _STOP_TIMEOUT: Final = 1.5
@@ -81,38 +83,69 @@ def run_archiver(settings: Settings) -> None:
         closing(Publisher(settings.broker, metrics)) as publisher,
     ):
         store.create()
+        jobs: dict[str, Job] = {}
         # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
         valid = not settings.problems
-        with purging(store, settings.archive, stop, metrics.purged.inc) if valid else nullcontext():
+        with (
+            purging(store, settings.archive, stop, metrics.purged.inc) if valid else nullcontext(),
+            Jobs(jobs, stop) as running,
+        ):
             Archiver(
                 settings.broker,
                 CountedArchive(Redriver(store, publisher), metrics),
                 stop=stop,
                 on_status=reporter.status,
-                on_alive=reporter.alive,
+                on_alive=lambda: reporter.alive() if running.alive() else None,
             ).run()
 
 
-class Archive(Protocol):
+class Archive(Protocol[_Item]):
     """The part of ``Store`` that the archiver uses, and that its wrappers implement."""
 
     def create(self) -> None: ...
 
-    def add(self, letters: Sequence[DeadLetter]) -> int: ...
+    def add(self, items: Sequence[_Item], /) -> int: ...
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ArchiverQueue:
+    """A queue, how its messages become items, and what the log says of them."""
+
+    name: str
+    read: Reader
+    items: str
+    consuming: str
+    log_archived: Callable[[Sequence[Any]], None] = lambda _: None
+
+
+def _log_letters(letters: Sequence[DeadLetter]) -> None:
+    log.info("archived", extra=event(count=len(letters)))
+    for letter in letters:
+        fields = event(id=letter.id, channel=letter.channel, reason=letter.reason)
+        log.info("dead letter archived", extra=fields)
+
+
+_LETTERS: Final = ArchiverQueue(
+    name=DEAD,
+    read=read_dead_letter,
+    items="letters",
+    consuming="archiver consuming",
+    log_archived=_log_letters,
+)
 
 
 class NotStored(Exception):
-    """These letters could not be stored, and were not acknowledged."""
+    """These items could not be stored, and were not acknowledged."""
 
-    def __init__(self, letters: Sequence[DeadLetter], problem: str) -> None:
+    def __init__(self, items: Sequence[Any], problem: str) -> None:
         super().__init__(problem)
-        self.letters = tuple(letters)
+        self.items = tuple(items)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ArchiverOptions:
-    """A batch is committed when it has ``batch_size`` letters, or its first letter has waited for
-    ``batch_wait`` seconds. The consumer is renewed after ``renew_after`` seconds without a letter.
+    """A batch is committed when it has ``batch_size`` items, or its first item has waited for
+    ``batch_wait`` seconds. The consumer is renewed after ``renew_after`` seconds without an item.
     """
 
     batch_size: int = 500
@@ -121,7 +154,7 @@ class ArchiverOptions:
 
 
 class Archiver:
-    """Keeps archiving through outages of RabbitMQ and of the archive, until ``stop`` is set.
+    """Keeps archiving a queue through outages of RabbitMQ and the archive, until ``stop`` is set.
 
     ``on_status`` gets a line for systemd's status, and ``on_alive`` feeds its watchdog.
     """
@@ -129,9 +162,10 @@ class Archiver:
     def __init__(
         self,
         broker: BrokerSettings,
-        store: Archive,
+        store: Archive[Any],
         *,
         stop: threading.Event,
+        queue: ArchiverQueue = _LETTERS,
         options: ArchiverOptions | None = None,
         on_status: Callable[[str], None] = lambda _: None,
         on_alive: Callable[[], None] = lambda: None,
@@ -139,6 +173,7 @@ class Archiver:
         self._broker = broker
         self._store = store
         self._stop = stop
+        self._queue = queue
         self._options = options or ArchiverOptions()
         self._on_status = on_status
         self._on_alive = on_alive
@@ -146,7 +181,7 @@ class Archiver:
         self._outage_began: datetime | None = None
 
     def run(self) -> None:
-        """Return soon after the stop. Letters that are not archived by then stay in RabbitMQ."""
+        """Return soon after the stop. Items that are not archived by then stay in RabbitMQ."""
         self._wait_for_store(())
         while not self._stop.is_set():
             try:
@@ -154,38 +189,46 @@ class Archiver:
             except BrokerUnavailable as error:
                 pause = self._broker_backoff.next()
                 missing = isinstance(error, QueueMissing)
-                message = f"queue {QUEUE} is missing" if missing else "RabbitMQ is unavailable"
+                message = (
+                    f"queue {self._queue.name} is missing" if missing else "RabbitMQ is unavailable"
+                )
                 log.error(message, extra=recurring(problem=str(error), pause=round(pause, 1)))
                 self._on_status(f"waiting {self._since_outage()}: {message}; trying again")
                 self._on_alive()
                 self._stop.wait(pause)
             except NotStored as error:
                 self._report_store_outage(error)
-                self._wait_for_store(error.letters)
+                self._wait_for_store(error.items)
         self._on_status("stopped")
 
     def _consume(self) -> None:
         """Archive over one connection. Raises ``BrokerUnavailable`` or ``NotStored``."""
         self._on_status(CONNECTING)
         prefetch = 2 * self._options.batch_size
-        with closing(connect(self._broker, QUEUE, prefetch)) as consumer:
-            log.info("archiver consuming", extra=event(queue=QUEUE))
+        with closing(
+            connect(self._broker, self._queue.name, prefetch, self._queue.read)
+        ) as consumer:
+            log.info(self._queue.consuming, extra=event(queue=self._queue.name))
             self._outage_began = None
-            self._on_status(f"archiving from {QUEUE}")
-            writer = _BatchWriter(consumer, self._store, self._options, self._broker_backoff.reset)
+            self._on_status(f"archiving from {self._queue.name}")
+            writer = _BatchWriter(consumer, self._store, self._options, self._on_archived)
             while not self._stop.is_set():
                 writer.step()
                 self._on_alive()
             writer.finish(_STOP_TIMEOUT)
 
-    def _wait_for_store(self, letters: Sequence[DeadLetter]) -> None:
-        """Try until the archive accepts these letters; log the outage and its end once each."""
+    def _on_archived(self, items: Sequence[Any]) -> None:
+        self._broker_backoff.reset()
+        self._queue.log_archived(items)
+
+    def _wait_for_store(self, items: Sequence[Any]) -> None:
+        """Try until the archive accepts these items; log the outage and its end once each."""
 
         def probe() -> int:
             self._store.create()
-            return self._store.add(letters)
+            return self._store.add(items)
 
-        backoff, reported = _Backoff(), bool(letters)
+        backoff, reported = _Backoff(), bool(items)
         while not self._stop.is_set():
             self._on_alive()
             commit = _in_background(probe)
@@ -206,9 +249,10 @@ class Archiver:
                 return
 
     def _report_store_outage(self, error: Exception) -> None:
-        fields = event(problem=str(error))
-        log.error("archive is unavailable; letters stay in RabbitMQ", extra=fields)
-        self._on_status(f"waiting for the archive {self._since_outage()}; letters stay in RabbitMQ")
+        safe = f"{self._queue.items} stay in RabbitMQ"
+        message = f"archive is unavailable; {safe}"
+        log.error(message, extra=event(problem=str(error)))
+        self._on_status(f"waiting for the archive {self._since_outage()}; {safe}")
 
     def _since_outage(self) -> str:
         self._outage_began = self._outage_began or datetime.now(UTC)
@@ -217,23 +261,23 @@ class Archiver:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class _PendingBatch:
-    """Letters whose transaction is running, and the delivery tag that acknowledges them all."""
+    """Items whose transaction is running, and the delivery tag that acknowledges them all."""
 
-    letters: tuple[DeadLetter, ...]
+    items: tuple[Any, ...]
     last_tag: int
     commit: Future[int]
     started: float
 
 
 class _BatchWriter:
-    """Commits the letters of one connection in batches, and collects the next batch meanwhile."""
+    """Commits the items of one connection in batches, and collects the next batch meanwhile."""
 
     def __init__(
         self,
-        consumer: DeadLetterConsumer,
-        store: Archive,
+        consumer: ArchiveConsumer,
+        store: Archive[Any],
         options: ArchiverOptions,
-        on_archived: Callable[[], None],
+        on_archived: Callable[[Sequence[Any]], None],
     ) -> None:
         self._consumer = consumer
         self._store = store
@@ -243,10 +287,10 @@ class _BatchWriter:
         self._idle_since = time.monotonic()
 
     def step(self) -> None:
-        """Receive letters, acknowledge a committed batch, and begin the next one if it is due."""
+        """Receive items, acknowledge a committed batch, and begin the next one if it is due."""
         received, options = self._consumer.received, self._options
         if self._batch is not None and self._buffer_is_full():
-            # Letters that are not read from the connection wait in RabbitMQ.
+            # Items that are not read from the connection wait in RabbitMQ.
             wait([self._batch.commit], _POLL_SECONDS)
         elif self._batch is None and received:
             due_in = received[0].at + options.batch_wait - time.monotonic()
@@ -270,7 +314,7 @@ class _BatchWriter:
             self._idle_since = now
 
     def finish(self, seconds: float) -> None:
-        """Commit and acknowledge the letters already received, for at most ``seconds``."""
+        """Commit and acknowledge the items already received, for at most ``seconds``."""
         deadline = time.monotonic() + seconds
         while self._batch or self._consumer.received:
             if self._batch is None:
@@ -291,11 +335,11 @@ class _BatchWriter:
         while received and len(taken) < limit and size + received[0].size <= _MAX_BATCH_BYTES:
             taken.append(received.popleft())
             size += taken[-1].size
-        letters = tuple(each.letter for each in taken)
-        commit = _in_background(lambda: self._store.add(letters))
+        items = tuple(each.item for each in taken)
+        commit = _in_background(lambda: self._store.add(items))
         commit.add_done_callback(lambda _: self._consumer.wake())
         self._batch = _PendingBatch(
-            letters=letters, last_tag=taken[-1].tag, commit=commit, started=time.monotonic()
+            items=items, last_tag=taken[-1].tag, commit=commit, started=time.monotonic()
         )
 
     def _acknowledge_if_committed(self) -> None:
@@ -305,19 +349,15 @@ class _BatchWriter:
             return
         if not batch.commit.done():
             if time.monotonic() - batch.started > _COMMIT_TIMEOUT:
-                raise NotStored(batch.letters, f"no commit within {_COMMIT_TIMEOUT:.0f} s")
+                raise NotStored(batch.items, f"no commit within {_COMMIT_TIMEOUT:.0f} s")
             return
         self._batch = None
         try:
             batch.commit.result()
         except StoreUnavailable as error:
-            raise NotStored(batch.letters, str(error)) from error
+            raise NotStored(batch.items, str(error)) from error
         self._consumer.acknowledge(batch.last_tag)
-        self._on_archived()
-        log.info("archived", extra=event(count=len(batch.letters)))
-        for letter in batch.letters:
-            fields = event(id=letter.id, channel=letter.channel, reason=letter.reason)
-            log.info("dead letter archived", extra=fields)
+        self._on_archived(batch.items)
 
 
 def _in_background(work: Callable[[], int]) -> Future[int]:
@@ -362,7 +402,7 @@ class CountedArchive:
 
     def __init__(
         self,
-        archive: Archive,
+        archive: Archive[DeadLetter],
         metrics: ArchiverMetrics,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
@@ -425,7 +465,7 @@ class Redriver:
     again is archived as ``poison``. If that publish is not confirmed, the letter is stored.
     """
 
-    def __init__(self, archive: Archive, publisher: Publisher) -> None:
+    def __init__(self, archive: Archive[DeadLetter], publisher: Publisher) -> None:
         self._archive = archive
         self._publisher = publisher
 

@@ -1,4 +1,4 @@
-"""The archiver's connection to RabbitMQ: consumes the dead-letter queue with pika.
+"""The archiver's connection to RabbitMQ: consumes one of its queues with pika.
 
 Every failure of the connection, the channel or the consumer becomes ``BrokerUnavailable``. RabbitMQ
 then requeues the messages that were not acknowledged.
@@ -8,11 +8,11 @@ import logging
 import struct
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 from urllib.parse import urlsplit
 
 import pika
@@ -33,28 +33,34 @@ _NOT_FOUND: Final = 404
 _CONNECTION_ERRORS: Final = (AMQPError, ChannelError, ReentrancyError, OSError, AssertionError)
 _decode_table: Final = pika.data.decode_table
 
+Reader: TypeAlias = Callable[[Any, Any, bytes], Any]
+"""Makes an item of pika's method, properties and body. No message may make it raise."""
+
 
 class QueueMissing(BrokerUnavailable):
-    """The dead-letter queue does not exist: declare the topology."""
+    """The queue does not exist: declare the topology."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ReceivedLetter:
-    """A dead letter with its delivery tag, its time of arrival (monotonic) and its size."""
+class ReceivedItem:
+    """What a message holds, with its delivery tag, its time of arrival (monotonic) and its size."""
 
     tag: int
-    letter: DeadLetter
+    item: Any
     at: float
     size: int
 
 
-class DeadLetterConsumer:
-    """Collects at most ``prefetch`` unacknowledged letters in ``received``."""
+class ArchiveConsumer:
+    """Collects at most ``prefetch`` unacknowledged messages in ``received``."""
 
-    def __init__(self, url: str, broker: BrokerSettings, queue: str, prefetch: int) -> None:
-        self.received: deque[ReceivedLetter] = deque()
+    def __init__(
+        self, url: str, broker: BrokerSettings, queue: str, prefetch: int, read: Reader
+    ) -> None:
+        self.received: deque[ReceivedItem] = deque()
         self._queue = queue
         self._prefetch = prefetch
+        self._read = read
         self._cancelled = False
         with _translated():
             parameters = pika_parameters(broker, url, name="notify-archiver")
@@ -74,7 +80,7 @@ class DeadLetterConsumer:
         return channel
 
     def poll(self, seconds: float) -> None:
-        """Wait up to ``seconds`` for letters, and answer heartbeats meanwhile."""
+        """Wait up to ``seconds`` for messages, and answer heartbeats meanwhile."""
         with _translated():
             self._connection.process_data_events(time_limit=seconds)
         if self._cancelled:
@@ -83,7 +89,7 @@ class DeadLetterConsumer:
             raise BrokerUnavailable("the broker closed the channel")
 
     def renew(self) -> None:
-        """Consume on a new channel. Call this only while no letter is unacknowledged.
+        """Consume on a new channel. Call this only while no message is unacknowledged.
 
         If a queue is deleted and declared again at once, RabbitMQ 3.10 sends no cancellation. Until
         the old channel closes, it counts the new queue's messages as delivered to the old consumer,
@@ -94,7 +100,7 @@ class DeadLetterConsumer:
             self._channel = self._open()
 
     def acknowledge(self, tag: int) -> None:
-        """Acknowledge all letters up to and including this delivery tag."""
+        """Acknowledge all messages up to and including this delivery tag."""
         with _translated():
             self._channel.basic_ack(tag, multiple=True)
 
@@ -104,7 +110,7 @@ class DeadLetterConsumer:
             self._connection.add_callback_threadsafe(lambda: None)
 
     def close(self) -> None:
-        """Close the connection; RabbitMQ requeues the unacknowledged letters."""
+        """Close the connection; RabbitMQ requeues the unacknowledged messages."""
         with suppress(*_CONNECTION_ERRORS):
             self._connection.close()
 
@@ -112,31 +118,37 @@ class DeadLetterConsumer:
         self._cancelled = True
 
     def _on_message(self, _: Any, method: Any, properties: Any, body: bytes) -> None:
-        # The other properties and the routing are archived too, as the header "amqp".
-        amqp = {name: value for name, value in vars(properties).items() if value is not None}
-        headers = amqp.pop("headers", None) or {}
-        amqp |= {"exchange": method.exchange, "routing_key": method.routing_key}
-        letter = read(
-            body=body,
-            headers={**headers, "amqp": amqp},
-            content_type=properties.content_type,
-            routing_key=str(method.routing_key),
-            now=datetime.now(UTC),
-        )
-        received = ReceivedLetter(
-            tag=method.delivery_tag, letter=letter, at=time.monotonic(), size=len(body)
+        item = self._read(method, properties, body)
+        received = ReceivedItem(
+            tag=method.delivery_tag, item=item, at=time.monotonic(), size=len(body)
         )
         self.received.append(received)
 
 
-def connect(broker: BrokerSettings, queue: str, prefetch: int) -> DeadLetterConsumer:
+def read_dead_letter(method: Any, properties: Any, body: bytes) -> DeadLetter:
+    # The other properties and the routing are archived too, as the header "amqp".
+    amqp = {name: value for name, value in vars(properties).items() if value is not None}
+    headers = amqp.pop("headers", None) or {}
+    amqp |= {"exchange": method.exchange, "routing_key": method.routing_key}
+    return read(
+        body=body,
+        headers={**headers, "amqp": amqp},
+        content_type=properties.content_type,
+        routing_key=str(method.routing_key),
+        now=datetime.now(UTC),
+    )
+
+
+def connect(
+    broker: BrokerSettings, queue: str, prefetch: int, read: Reader = read_dead_letter
+) -> ArchiveConsumer:
     """Consume through the first of the broker's URLs that works. Raises ``BrokerUnavailable``."""
     # This changes pika for the whole process, which runs nothing but the archiver.
     pika.data.decode_table = _decode_any_table
     problems, untrusted = [], []
     for url in broker.urls:
         try:
-            consumer = DeadLetterConsumer(url, broker, queue, prefetch)
+            consumer = ArchiveConsumer(url, broker, queue, prefetch, read)
         except QueueMissing:
             raise
         except BrokerUnavailable as error:
@@ -157,8 +169,9 @@ def _translated() -> Iterator[None]:
     try:
         yield
     except ChannelClosedByBroker as error:
-        kind = QueueMissing if error.reply_code == _NOT_FOUND else BrokerUnavailable
-        raise kind(error.reply_text) from error
+        if error.reply_code == _NOT_FOUND:
+            raise QueueMissing(f"{error.reply_text}; run: notify queues declare") from error
+        raise BrokerUnavailable(error.reply_text) from error
     except _CONNECTION_ERRORS as error:
         raise BrokerUnavailable(str(error) or type(error).__name__) from error
 

@@ -46,6 +46,18 @@ class DeliveryReceipt:
     suppress: bool = False
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AppliedReceipt:
+    """A receipt with the generation that it belongs to.
+
+    It is a ``conflict`` if it says delivered or undelivered, and that generation has another state.
+    """
+
+    receipt: DeliveryReceipt
+    generation: int
+    conflict: bool
+
+
 _TYPES: Final = get_type_hints(DeliveryReceipt)
 
 

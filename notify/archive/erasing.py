@@ -24,6 +24,7 @@ from sqlalchemy.types import String
 
 from notify.archive.database import Database
 from notify.archive.letters import ERASED, ArchivedLetter, clean, from_row, instant, micros
+from notify.archive.records import delete_records_of_letters
 from notify.archive.schema import (
     BATCHES,
     DEAD_LETTERS,
@@ -258,7 +259,7 @@ def _erase(connection: Connection, seqs: Sequence[int]) -> int:
     connection.execute(corrected.values(corrections=None))
     columns = DEAD_LETTERS.c
     names = [columns[name] for name in _KEPT]
-    query = select(columns.seq, columns.attempts, columns.code, *names)
+    query = select(columns.seq, columns.id, columns.attempts, columns.code, *names)
     found = connection.execute(query.where(columns.seq.in_(seqs)).with_for_update()).all()
     for row in found:
         values = {name: _if_matching(_NAME, getattr(row, name)) for name in _KEPT}
@@ -267,6 +268,7 @@ def _erase(connection: Connection, seqs: Sequence[int]) -> int:
         change = update(DEAD_LETTERS).where(columns.seq == row.seq)
         connection.execute(change.values({**_STUB, **values}))
     connection.execute(delete(LABELS).where(LABELS.c.dead_seq.in_(seqs)))
+    delete_records_of_letters(connection, [row.id for row in found])
     return len(found)
 
 

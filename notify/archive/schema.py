@@ -7,6 +7,7 @@ from typing import Final
 
 from sqlalchemy import (
     BigInteger,
+    Boolean,
     Column,
     Double,
     ForeignKey,
@@ -17,6 +18,7 @@ from sqlalchemy import (
     String,
     Table,
     Text,
+    and_,
     column,
 )
 
@@ -101,6 +103,91 @@ LABELS: Final = Table(
     Column("dead_seq", SERIAL, ForeignKey("dead_letters.seq"), primary_key=True),
     Index("dead_labels_dead_seq", "dead_seq"),
     sqlite_with_rowid=False,
+)
+
+
+def _list_index(*first: str) -> Index:
+    """Return an index for lists of the records that have a value in the columns ``first``."""
+    listed = and_(column("latest", Boolean), *(column(name).is_not(None) for name in first))
+    names = (*first, "state", "channel", "created_at", "seq")
+    return Index(f"notifications_{names[0]}", *names, sqlite_where=listed, postgresql_where=listed)
+
+
+# The record. It holds neither content nor a recipient in the clear.
+_HAS_PROVIDER_ID: Final = column("provider_id").is_not(None)
+_HAS_APPLICATION: Final = column("application").is_not(None)
+NOTIFICATIONS: Final = Table(
+    "notifications",
+    METADATA,
+    # The numbers of its first and of its last change: see ``records``.
+    Column("seq", SERIAL, primary_key=True, autoincrement=False),
+    Column("change", BigInteger, nullable=False),
+    Column("created_at", BigInteger, nullable=False),
+    Column("changed_at", BigInteger, nullable=False),
+    Column("sent_at", BigInteger),
+    Column("generation", Integer, nullable=False),
+    # Whether no replay has followed this generation.
+    Column("latest", Boolean, nullable=False),
+    Column("id", _indexed_text(128), nullable=False),
+    # What the id has before its first colon.
+    Column("application", _indexed_text(128)),
+    Column("state", _indexed_text(16), nullable=False),
+    Column("channel", _indexed_text(), nullable=False),
+    Column("priority", Text, nullable=False),
+    Column("recipient", Text, nullable=False),
+    Column("recipient_key", _indexed_text(32), nullable=False),
+    Column("template", _indexed_text()),
+    Column("callback", Text),
+    Column("provider", _indexed_text()),
+    Column("provider_id", _indexed_text()),
+    Column("reason", Text),
+    Column("code", Text),
+    Column("labels", Text, nullable=False),
+    Column("attempts", Text, nullable=False),
+    Index("notifications_id", "id", "generation", unique=True),
+    Index("notifications_recipient_key", "recipient_key", "created_at"),
+    Index(
+        "notifications_provider_id",
+        "provider_id",
+        sqlite_where=_HAS_PROVIDER_ID,
+        postgresql_where=_HAS_PROVIDER_ID,
+    ),
+    # The remaining indexes grow at their ends, which costs little.
+    Index("notifications_change", "change"),
+    Index(
+        "notifications_application_change",
+        "application",
+        "change",
+        sqlite_where=_HAS_APPLICATION,
+        postgresql_where=_HAS_APPLICATION,
+    ),
+    _list_index(),
+    *(_list_index(name) for name in ("provider", "application", "template")),
+)
+
+# The same kind of index for the labels of the latest generations. ``label`` is a hash.
+NOTIFICATION_LABELS: Final = Table(
+    "notification_labels",
+    METADATA,
+    Column("label", BigInteger, primary_key=True),
+    Column("state", _indexed_text(16), primary_key=True),
+    Column("channel", _indexed_text(), primary_key=True),
+    Column("created_at", BigInteger, primary_key=True),
+    Column("seq", BigInteger, primary_key=True),
+    Index("notification_labels_seq", "seq", "label"),
+    sqlite_with_rowid=False,
+)
+
+# Sums for each quarter of an hour, so that charts need not read the records.
+ACTIVITY: Final = Table(
+    "activity",
+    METADATA,
+    Column("at", BigInteger, primary_key=True),
+    Column("channel", _indexed_text(), primary_key=True),
+    Column("provider", _indexed_text(), primary_key=True),
+    Column("state", _indexed_text(16), primary_key=True),
+    Column("count", BigInteger, nullable=False),
+    Column("seconds", Double, nullable=False),
 )
 
 # Who looked at personal data.

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Select, delete, exists, func, insert, or_, se
 from notify.archive import migrations
 from notify.archive.database import Database, RowValues, insert_rows, postgresql_inserts
 from notify.archive.letters import (
+    ERASED,
     OPEN,
     ArchivedLetter,
     clean,
@@ -19,9 +20,10 @@ from notify.archive.letters import (
     micros,
     to_rows,
 )
+from notify.archive.records import delete_records_of_letters, record_of_letter, save_records
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import Filter, Search, count_by
-from notify.core.deadletter import DeadLetter
+from notify.core.deadletter import DeadLetter, identity
 from notify.errors import NotFound
 
 _PAGE_SIZE: Final = 500
@@ -77,7 +79,7 @@ class Store(Database):
             return migrations.version(connection)
 
     def add(self, letters: Sequence[DeadLetter]) -> int:
-        """Archive the letters in one transaction, and return how many of them were new.
+        """Archive the letters and their records in one transaction; return how many were new.
 
         A letter that is already archived stays unchanged, except that repeats of a letter without
         an id are counted.
@@ -89,6 +91,14 @@ class Store(Database):
         with self.writing() as connection:
             new = add(connection, rows)
             insert_rows(connection, LABELS, [label for row in new for label in label_rows(row)])
+            if len(new) < len(rows):
+                # The repeat of an erased letter must not bring the person back.
+                columns = DEAD_LETTERS.c
+                these = columns.identity.in_([row["identity"] for row in rows])
+                found = connection.execute(select(columns.identity, columns.state).where(these))
+                erased = {row.identity for row in found if row.state == ERASED}
+                letters = [letter for letter in letters if identity(letter) not in erased]
+            save_records(connection, filter(None, map(record_of_letter, letters)))
         return len(new)
 
     def find(self, wanted: Filter) -> list[ArchivedLetter]:
@@ -160,7 +170,7 @@ class Store(Database):
             return {row.reason: row.number for row in rows}
 
     def purge(self, purge: Purge, stop: Callable[[], bool] = lambda: False) -> int:
-        """Delete letters permanently, and return their number.
+        """Delete letters permanently, with their records, and return their number.
 
         The transactions are short, so that they do not hold up the archiver. ``stop`` is called
         between two of them: it may sleep, and ends the purge by returning true.
@@ -178,7 +188,9 @@ class Store(Database):
                 in_replay = set(connection.scalars(pending))
                 seqs = [seq for seq in locked if seq not in in_replay]
                 connection.execute(delete(LABELS).where(LABELS.c.dead_seq.in_(seqs)))
-                connection.execute(delete(DEAD_LETTERS).where(DEAD_LETTERS.c.seq.in_(seqs)))
+                letters = delete(DEAD_LETTERS).where(DEAD_LETTERS.c.seq.in_(seqs))
+                ids = connection.scalars(letters.returning(DEAD_LETTERS.c.id)).all()
+                delete_records_of_letters(connection, ids)
             deleted += len(seqs)
             if len(locked) < _PAGE_SIZE or stop():
                 return deleted

@@ -24,7 +24,7 @@ from itertools import islice
 from secrets import token_hex
 from typing import Any, Final
 
-from notify.archive import ArchivedLetter, Filter, Store
+from notify.archive import ArchivedLetter, Filter, RecordStore, Store
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
 from notify.batches.engine import TEMPORARY, Options, run
 from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
@@ -132,6 +132,7 @@ def open_replays(settings: Settings, *, create: bool = True) -> Iterator["Replay
         yield Replays(
             settings=settings,
             archive=archive,
+            records=stack.enter_context(closing(RecordStore(settings.archive.url))),
             batches=stack.enter_context(closing(BatchStore(settings.archive.url))),
             ledger=stack.enter_context(closing(provision.ledger(settings))),
             limits=stack.enter_context(closing(provision.limits(settings))),
@@ -146,6 +147,7 @@ class Replays:
 
     settings: Settings
     archive: Store
+    records: RecordStore
     batches: BatchStore
     ledger: Ledger
     limits: Limits

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import pairwise
 from pathlib import Path
-from typing import Annotated, Final, Literal, Self
+from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr, model_validator
@@ -153,12 +153,17 @@ def _check_age(value: float) -> float:
     return value
 
 
+def _read_age_or_zero(value: Any) -> float:
+    seconds = parse_duration(0 if value == "0" else value)
+    return seconds and _check_age(seconds)
+
+
 ArchiveUrl = Annotated[str, AfterValidator(_check_database_url)]
 Age = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_check_age)]
 
 
 class ArchiveSettings(Strict):
-    """The dead-letter archive. The archiver deletes for good what is too old or too much."""
+    """Records and dead letters. The archiver deletes for good what is too old or too much."""
 
     url: ArchiveUrl = Field(default="sqlite:///var/archive.sqlite3", repr=False)
     """A file of SQLite (three slashes and a path), or PostgreSQL where several hosts archive:
@@ -171,6 +176,12 @@ class ArchiveSettings(Strict):
     """The most letters that are kept."""
     keep_open: Age = 30 * _DAY
     """Letters that nobody has sent again yet stay so long in any case."""
+    keep_sent: Annotated[float, BeforeValidator(_read_age_or_zero)] = 7 * _DAY
+    """How long the record of a sent notification is kept. With 0 workers write none, so that only
+    dead letters are found by their recipient, and receipts find nothing to belong to."""
+    max_backlog: Whole = Field(default=200_000, ge=1000, le=10**9)
+    """The most records that wait in Redis for the archiver, at about 300 bytes each. Beyond that
+    the oldest are dropped and counted, because a full Redis would stop all sending."""
 
     @model_validator(mode="after")
     def _check_password(self) -> Self:

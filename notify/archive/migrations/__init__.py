@@ -13,7 +13,7 @@ from sqlalchemy import Connection, func, inspect, select, text
 
 from notify.errors import StoreUnavailable
 
-NEWEST: Final = 1
+NEWEST: Final = 2
 _VERSIONS: Final = "alembic_version"
 _LOCK: Final = 0x6E6F7469  # any number that is only ours
 # Alembic keeps its context in globals, so only one thread may use it at a time.

@@ -105,8 +105,10 @@ def test_each_script_of_ours_exists_with_its_options() -> None:
 
 
 @pytest.mark.parametrize("program", RABBITMQ)
-def test_each_subcommand_of_rabbitmq_exists(program: str) -> None:
+def test_each_subcommand_of_rabbitmq_exists(program: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """In the version that is installed; the help needs no node."""
+    # Erlang would start its port mapper, which stays and listens on all addresses.
+    monkeypatch.setenv("ERL_FLAGS", "-start_epmd false")
     found = shutil.which(program, path="/usr/sbin:/usr/bin:/usr/local/sbin:/usr/local/bin")
     assert found, f"{program} is not installed: run ops/setup"
     said = subprocess.run([found, "help"], capture_output=True, text=True, timeout=30, check=False)

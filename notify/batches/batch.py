@@ -20,7 +20,7 @@ CANCELLED: Final = "cancelled"
 PUBLISHED: Final = "published"
 """RabbitMQ has every row that could be published; some may still await delivery."""
 FINISHED: Final = "finished"
-"""Every published row was delivered, or is in the archive."""
+"""Every published row was sent, or is in the archive."""
 
 PRIORITY: Final = "bulk"
 """The priority of all rows but urgent ones, so that single sends never wait behind a batch."""

@@ -1,7 +1,7 @@
 """What became of the rows of a batch after they were published.
 
 The ledger is asked for the rows' ids, hundreds at a time, and the archive for those that the ledger
-does not have as delivered. That takes a second per 100,000 rows, and only when somebody asks.
+does not have as sent. That takes a second per 100,000 rows, and only when somebody asks.
 Counters updated by each delivery would slow every message and still be wrong: a row may be a copy
 of another, or die, be replayed and arrive. The ids are known without the file: most consist of the
 batch's name and the row's number, and the others are stored.
@@ -16,12 +16,13 @@ from typing import Final, TypeVar
 
 from notify.batches.batch import FINISHED, PUBLISHED, Batch, Row
 from notify.batches.preview import prepare_row
-from notify.batches.store import SENT, BatchStore
+from notify.batches.store import SENT as LETTER_SENT
+from notify.batches.store import BatchStore
 from notify.config import Settings
 from notify.core.outcomes import Reason
 from notify.ledger import Ledger
 
-DELIVERED: Final = "delivered"
+SENT: Final = "sent"
 WAITING: Final = "waiting"
 SENDING: Final = "sending"
 DEAD: Final = "dead"
@@ -124,7 +125,7 @@ def _published_ids(batch: Batch, batches: BatchStore) -> Iterator[tuple[str, int
             yield from (
                 (letter.id or "", letter.generation or 1)
                 for letter in letters
-                if letter.result == SENT
+                if letter.result == LETTER_SENT
             )
         return
     stored_rows = batches.stored_rows(batch.name)
@@ -144,12 +145,12 @@ def _look_up(
     """Yields the outcome of each id since the given generation, and the reason if it died."""
     ids = [*ids]
     records, _ = ledger.summaries([id for id, _ in ids])
-    undelivered = {id for id, _ in ids if id not in records or records[id].state != SENT}
-    deaths = batches.last_deaths(undelivered)
+    unsent = {id for id, _ in ids if id not in records or records[id].state != SENT}
+    deaths = batches.last_deaths(unsent)
     for id, since in ids:
         record, (generation, reason) = records.get(id), deaths.get(id, (0, ""))
         if record is not None and record.state == SENT:
-            yield DELIVERED, ""
+            yield SENT, ""
         elif generation >= max(since, record.generation if record else 0):
             unknown = record is not None and record.state == "unknown"
             cancelled = reason == Reason.CANCELLED

@@ -65,7 +65,7 @@ def batch() -> None:
 def list_(context: Context, limit: int, as_json: bool) -> None:
     """List batches, newest first.
 
-    Use "notify batch show" to find out whether all rows were delivered.
+    Use "notify batch show" to find out whether all rows were sent.
     """
     with open_batches(context.settings) as batches:
         found = [_facts(each) for each in batches.latest(limit)]
@@ -123,14 +123,14 @@ def show_batch(
     path: str | None,
     as_json: bool,
 ) -> None:
-    """Show how many rows are delivered, waiting or dead.
+    """Show how many rows are sent, waiting or dead.
 
     A batch is finished when no row waits any more. With --outcomes, the exit code is 5 if nothing
     is known of some published rows.
     """
     with open_batches(context.settings) as batches, context.ledger() as ledger:
         batch = batches.get(name)
-        counts = {"delivered": 0, "waiting": 0, "dead": 0}
+        counts = {"sent": 0, "waiting": 0, "dead": 0}
         try:
             counts |= count_outcomes(batch, batches, ledger, context.settings)
         except LedgerUnavailable as error:

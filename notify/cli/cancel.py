@@ -32,10 +32,10 @@ _REACHED: Final = {
     "cancelled": "archived as cancelled",
 }
 _TOO_LATE: Final = {
-    "delivered": "delivered",
+    "sent": "sent",
     "sending": "being sent right now; not retried if that fails",
     "unknown": "may have arrived: the provider did not answer",
-    "dead": "not delivered, and given up",
+    "dead": "not sent, and given up",
     "forgotten": "published so long ago that the outcome is forgotten",
 }
 
@@ -141,19 +141,18 @@ def _report_lines(report: CancelReport) -> Iterator[str]:
         among = f", among the {queued} messages in all queues" if queued else ""
         reached.append(f"{'?':>8}  that no worker has had yet{among}")
     texts = dict(_TOO_LATE)
-    if report.last_delivered and cancellation.kind == ID:
-        texts["delivered"] += f" at {utc(report.last_delivered)} UTC"
-    elif report.last_delivered:
-        texts["delivered"] += (
-            f": {report.delivered_last_hour} in the past hour,"
-            f" the last at {utc(report.last_delivered)} UTC"
+    if report.last_sent and cancellation.kind == ID:
+        texts["sent"] += f" at {utc(report.last_sent)} UTC"
+    elif report.last_sent:
+        texts["sent"] += (
+            f": {report.sent_last_hour} in the past hour, the last at {utc(report.last_sent)} UTC"
         )
     late = [f"{counts[state]:>8}  {text}" for state, text in texts.items() if counts[state]]
 
     yield f"{'Cancelled' if report.done else 'Would cancel'} {cancellation.selector}:"
     yield from reached or [f"{0:>8}  waiting"]
     yield "Too late for:"
-    yield from late or [f"{0:>8}  delivered"]
+    yield from late or [f"{0:>8}  sent"]
     if not counts and cancellation.kind in (LABEL, TEMPLATE):
         yield f"No worker has seen this {cancellation.kind} lately: check the spelling."
     yield from report.notes

@@ -84,8 +84,8 @@ class CancelReport:
     """Notifications by state: the two above, and those of ``batches.outcomes``."""
     queued_at_most: int | None = 0
     """How many more may be queued that no worker has had; None if RabbitMQ does not answer."""
-    delivered_last_hour: int | None = None
-    last_delivered: datetime | None = None
+    sent_last_hour: int | None = None
+    last_sent: datetime | None = None
     """These two are not known of a batch."""
     notes: list[str] = field(default_factory=list)
     """Sentences about what goes on publishing, and what could not be counted."""
@@ -232,7 +232,7 @@ def _count_records(ledger: Ledger, report: CancelReport) -> None:
     by_id = cancellation.kind == ID
     pages = [[ledger.record(cancellation.value)]] if by_id else ledger.search(cancellation.selector)
     deadline, hour_ago = time.monotonic() + _SEARCH_TIMEOUT, datetime.now(UTC) - timedelta(hours=1)
-    seen, report.delivered_last_hour = set(), 0
+    seen, report.sent_last_hour = set(), 0
     for page in pages:
         for record in page:
             if record is None or record.id in seen:
@@ -240,9 +240,9 @@ def _count_records(ledger: Ledger, report: CancelReport) -> None:
             seen.add(record.id)
             state, at = record.state, record.changed_at
             if state == "sent":
-                state = outcomes.DELIVERED
-                report.delivered_last_hour += at > hour_ago
-                report.last_delivered = max(at, report.last_delivered or at)
+                state = outcomes.SENT
+                report.sent_last_hour += at > hour_ago
+                report.last_sent = max(at, report.last_sent or at)
             elif record.step and record.step.reason == Reason.CANCELLED:
                 state = outcomes.CANCELLED
             report.counts[state] += 1

@@ -182,7 +182,7 @@ class _Demo:
             self.screen.announce(f"{item.channel}: attempt {item.attempt_no} was accepted")
         elif item.id.startswith("schedule:"):
             late = (item.at - self.published[item.id].created_at.timestamp()) * 1000
-            self.screen.announce(f"schedule: fired and delivered {late:.0f} ms after its instant")
+            self.screen.announce(f"schedule: fired and sent {late:.0f} ms after its instant")
 
     def _next_step(self, item: Received) -> str:
         """The next step as the ledger has it, a moment after the answer."""
@@ -199,8 +199,8 @@ class _Demo:
 
     def _all_settled(self) -> bool:
         archived = {row.letter.id for row in self._open_letters()}
-        delivered = {item.id for item in self.sandbox.received() if item.accepted}
-        return delivered | archived == set(self.published)
+        sent = {item.id for item in self.sandbox.received() if item.accepted}
+        return sent | archived == set(self.published)
 
     def _open_letters(self) -> Sequence[ArchivedLetter]:
         return self.store.find(Filter(state="open", limit=1000))
@@ -236,16 +236,16 @@ class _Demo:
     def _account(self) -> dict[str, Any]:
         """Count at the sandbox and in the archive, without any of the pipeline's own counters."""
         deliveries = Counter(item.id for item in self.sandbox.received() if item.accepted)
-        published, delivered = set(self.published), set(deliveries)
+        published, sent = set(self.published), set(deliveries)
         archived = {row.letter.id for row in self._open_letters() if row.letter.id}
         repeated = sum(1 for times in deliveries.values() if times > 1)
         return {
             "published": len(published),
-            "delivered": len(delivered),
+            "sent": len(sent),
             "archived": len(archived),
-            "delivered more than once": repeated,
-            "lost": len(published - delivered - archived),
-            "adds up": published == delivered | archived and not (delivered & archived or repeated),
+            "sent more than once": repeated,
+            "lost": len(published - sent - archived),
+            "adds up": published == sent | archived and not (sent & archived or repeated),
         }
 
     def _latencies(self) -> list[dict[str, Any]]:
@@ -266,7 +266,7 @@ class _Demo:
                 "channel": channel,
                 "provider": provider,
                 "priority": priority,
-                "delivered": len(times),
+                "sent": len(times),
                 "median ms": round(median(times)),
                 "slowest ms": round(max(times)),
             }
@@ -312,7 +312,7 @@ class _DemoScreen:
             excerpt = line if len(line) <= 48 else line[:47] + "…"
             newest.add_row(item.channel, excerpt, f"{took:.0f} ms")
         totals = (
-            f"published {len(published)}   delivered {len(accepted)}   "
+            f"published {len(published)}   sent {len(accepted)}   "
             f"failed attempts {len(received) - len(accepted)}   in the archive {archived}"
         )
         self._live.update(Group(newest, Text(totals, style="bold")))
@@ -346,7 +346,7 @@ class _DemoScreen:
             else:
                 table.add_row(name, str(value))
         self._console.print(table)
-        self._console.print("published = delivered (at the sandbox) + archived (still open)")
+        self._console.print("published = sent (at the sandbox) + archived (still open)")
 
 
 def _table(title: str, rows: Sequence[Mapping[str, Any]]) -> Table:

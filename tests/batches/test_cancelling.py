@@ -52,7 +52,7 @@ def test_what_waits_in_a_queue_is_archived_and_not_sent(
     assert len(deployment.sandbox.received()) == 2
     facts = json.loads(shell("batch", "show", "spring", "--json").out)
     assert (facts["state"], facts["published"], facts["cancelled"]) == ("cancelled", ROWS, ROWS)
-    assert (facts["delivered"], facts["waiting"], facts["dead"]) == (0, 0, 0)
+    assert (facts["sent"], facts["waiting"], facts["dead"]) == (0, 0, 0)
     assert shell("send", "--file", str(path), "--name", "spring").code == 2
     assert "somebody cancelled it" in shell("dead", "show", "own").out
 

@@ -253,7 +253,7 @@ def test_every_row_has_an_outcome_and_the_dead_are_sent_again(
     assert before.returncode == 5
     facts = json.loads(before.stdout)
     assert facts["outcomes"] == {"not found": 8, "rejected": 1}
-    counted = ("state", "published", "delivered", "waiting", "dead", "rejected")
+    counted = ("state", "published", "sent", "waiting", "dead", "rejected")
     assert [facts[name] for name in counted] == ["published", 8, 0, 8, 0, 1]
     deployment.worker()
     deployment.archiver()
@@ -270,10 +270,10 @@ def test_every_row_has_an_outcome_and_the_dead_are_sent_again(
     facts = eventually(settled, "every row has its end", 40)
     assert [facts[name] for name in counted] == ["finished", 8, 7, 0, 1, 1]
     (dead,) = [name for name in facts["outcomes"] if name.startswith("dead: ")]
-    assert facts["outcomes"] == {"delivered": 7, dead: 1, "rejected": 1}
+    assert facts["outcomes"] == {"sent": 7, dead: 1, "rejected": 1}
     table = [*csv.reader(listed.read_text().splitlines())]
     assert table[4] == ["5", "eight:5", "dead", dead.removeprefix("dead: ")]
-    assert table[6][1:3] == ["own", "delivered"]
+    assert table[6][1:3] == ["own", "sent"]
     assert table[9][2] == "rejected"
 
     deployment.sandbox.script(bad)
@@ -282,7 +282,7 @@ def test_every_row_has_an_outcome_and_the_dead_are_sent_again(
     assert dry.stdout.endswith("nothing was sent; repeat with --yes\n")
     done = deployment.cli("batch", "retry-failed", "eight", "--yes")
     assert "1 of 1 sent again" in done.stdout
-    eventually(lambda: shown()["delivered"] == 8, "eight delivered", 40)
+    eventually(lambda: shown()["sent"] == 8, "eight delivered", 40)
     assert "no open dead letters" in deployment.cli("batch", "retry-failed", "eight").stdout
 
 

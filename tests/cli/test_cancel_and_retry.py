@@ -83,13 +83,13 @@ def test_cancel_reaches_queued_retrying_and_scheduled_notifications_and_no_other
     assert "paused (texts: disabled)" in run(site, "status queued", 1)
 
     dry = facts(site, "cancel --label campaign=spring")
-    assert dry["counts"] == {"delivered": 1, "waiting": 1, "scheduled": 2}
+    assert dry["counts"] == {"sent": 1, "waiting": 1, "scheduled": 2}
     assert dry["queued_at_most"] >= 5
     assert facts(site, "cancel --list") == []
     assert "with --schedule: daily" in run(site, "cancel --label campaign=spring --by ada --yes")
     run(site, "cancel --template welcome --for 1h --yes")
     run(site, "cancel single --yes")
-    assert "Too late for:\n       1  delivered at" in run(site, "cancel gone")
+    assert "Too late for:\n       1  sent at" in run(site, "cancel gone")
     for id in ("retry", "later"):
         assert f"{id}: cancelled" in run(site, f"status {id}")
     listed = {each["cancelled"]: each for each in facts(site, "cancel --list")}
@@ -129,7 +129,7 @@ def test_cancel_reaches_queued_retrying_and_scheduled_notifications_and_no_other
     site.ledger.erase("gone")
     site.ledger.erase("retry")
     assert facts(site, "cancel --label campaign=spring")["counts"] == {
-        "delivered": 3,
+        "sent": 3,
         "cancelled": 2,
     }
 

@@ -43,7 +43,7 @@ def letter(id: str | None, reason: str, at: float = 110.0) -> OpenLetter:
     return OpenLetter(id=id, reason=reason, at=at)
 
 
-# All five delivered, but for the one that its recipient refuses.
+# All five sent, but for the one that its recipient refuses.
 GOOD = Evidence(
     published=tuple(QUEUES),
     queues=QUEUES,
@@ -118,7 +118,7 @@ def test_a_text_that_comes_twice_fails_even_when_it_was_in_flight() -> None:
         faults=(fault(queue="sms-normal", at=90.2),), arrivals=more(arrival_of("text", 98.0))
     )
     assert found.wrongly_repeated == {"text"}
-    assert found.problems == ("1 delivered again without a fault or against the policy",)
+    assert found.problems == ("1 sent again without a fault or against the policy",)
 
 
 WINDOW = (100.0 - DELAY - SETTLING, 100.0 + TRANSIT)

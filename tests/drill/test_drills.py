@@ -68,10 +68,10 @@ def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> N
     facts = run("provider-outage", tmp_path, "--count", str(COUNT), "--outage", "8")
     account, archived = facts["account"], facts["account"]["archived"]
     assert (account["published"], account["lost"], account["unknown"]) == (COUNT, 0, 0)
-    assert account["delivered more than once"] == 0
+    assert account["sent more than once"] == 0
     assert archived.keys() <= {"refused", "recipient_refused", "endpoint_gone"}
-    assert account["delivered once"] == COUNT - sum(archived.values())
-    assert min(account[f"delivered by the spare, {name}"] for name in ("sms", "email")) > 0
+    assert account["sent once"] == COUNT - sum(archived.values())
+    assert min(account[f"sent by the spare, {name}"] for name in ("sms", "email")) > 0
     (fault,) = facts["faults"]
     assert fault["lasted"] >= 8
 
@@ -87,7 +87,7 @@ def test_nothing_is_lost_when_gateways_fail_in_every_way(tmp_path: Path) -> None
     account = facts["account"]
     assert (account["published"], account["lost"]) == (COUNT, 0)
     assert account["unknown"] <= account["in flight at the faults"]
-    assert min(account[f"delivered by the spare, {name}"] for name in ("sms", "email")) > 0
+    assert min(account[f"sent by the spare, {name}"] for name in ("sms", "email")) > 0
 
 
 def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:

@@ -55,6 +55,6 @@ def test_only_those_for_others_are_timed_from_the_first_publish_to_the_first_arr
 @pytest.mark.promise
 def test_receivers_in_trouble_hold_up_no_other(tmp_path: Path) -> None:
     account = run("noisy-receiver", tmp_path, "--count", "800")["account"]
-    assert (account["delivered once"], account["lost"]) == (800, 0)
+    assert (account["sent once"], account["lost"]) == (800, 0)
     assert account["others, urgent: p99 s"] < 1
     assert account["others, normal: p99 s"] < 1

@@ -93,7 +93,7 @@ def test_exactly_the_right_ones_are_sent_again(tmp_path: Path, archive_url: str)
     assert [each for each in facts["problems"] if "urgent" not in each] == []
     assert account["sent again"] == COUNT * 3 // 5
     urgent = account["published"] - COUNT
-    assert account["delivered once"] == account["sent again"] + urgent
+    assert account["sent once"] == account["sent again"] + urgent
     assert account["archived"] == {"expired": 20, "refused": 40, "unknown_outcome": 20}
 
 

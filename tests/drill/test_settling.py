@@ -2,7 +2,7 @@
 
 from notify.testing.drill.run import DrillProgress, QuietTimer
 
-DONE = DrillProgress(count=10, published=10, delivered=9, archived=1, arrivals=11, left=0)
+DONE = DrillProgress(count=10, published=10, sent=9, archived=1, arrivals=11, left=0)
 
 
 def quiet_needed(progress: DrillProgress) -> float:
@@ -20,7 +20,7 @@ def test_it_ends_soon_when_everything_is_somewhere_and_the_queues_are_empty() ->
 
 
 def test_it_waits_longer_for_what_is_missing() -> None:
-    missing = DrillProgress(count=10, published=10, delivered=8, archived=1, arrivals=9, left=0)
+    missing = DrillProgress(count=10, published=10, sent=8, archived=1, arrivals=9, left=0)
     assert quiet_needed(missing) == 20
 
 
@@ -29,9 +29,7 @@ def test_it_is_patient_while_messages_are_left_or_nobody_knows() -> None:
     for left in (1, None):
         assert (
             quiet_needed(
-                DrillProgress(
-                    count=10, published=10, delivered=9, archived=1, arrivals=11, left=left
-                )
+                DrillProgress(count=10, published=10, sent=9, archived=1, arrivals=11, left=left)
             )
             == 200
         )
@@ -40,7 +38,7 @@ def test_it_is_patient_while_messages_are_left_or_nobody_knows() -> None:
 def test_news_begin_the_silence_anew() -> None:
     now = 0.0
     settling = QuietTimer(clock=lambda: now)
-    assert not settling.over(DrillProgress(count=10, published=10, delivered=8, archived=1, left=0))
+    assert not settling.over(DrillProgress(count=10, published=10, sent=8, archived=1, left=0))
     now = 5.9
     assert not settling.over(DONE)
     now = 11.0
@@ -50,6 +48,6 @@ def test_news_begin_the_silence_anew() -> None:
 
 
 def test_faults_go_on_until_nine_tenths_are_settled() -> None:
-    assert not DrillProgress(count=100, published=100, delivered=80, archived=9).enough_faults
-    assert DrillProgress(count=100, published=100, delivered=80, archived=10).enough_faults
-    assert not DrillProgress(count=100, published=99, delivered=90, archived=9).enough_faults
+    assert not DrillProgress(count=100, published=100, sent=80, archived=9).enough_faults
+    assert DrillProgress(count=100, published=100, sent=80, archived=10).enough_faults
+    assert not DrillProgress(count=100, published=99, sent=90, archived=9).enough_faults

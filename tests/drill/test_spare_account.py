@@ -70,7 +70,7 @@ def test_a_spare_that_had_nothing_to_do_is_shown_with_zero() -> None:
 
 def test_the_account_for_people_has_a_line_for_each_channel() -> None:
     lines = account_lines({"account": account_dict(account())})
-    assert ("delivered by the spare, email", "1") in lines
+    assert ("sent by the spare, email", "1") in lines
     assert ("archived: refused", "1") in lines
 
 

@@ -2,11 +2,11 @@
 
 Nothing here comes from the pipeline's own counters or its ledger. Per id:
 
-- *delivered once*, or *more than once*: how often the sandbox accepted it, or both of them
+- *sent once*, or *more than once*: how often the sandbox accepted it, or both of them
   together where the drill has a spare one;
-- *archived*, by reason: its open dead letters. A notification can be delivered and archived
+- *archived*, by reason: its open dead letters. A notification can be sent and archived
   as ``unknown_outcome``;
-- *lost*: published with a confirm, but neither delivered nor archived.
+- *lost*: published with a confirm, but neither sent nor archived.
 
 A send is *in flight at a fault* when nobody but the gateway may know what came of it. A send
 is seen when its request arrives; its answer leaves at most ``longest_delay`` later, and then
@@ -123,7 +123,7 @@ class DrillAccount:
     once: frozenset[str]
     deliveries: Mapping[str, int]
     by_spare: Mapping[str, int]
-    """Of each channel with a spare provider, how many that one delivered."""
+    """Of each channel with a spare provider, how many that one sent."""
     archived: Mapping[str, int]
     lost: frozenset[str]
     unknown: int
@@ -141,7 +141,7 @@ class DrillAccount:
         """Why the drill fails, one line each; empty when it passes."""
         found = [
             (len(self.lost), "lost"),
-            (len(self.wrongly_repeated), "delivered again without a fault or against the policy"),
+            (len(self.wrongly_repeated), "sent again without a fault or against the policy"),
             (len(self.wrongly_archived), "archived although the outcome was known"),
             (len(self.needlessly_archived), "archived although another provider could deliver"),
         ]
@@ -170,7 +170,7 @@ def take_account(evidence: Evidence) -> DrillAccount:
             and all(send in excused for send in sends[:-1])
         )
     )
-    # If a notification was delivered and archived, none of its deliveries may have been known.
+    # If a notification was sent and archived, none of its deliveries may have been known.
     wrongly_archived = frozenset(
         id
         for id, sends in accepted.items()
@@ -201,14 +201,14 @@ def recoveries(evidence: Evidence) -> list[float | None]:
     when the fault struck does not count as recovery.
     """
     archived = sorted(letter.at for letter in evidence.letters)
-    delivered: dict[str, list[float]] = {}
+    sent: dict[str, list[float]] = {}
     for arrival in sorted(evidence.arrivals, key=lambda each: each.at):
         if arrival.accepted:
             for queue in {"", evidence.queues.get(arrival.id, "")}:
-                delivered.setdefault(queue, []).append(arrival.at)
+                sent.setdefault(queue, []).append(arrival.at)
     seconds = []
     for fault in evidence.faults:
-        times = archived if fault.kind in _OF_ARCHIVE else delivered.get(fault.queue, [])
+        times = archived if fault.kind in _OF_ARCHIVE else sent.get(fault.queue, [])
         position = bisect_right(times, fault.struck + TRANSIT)
         seconds.append(times[position] - fault.at if position < len(times) else None)
     return seconds
@@ -331,7 +331,7 @@ def _by_id(arrivals: Iterable[Arrival]) -> dict[str, list[Arrival]]:
 
 
 def _needlessly_archived(excused: Collection[Arrival], evidence: Evidence) -> frozenset[str]:
-    """Return the archived ids that a spare provider should have delivered."""
+    """Return the archived ids that a spare provider should have sent."""
     arrivals = _by_id(evidence.arrivals)
     needless = set()
     for letter in evidence.letters:

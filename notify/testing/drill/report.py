@@ -29,7 +29,7 @@ from notify.testing.drill.replay import ReplayReport
 from notify.testing.drill.traffic import TIMED_PRIORITIES, TrafficItem
 
 _MAX_IDS: Final = 50
-_BARS = ("published", "delivered", "archived")
+_BARS = ("published", "sent", "archived")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -115,11 +115,11 @@ class DrillResult:
 
 
 def account_dict(account: DrillAccount) -> dict[str, Any]:
-    spare = {f"delivered by the spare, {name}": n for name, n in account.by_spare.items()}
+    spare = {f"sent by the spare, {name}": n for name, n in account.by_spare.items()}
     return {
         "published": len(account.published),
-        "delivered once": len(account.once),
-        "delivered more than once": account.repeated,
+        "sent once": len(account.once),
+        "sent more than once": account.repeated,
         **spare,
         "archived": dict(sorted(account.archived.items())),
         "unknown": account.unknown,
@@ -239,7 +239,7 @@ class DrillScreen:
             )
 
     def show(self, total: int, **completed: int) -> None:
-        """Move the bars: ``published``, ``delivered`` and ``archived``."""
+        """Move the bars: ``published``, ``sent`` and ``archived``."""
         for name, bar in self._bars.items():
             self._progress.update(bar, completed=completed[name], total=total)
 
@@ -264,7 +264,7 @@ class DrillScreen:
             table = Table(
                 *columns, box=None, pad_edge=False, header_style="dim", title_justify="left"
             )
-            table.title = "from the fault to the first delivery after it"
+            table.title = "from the fault to the first send after it"
             for kind, summary in facts["recovery"].items():
                 table.add_row(
                     kind, *("" if each is None else str(each) for each in summary.values())

@@ -36,7 +36,7 @@ _OPEN: Final = Filter(state="open", limit=None)
 _UNKNOWN: Final = replace(_OPEN, reason=Reason.UNKNOWN_OUTCOME)
 # On three hosts, one notification in so many is scheduled.
 _SCHEDULED_EVERY: Final = 7
-# Faults go on until this share of the notifications is delivered or archived.
+# Faults go on until this share of the notifications is sent or archived.
 _FAULTS_UNTIL: Final = 0.9
 # Seconds without any change after which a drill ends. Even a complete one waits, because the
 # management API reports a message some seconds late.
@@ -86,15 +86,15 @@ class DrillProgress:
 
     count: int
     published: int = 0
-    delivered: int = 0
+    sent: int = 0
     archived: int = 0
     arrivals: int = 0
     left: int | None = None
 
     @property
     def settled(self) -> int:
-        """How many are delivered or archived; approximate, since one can be both."""
-        return min(self.count, self.delivered + self.archived)
+        """How many are sent or archived; approximate, since one can be both."""
+        return min(self.count, self.sent + self.archived)
 
     @property
     def enough_faults(self) -> bool:
@@ -302,20 +302,20 @@ class _DrillRun:
             raise error
 
         received = self._site.gateways.received()
-        delivered = {item.id for item in received if item.accepted}
-        # A notification with an unknown outcome may be delivered and archived: count it once.
+        sent = {item.id for item in received if item.accepted}
+        # A notification with an unknown outcome may be sent and archived: count it once.
         unknown = {row.letter.id for row in self._store.find(_UNKNOWN)}
         progress = DrillProgress(
             count=sum(len(each.items) for each in self._publishers),
             published=sum(len(each.confirmed) for each in self._publishers),
-            delivered=len(delivered),
-            archived=self._store.count(_OPEN) - len(unknown & delivered),
+            sent=len(sent),
+            archived=self._store.count(_OPEN) - len(unknown & sent),
             arrivals=len(received),
         )
         self._screen.show(
             progress.published if self._hosts else progress.count,
             published=progress.published,
-            delivered=progress.delivered,
+            sent=progress.sent,
             archived=progress.archived,
         )
         return progress

@@ -6,6 +6,7 @@
     │   └── InvalidInput              a file, row or option; names where
     ├── ConfigError                   one or more problems in the configuration
     ├── MessageError                  a message from the broker that cannot be used
+    ├── ForgedReceipt                 a receipt that has not shown that it is the provider's
     ├── Unavailable                   a service we depend on does not answer
     │   ├── BrokerUnavailable         RabbitMQ cannot be reached
     │   │   ├── BrokerBlocked         RabbitMQ stopped reading from publishers (resource alarm)
@@ -72,6 +73,14 @@ class ConfigError(NotifyError):
 
 class MessageError(NotifyError):
     """A message from the broker cannot be used."""
+
+
+class ForgedReceipt(NotifyError):
+    """A receipt has not shown that it is the provider's; ``part`` says what is wrong."""
+
+    def __init__(self, part: str) -> None:
+        super().__init__(f"its {part} is wrong")
+        self.part = part
 
 
 class Unavailable(NotifyError):

@@ -15,8 +15,8 @@ from pydantic import ValidationError
 
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
-from notify.config.profiles import Profile, shipped_names
-from notify.config.providers import PROVIDER_TYPES, ProfileProvider
+from notify.config.profiles import MailProfile, Profile, shipped_names
+from notify.config.providers import PROVIDER_TYPES, ProfileProvider, SmtpProvider
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
 from notify.config.types import Strict, describe_error, root_causes
@@ -35,6 +35,8 @@ ENVIRONMENT_KEYS = {
     "NOTIFY_LOG_FORMAT": ("log", "format"),
     "NOTIFY_LOG_LEVEL": ("log", "level"),
     "NOTIFY_METRICS_FIRST_PORT": ("metrics", "first_port"),
+    "NOTIFY_RECEIPTS_URL": ("receipts", "url"),
+    "NOTIFY_RECEIPTS_SECRET_FILE": ("receipts", "secret_file"),
     "NOTIFY_API_LISTEN": ("api", "listen"),
     "NOTIFY_CONSOLE_LISTEN": ("console", "listen"),
 }
@@ -88,7 +90,7 @@ class _Loader:
         self.for_application = False
         self.unset: set[str] = set()
         # An invalid profile is None; its problems are listed under its own file.
-        self.profiles: dict[str, Profile | None] = {}
+        self.profiles: dict[str, Profile | MailProfile | None] = {}
 
     def load(self) -> Settings:
         try:
@@ -122,7 +124,7 @@ class _Loader:
         settings = settings.model_copy(update={"channels": channels, "callbacks": callbacks})
         return with_passwords(settings.read_from(self.root, problems))
 
-    def _read_profiles(self) -> Iterator[tuple[str, Profile | None]]:
+    def _read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
         for path in sorted((self.root / "providers").glob("*.toml")):
             if path.stem in shipped_names():
                 self._add_problem(path, "a profile of this name is shipped; take another")
@@ -132,7 +134,12 @@ class _Loader:
                 self._add_problem(path, "name: unknown key; the name is that of the file")
                 values = None
             named = None if values is None else {**values, "name": path.stem}
-            yield path.stem, None if named is None else self._validate(Profile, named, path)
+            if named is None:
+                yield path.stem, None
+            elif "receipts" in named and "request" not in named:
+                yield path.stem, self._validate(MailProfile, named, path)
+            else:
+                yield path.stem, self._validate(Profile, named, path)
 
     def _read_callbacks(
         self, webhook: ChannelSettings | None
@@ -161,6 +168,12 @@ class _Loader:
         if channel is None or self.for_application:
             return None if path in self.problems else channel
         self._check_providers(path, channel)
+        for number, provider in enumerate(channel.providers):
+            if isinstance(provider, SmtpProvider) and (spec := provider.receipt_spec):
+                key = "secret_file" if spec.format == "dsn" else "url"
+                if getattr(settings.receipts, key) is None:
+                    problem = f"needs receipts.{key} in notify.toml"
+                    self._add_problem(path, f"providers.{number}.receipts: {problem}")
         keep = settings.archive.keep
         if keep is not None and keep < channel.send.retention:
             problem = "must not be longer than archive.keep: until then a letter can be replayed"

@@ -12,8 +12,10 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
+from notify.config.limits import Zone
 from notify.config.types import Duration, Strict, Whole
 from notify.core.outcomes import Reason
+from notify.core.receipts import ReceiptState
 
 PLACEHOLDER = re.compile(r"\{([a-z_]+(?:\.[a-z][a-z0-9_]*)?)\}")
 # Placeholders for parts of the notification, and for the time.
@@ -25,6 +27,8 @@ PLACEHOLDERS = frozenset(
 OF_RECIPIENT = "recipient."
 # The placeholder for the access token, in profiles that fetch one.
 TOKEN = "token"
+# The placeholder for the URL to which the provider sends receipts about this notification.
+RECEIPT_URL = "receipt_url"
 _WITH_PLACEHOLDERS = {"url", "headers", "basic", "bearer", "query", "content", "form", "plain"}
 _START = re.compile(r"https?://[^/?#{}]+|\{(?:recipient|value\.[a-z0-9_]+|secret\.[a-z0-9_]+)\}")
 _FOLDER = files("notify").joinpath("providers", "profiles")
@@ -302,6 +306,69 @@ class ResponseSpec(Strict):
         return self.model_copy(update={**changed, "codes": (*own.codes, *self.codes)})
 
 
+class ReceiptSpec(Strict):
+    """How a vendor's delivery receipts are checked and read."""
+
+    source: Page | None = None
+    # "any" is whichever of the first three a request has. The last two are for mail servers.
+    format: Literal["json", "form", "query", "any", "sns", "dsn"] = "json"
+    # The secret in the URL is always checked; the others are signatures besides it.
+    check: Literal["secret", "mailgun", "standard-webhooks", "twilio", "vonage"] = "secret"
+    # Which of the profile's secrets is the key of the signature.
+    secret: Named | None = None
+    # Appended to {receipt_url}.
+    url_suffix: str = Field(default="", pattern=r"^([&#][!-~]+)?$")
+    id: Paths = ()
+    generation: Paths = ()
+    provider_id: Paths = ()
+    state: Paths = Field(min_length=1)
+    code: Paths = ()
+    message: Paths = ()
+    at: Paths = ()
+    # Of times without an offset.
+    zone: Zone = "UTC"
+    states: dict[ReceiptState, tuple[Scalar, ...]] = Field(min_length=1)
+    # Instead of answers.codes, for a vendor whose receipts have codes of their own.
+    codes: tuple[CodeRule, ...] | None = None
+    # What the vendor wants to read: a text, or a table that is sent as JSON.
+    answer: str | dict[str, bool | int | str] = ""
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        words = [str(word) for listed in self.states.values() for word in listed]
+        if twice := [word for word in words if words.count(word) > 1]:
+            raise ValueError(f"states: {twice[0]} is listed twice")
+        signed = {"twilio": "form", "vonage": "any", "secret": self.format}.get(self.check, "json")
+        if self.format != signed:
+            raise ValueError(f"format: check {self.check} goes with {signed}")
+        return self
+
+
+class MailProfile(Strict):
+    """A profile without ``[request]``: the receipts of a vendor that takes mails by SMTP."""
+
+    name: str
+    title: str
+    source: Page
+    # Added to each mail, for the vendor to give back in its receipts.
+    headers: dict[
+        Annotated[str, Field(pattern=r"^X-[A-Za-z0-9-]{1,62}$")],
+        Annotated[str, Field(pattern=r"^[ -~]+$")],
+    ] = Field(default_factory=dict)
+    # A header with a longer value is left out, or the vendor would refuse the mail.
+    max_header_characters: Whole = Field(default=900, ge=1, le=900)
+    receipts: ReceiptSpec
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        _require_known(_texts("headers", self.headers), {"id", "generation", "receipt_token"})
+        if not (self.receipts.id or self.receipts.provider_id):
+            raise ValueError("receipts: needs id or provider_id")
+        if self.receipts.secret is not None:
+            raise ValueError("receipts.secret: the key is the provider's receipts_secret_file")
+        return self
+
+
 class Profile(Strict):
     """One kind of provider, from ``notify/providers/profiles`` or ``config/providers``."""
 
@@ -321,6 +388,7 @@ class Profile(Strict):
     request: RequestSpec
     text: TextSpec = TextSpec()
     answers: ResponseSpec = ResponseSpec()
+    receipts: ReceiptSpec | None = None
 
     @field_validator("priorities")
     @classmethod
@@ -338,7 +406,9 @@ class Profile(Strict):
         if self.token is not None:
             _require_known(self.token.texts(), given)
         own = () if self.token is None else (TOKEN,)
-        _require_known(self.request.texts(), {*PLACEHOLDERS, *given, *own}, OF_RECIPIENT)
+        _require_known(
+            self.request.texts(), {*PLACEHOLDERS, RECEIPT_URL, *given, *own}, OF_RECIPIENT
+        )
 
         if self.token is not None and TOKEN not in self.placeholders():
             raise ValueError("token: nothing in the request has {token}")
@@ -351,6 +421,22 @@ class Profile(Strict):
             raise ValueError(f"request.signer: {signer} needs secrets.secret")
         if signer in _NAMES_ITS_KEY and "key_id" not in self.values:
             raise ValueError(f"request.signer: {signer} needs values.key_id")
+        return self
+
+    @model_validator(mode="after")
+    def _check_receipts(self) -> Self:
+        spec, has_url = self.receipts, RECEIPT_URL in self.placeholders()
+        if spec is None:
+            if has_url:
+                raise ValueError("receipts: is required, because the request has {receipt_url}")
+        elif spec.format in ("sns", "dsn"):
+            raise ValueError(f"receipts.format: {spec.format} is for profiles without a request")
+        elif not (has_url or spec.id or spec.provider_id):
+            raise ValueError("receipts: needs id or provider_id, or {receipt_url} in the request")
+        elif spec.check == "secret" and spec.secret is not None:
+            raise ValueError("receipts.secret: is the key of a signature, and check names none")
+        elif spec.check != "secret" and spec.secret not in self.secrets:
+            raise ValueError(f"receipts.secret: check {spec.check} needs the name of a secret")
         return self
 
     def placeholders(self) -> frozenset[str]:
@@ -390,13 +476,31 @@ def profile_named(value: Any, info: ValidationInfo) -> Profile:
         return value
     if not isinstance(value, str):
         raise ValueError("must be the name of a profile")
-    own: Mapping[str, Profile | None] = (info.context or {}).get("profiles", {})
+    own: Mapping[str, Profile | MailProfile | None] = (info.context or {}).get("profiles", {})
     if value in own:
         profile = own[value]
         if profile is None:
             raise ValueError(f"the profile {value} is not valid")
+        if isinstance(profile, MailProfile):
+            raise ValueError(f"the profile {value} has no request")
         return profile
     if value not in shipped_names():
         known = ", ".join(sorted({*shipped_names(), *own}))
         raise ValueError(f"there is no such profile; known: {known}")
     return shipped(value)
+
+
+def mail_profile_named(value: Any, info: ValidationInfo) -> MailProfile | None:
+    """Looks up a profile without a request, in the same order as ``profile_named``."""
+    if value is None or isinstance(value, MailProfile):
+        return value
+    profiles = (info.context or {}).get("profiles", {})
+    own = {name: each for name, each in profiles.items() if isinstance(each, MailProfile)}
+    paths = {path.name.removesuffix(".toml"): path for path in _FOLDER.joinpath("mail").iterdir()}
+    known = sorted({*paths, *own})
+    if value not in known:
+        raise ValueError(f"there is no such profile of receipts; known: {', '.join(known)}")
+    if value in own:
+        return own[value]
+    text = paths[value].read_text(encoding="utf-8")
+    return MailProfile.model_validate({**tomllib.loads(text), "name": value})

@@ -10,11 +10,28 @@ from pathlib import Path
 from typing import Annotated, Any, ClassVar, Literal, Self, TypeVar
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    SecretStr,
+    ValidationInfo,
+    model_validator,
+)
 
 from notify.config.dkim import DkimSettings
 from notify.config.limits import BreakerSettings, LimitSettings
-from notify.config.profiles import PLACEHOLDER, TOKEN, Match, Profile, ResponseSpec, profile_named
+from notify.config.profiles import (
+    PLACEHOLDER,
+    TOKEN,
+    MailProfile,
+    Match,
+    Profile,
+    ReceiptSpec,
+    ResponseSpec,
+    mail_profile_named,
+    profile_named,
+)
 from notify.config.types import (
     CertificateFile,
     Duration,
@@ -35,6 +52,7 @@ from notify.core.recipients import NULL_RECIPIENTS
 
 HTTP = re.compile(r"https?://[^/?#]+", re.IGNORECASE)
 ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
+TopicArn = Annotated[str, Field(pattern=r"^arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[\w-]+$")]
 
 
 GROUP = "notify.providers"
@@ -70,6 +88,24 @@ class AnyProvider(Strict):
         Such a URL must be checked, and its failures say nothing about other recipients.
         """
         return False
+
+    @cached_property
+    def receipt_spec(self) -> ReceiptSpec | None:
+        """How its receipts are read, if it can send any."""
+        return None
+
+    @property
+    def receipt_key(self) -> SecretStr | None:
+        """The key with which it signs its receipts, if it does."""
+        return None
+
+    def _check_receipt_key(self, name: str) -> None:
+        spec = self.receipt_spec
+        if spec and spec.check == "standard-webhooks" and self.receipt_key:
+            try:
+                read_signing_secret(self.receipt_key)
+            except ValueError as error:
+                raise ValueError(f"{name}: {error}") from None
 
 
 class ProfileProvider(AnyProvider):
@@ -136,6 +172,8 @@ class ProfileProvider(AnyProvider):
                     read_signing_secret(self.secrets[name])
                 except ValueError as error:
                     raise ValueError(f"secrets.{name}: {error}") from None
+        if self.receipt_spec is not None:
+            self._check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
         return self
 
     @model_validator(mode="after")
@@ -183,6 +221,18 @@ class ProfileProvider(AnyProvider):
     def all_answers(self) -> ResponseSpec:
         """The profile's rules for responses, with this provider's overrides."""
         return self.profile.answers.after(self.answers)
+
+    @cached_property
+    def receipt_spec(self) -> ReceiptSpec | None:
+        spec = self.profile.receipts
+        if spec is None or spec.codes is not None:
+            return spec
+        return spec.model_copy(update={"codes": self.all_answers.codes})
+
+    @property
+    def receipt_key(self) -> SecretStr | None:
+        spec = self.profile.receipts
+        return self.secrets.get(f"{spec.secret}_file") if spec and spec.secret else None
 
     @property
     def given(self) -> dict[str, str]:
@@ -280,6 +330,15 @@ class SmtpProvider(AnyProvider):
     """Where a mail unsubscribes too, beside the URL of a notification."""
     dkim: DkimSettings | None = None
     """Signs every mail."""
+    receipts: Annotated[MailProfile | None, BeforeValidator(mail_profile_named)] = Field(
+        default=None, repr=False
+    )
+    """How it reports what became of a mail: "ses", "mailgun", "postmark", "resend", "dsn" for
+    bounces by mail, or a profile of one's own."""
+    receipts_secret_file: SecretFile | None = None
+    """The key with which the vendor signs its receipts."""
+    receipts_topics: tuple[TopicArn, ...] = ()
+    """The ARNs of the topics of Amazon SNS from which receipts are taken."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -292,6 +351,28 @@ class SmtpProvider(AnyProvider):
         if self.ca_file is not None and self.security == "none":
             raise ValueError("ca_file needs security starttls or tls")
         return self
+
+    @model_validator(mode="after")
+    def _check_receipts(self) -> Self:
+        spec = self.receipt_spec
+        needs = {
+            "receipts_secret_file": spec is not None and spec.check != "secret",
+            "receipts_topics": spec is not None and spec.format == "sns",
+        }
+        for key, needed in needs.items():
+            if needed != bool(getattr(self, key)):
+                by = f"by receipts {self.receipts.name}" if self.receipts else "without receipts"
+                raise ValueError(f"{key}: is {'required' if needed else 'not used'} {by}")
+        self._check_receipt_key("receipts_secret_file")
+        return self
+
+    @cached_property
+    def receipt_spec(self) -> ReceiptSpec | None:
+        return self.receipts.receipts if self.receipts else None
+
+    @property
+    def receipt_key(self) -> SecretStr | None:
+        return self.receipts_secret_file
 
 
 def load_class(name: str) -> Callable[..., Any]:

@@ -20,6 +20,7 @@ from notify.config.channels import (
     TextSettings,
     WebhookSettings,
 )
+from notify.config.receipts import ReceiptSettings
 from notify.config.types import (
     AmqpUrl,
     CertificateFile,
@@ -249,6 +250,7 @@ class Settings(Strict):
     metrics: MetricsSettings = MetricsSettings()
     api: ApiSettings = ApiSettings()
     console: ConsoleSettings = ConsoleSettings()
+    receipts: ReceiptSettings = ReceiptSettings()
     application: ApplicationSettings = ApplicationSettings()
     channels: dict[ChannelName, ChannelSettings] = Field(default_factory=dict)
     callbacks: dict[str, CallbackSettings] = Field(default_factory=dict)

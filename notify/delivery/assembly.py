@@ -56,6 +56,7 @@ class PipelineFactory:
             threads=threads,
             pause=self._pause,
             suppression_key=self._suppression_list.key,
+            receipts=settings.receipts if settings.receipts.secret_file else None,
         )
         pipeline = Pipeline(
             name,

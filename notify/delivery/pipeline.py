@@ -142,10 +142,10 @@ class Pipeline:
             return self._without_sending(envelope, claim)
         envelope = _as_claimed(envelope, claim)
 
-        attempts = [self._send(envelope.notification, reserved)]
+        attempts = [self._send(envelope, reserved)]
         while another := self._another_provider(envelope, attempts):
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
-            attempts.append(self._send(envelope.notification, another))
+            attempts.append(self._send(envelope, another))
 
         step = self._decide(envelope, attempts)  # None, a retry or the archive
         result = self._log_attempt(envelope, attempts[-1], step)
@@ -287,17 +287,17 @@ class Pipeline:
 
     # Send it, through one provider or the next.
 
-    def _send(
-        self, notification: Notification, reserved: Reservation | PermanentFailure
-    ) -> Attempt:
+    def _send(self, envelope: Envelope, reserved: Reservation | PermanentFailure) -> Attempt:
         """Sends, and passes the outcome on to the provider's limits and the suppression list."""
+        notification = envelope.notification
         started, begun = self.now(), time.monotonic()
         if not isinstance(reserved, Reservation):
             return Attempt(reserved, started)
         if notification.expired(started):  # while it waited for the reservation
             self.providers.release(reserved)
             return Attempt(EXPIRED, started)
-        outcome, provider = self.providers.send(reserved, notification), reserved.name
+        provider = reserved.name
+        outcome = self.providers.send(reserved, notification, envelope.generation)
         seconds = time.monotonic() - begun
         commands = self.providers.finish(reserved, outcome, seconds)
         if isinstance(outcome, Receipt):

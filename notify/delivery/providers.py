@@ -21,10 +21,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum, StrEnum, auto
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from notify.config import AnyProvider, ChannelSettings
 from notify.config.providers import candidates
+from notify.config.receipts import ReceiptScope, ReceiptSettings
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, PermanentFailure, Reason, Receipt
 from notify.core.segments import count
@@ -32,7 +33,7 @@ from notify.delivery.receivers import ReceiverBusy, ReceiverReservation, Receive
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
 from notify.limits import Granted, Limits, ProviderAccount, ProviderState, Sample
-from notify.providers import Provider
+from notify.providers import Provider, ReportingProvider
 from notify.recipients import canonical
 from notify.telemetry.logs import event, recurring, safe_traceback
 
@@ -147,6 +148,7 @@ class Providers:
         threads: int,
         pause: Callable[[float], bool],
         suppression_key: Callable[[Notification], str],
+        receipts: ReceiptSettings | None = None,
         draw: Callable[[], float] = random.random,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -156,6 +158,7 @@ class Providers:
         self._providers = providers
         self._limits = limits
         self._deadline = settings.send.deadline
+        self._receipts = receipts
         self._lease = settings.send.lease
         self._slots = {name: _Slots() for name in providers}
         self._receivers = Receivers(limits, threads=threads, lease=self._lease)
@@ -265,12 +268,22 @@ class Providers:
                 break
         return None
 
-    def send(self, reservation: Reservation, notification: Notification) -> Outcome:
+    def send(
+        self, reservation: Reservation, notification: Notification, generation: int
+    ) -> Outcome:
         """Hands the notification to the reserved provider. Never raises."""
+        name, address = reservation.name, None
+        if self._receipts and self._settings[name].receipt_spec:
+            scope = ReceiptScope(notification.channel, name, notification.id, str(generation))
+            address = self._receipts.address(scope)
         thread = threading.get_ident()
         self.sending[thread] = time.monotonic() + self._deadline
         try:
-            receipt = reservation.provider.send(notification, deadline=self._deadline)
+            if address is None:
+                receipt = reservation.provider.send(notification, deadline=self._deadline)
+            else:
+                provider = cast(ReportingProvider, reservation.provider)
+                receipt = provider.send(notification, deadline=self._deadline, receipts_to=address)
             if not isinstance(receipt, Receipt):  # a user's own class may return anything
                 raise TypeError("not a receipt")
             return receipt

@@ -3,10 +3,11 @@
 Over HTTP, ``http_provider`` builds the request that a profile in ``profiles/`` describes, ``http``
 sends it, and ``answers`` maps the response to an outcome. For mail, ``mail_message`` writes the
 message, ``smtp`` sends it, and ``smtp_replies`` maps the replies. Both use ``redaction`` to remove
-personal data and secrets from what the other side said.
+personal data and secrets from what the other side said. What a vendor reports later is read by
+``receipts`` and ``bounces``.
 
-Called by ``delivery``, through ``build_provider``; by ``cli`` for previews and test sends; and by
-``operations`` for ``explanations``.
+Called by ``delivery``, through ``build_provider``; by ``cli`` for previews and test sends; by
+``operations`` for ``explanations``; and by ``web`` and ``cli`` for receipts.
 
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
 the endpoints, files or commands that supply tokens. It also uses certifi, idna, dkimpy and
@@ -23,11 +24,12 @@ from notify.config.providers import (
     SmtpProvider,
     load_class,
 )
+from notify.config.receipts import ReceiptAddress
 from notify.core.notification import Notification
 from notify.core.outcomes import Receipt
 from notify.errors import ConfigError
 
-__all__ = ["Provider", "build_provider"]
+__all__ = ["Provider", "ReportingProvider", "build_provider"]
 
 
 class Provider(Protocol):
@@ -44,6 +46,14 @@ class Provider(Protocol):
         or may not have arrived.
         """
         ...
+
+
+class ReportingProvider(Protocol):
+    """A provider whose settings have a ``receipt_spec``: it can be told where receipts go."""
+
+    def send(
+        self, notification: Notification, *, deadline: float, receipts_to: ReceiptAddress
+    ) -> Receipt: ...
 
 
 def build_provider(

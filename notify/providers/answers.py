@@ -24,7 +24,7 @@ from notify.core.outcomes import (
 )
 from notify.providers.http import Response
 
-_PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
+PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
 # Numeric codes that arrive as strings.
 _NUMBER: Final = re.compile(r"-?[0-9]{1,32}")
 _WHOLE_NUMBER: Final = re.compile(r"(-?[0-9]+)\.0+")
@@ -84,7 +84,7 @@ def classify(
     if answers.retry_after_header is not None:
         requested = response.headers.get(answers.retry_after_header.lower(), "")
         response = replace(response, headers={**response.headers, "retry-after": requested})
-    listed = lookup(answers, response.status, parsed)
+    listed = lookup(answers.codes, response.status, parsed)
     if listed is not None:
         return _classify_listed(listed, response, parsed, now)
     failure = _classify_unlisted(response, answers, parsed, now)
@@ -94,18 +94,18 @@ def classify(
     return failure
 
 
-def lookup(answers: ResponseSpec, status: int, parsed: ParsedBody) -> CodeRule | None:
-    """Return the first entry of the profile's table that matches the response."""
+def lookup(codes: Sequence[CodeRule], status: int | None, parsed: ParsedBody) -> CodeRule | None:
+    """Return the first entry of the profile's table that matches. A receipt has no ``status``."""
 
     def matches(entry: CodeRule) -> bool:
         if entry.status is not None and status != entry.status:
             return False
-        if entry.code is not None and not _same_code(parsed.code, entry.code):
+        if entry.code is not None and not same_code(parsed.code, entry.code):
             return False
         message = parsed.message.lower()
         return not entry.contains or any(part.lower() in message for part in entry.contains)
 
-    return next(filter(matches, answers.codes), None)
+    return next(filter(matches, codes), None)
 
 
 def _classify_listed(
@@ -145,7 +145,7 @@ def _classify_unlisted(
             # The gateway has received the message, but does not say whether it accepted it.
             detail = f"{detail} with an answer that cannot be read"
             return UnknownOutcome(Reason.CONNECTION_LOST, detail, code=code)
-        if any(_same_code(parsed.code, expected) for expected in answers.success or ()):
+        if any(same_code(parsed.code, expected) for expected in answers.success or ()):
             return None
         meaning = answers.otherwise
         if meaning.outcome == "sent":
@@ -178,7 +178,7 @@ def _signature_problem(response: Response, now: datetime) -> str:
     )
 
 
-def _same_code(value: Any, expected: bool | int | float | str) -> bool:
+def same_code(value: Any, expected: bool | int | float | str) -> bool:
     """Compare codes, which gateways write as numbers or strings: "0" is 0, but 1 is not true."""
     if isinstance(value, bool) or isinstance(expected, bool):
         return value is expected
@@ -209,7 +209,7 @@ def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
         value = read_json(response.body)
     except ValueError:
         return ParsedBody()
-    code, message = _first(value, answers.code), _first(value, answers.message)
+    code, message = first(value, answers.code), first(value, answers.message)
     if code is None and answers.code:
         # A body that is only a number, or a string of digits, is itself the code.
         number = isinstance(value, int | float) and not isinstance(value, bool)
@@ -221,24 +221,32 @@ def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
     return ParsedBody(
         code=code,
         message=message if isinstance(message, str) else "",
-        id=id if _PROVIDER_ID.fullmatch(id) else "",
+        id=id if PROVIDER_ID.fullmatch(id) else "",
         wait=str(wait) if isinstance(wait, str | int | float) else "",
     )
 
 
 def find(value: Any, path: str) -> Any:
-    """Return the value at a path such as ``messages.0.id``, or None."""
+    """Return the value at a path such as ``messages.0.id``, or None.
+
+    In a list of objects with ``name`` and ``value``, such as a mail's headers, a step is a name.
+    """
     for step in path.split("."):
         if isinstance(value, dict):
             value = value.get(step)
         elif isinstance(value, list) and step.isascii() and step.isdecimal():
             value = value[int(step)] if int(step) < len(value) else None
+        elif isinstance(value, list):
+            pairs = (each for each in value if isinstance(each, dict))
+            named = (each for each in pairs if str(each.get("name")).lower() == step.lower())
+            value = next(named, {}).get("value")
         else:
             return None
     return value
 
 
-def _first(value: Any, paths: Sequence[str]) -> Any:
+def first(value: Any, paths: Sequence[str]) -> Any:
+    """Return the value at the first of the paths that has one, or None."""
     found = (find(value, path) for path in paths)
     return next((item for item in found if item is not None), None)
 

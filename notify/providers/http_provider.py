@@ -17,8 +17,16 @@ from time import monotonic
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
-from notify.config.profiles import OF_RECIPIENT, PLACEHOLDER, PLACEHOLDERS, TOKEN, TextSpec
+from notify.config.profiles import (
+    OF_RECIPIENT,
+    PLACEHOLDER,
+    PLACEHOLDERS,
+    RECEIPT_URL,
+    TOKEN,
+    TextSpec,
+)
 from notify.config.providers import HTTP, ProfileProvider
+from notify.config.receipts import ReceiptAddress
 from notify.core.notification import Notification
 from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt, TemporaryFailure
 from notify.core.segments import count
@@ -91,36 +99,53 @@ class HttpProvider:
             fetch = partial(fetch_token, self._client, request, endpoint, given.values())
             self._tokens = TokenCache(fetch)
 
-    def send(self, notification: Notification, *, deadline: float) -> Receipt:
+    def send(
+        self,
+        notification: Notification,
+        *,
+        deadline: float,
+        receipts_to: ReceiptAddress | None = None,
+    ) -> Receipt:
         """Make one attempt. Raises ``DeliveryFailure``."""
-        result = self.attempt(notification, deadline=deadline)
+        result = self.attempt(notification, deadline=deadline, receipts_to=receipts_to)
         if isinstance(result.outcome, Receipt):
             return result.outcome
         result.outcome.answer = result.excerpt
         raise result.outcome
 
-    def attempt(self, notification: Notification, *, deadline: float) -> HttpAttempt:
+    def attempt(
+        self,
+        notification: Notification,
+        *,
+        deadline: float,
+        receipts_to: ReceiptAddress | None = None,
+    ) -> HttpAttempt:
         """Make one attempt, and return the response together with the outcome.
 
         If only the token is refused, the request is repeated once with a new token. Raises
         ``DeliveryFailure`` if there is no response.
         """
         ends = monotonic() + deadline
+        compose = partial(self._composer.compose, notification, receipts_to=receipts_to)
+        exchange = partial(self._exchange, notification, receipts_to)
         # Compose first, so that no token is fetched for a notification that cannot be sent.
-        request = self._composer.compose(notification)
+        request = compose()
         if self._tokens is None:
-            return self._exchange(notification, request, ends)
+            return exchange(request, ends)
         token = self._tokens.get(ends)
-        request = self._composer.compose(notification, token.text)
-        result = self._exchange(notification, request, ends, token.text)
+        result = exchange(compose(token.text), ends, token.text)
         if isinstance(result.outcome, TokenRefused):
             newer = self._tokens.get(ends, refused=token)
-            request = self._composer.compose(notification, newer.text)
-            result = self._exchange(notification, request, ends, newer.text, token.text)
+            result = exchange(compose(newer.text), ends, newer.text, token.text)
         return result
 
     def _exchange(
-        self, notification: Notification, request: Request, ends: float, *tokens: str
+        self,
+        notification: Notification,
+        receipts_to: ReceiptAddress | None,
+        request: Request,
+        ends: float,
+        *tokens: str,
     ) -> HttpAttempt:
         """Send one request. ``tokens`` are all those used so far, which the response may quote."""
         remaining = ends - monotonic()
@@ -128,7 +153,7 @@ class HttpProvider:
             raise TemporaryFailure(Reason.CONNECTION_FAILED, "no time was left to send")
         response = self._client.send(request, remaining)
         parsed = read_body(response, self._answers)
-        private = partial(self._private, notification, *tokens)
+        private = partial(self._private, notification, *tokens, receipts_to=receipts_to)
         failure = classify(
             response,
             self._answers,
@@ -147,10 +172,13 @@ class HttpProvider:
             outcome = failure
         return HttpAttempt(outcome=outcome, response=response, private=private)
 
-    def _private(self, notification: Notification, *tokens: str) -> PrivateData:
+    def _private(
+        self, notification: Notification, *tokens: str, receipts_to: ReceiptAddress | None = None
+    ) -> PrivateData:
         """Collect what must be redacted in an exchange about this notification."""
         logins = map(self._composer.credentials, tokens or (NO_TOKEN,))
-        return private_to(notification, (*self._secrets, *tokens, *logins))
+        in_url = (receipts_to.token,) if receipts_to else ()
+        return private_to(notification, (*self._secrets, *tokens, *logins, *in_url))
 
     def preview(self, notification: Notification) -> str:
         """Return the request as text, with its content but without secrets and recipient.
@@ -203,7 +231,13 @@ class RequestComposer:
         if problem:
             raise ConfigError([f"provider {settings.name}: {problem}"])
 
-    def compose(self, notification: Notification, token: str = NO_TOKEN) -> Request:
+    def compose(
+        self,
+        notification: Notification,
+        token: str = NO_TOKEN,
+        *,
+        receipts_to: ReceiptAddress | None = None,
+    ) -> Request:
         """Build and sign the request for a notification. Raises ``PermanentFailure``."""
         if self._matches and not any(each.holds(notification.recipient) for each in self._matches):
             # This recipient would receive a signature or token that is meant for others.
@@ -212,6 +246,8 @@ class RequestComposer:
         now, profile = self._clock(), self._profile
         request = profile.request
         values = {**self._configured, TOKEN: token, **self._notification_values(notification, now)}
+        if receipts_to and receipts_to.url and profile.receipts:
+            values[RECEIPT_URL] = receipts_to.url + profile.receipts.url_suffix
         if request.data_as_is and notification.data is not None:
             content_type, body = "application/json", _encode_json(notification.data)
         else:

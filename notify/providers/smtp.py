@@ -25,6 +25,7 @@ import certifi
 from notify.config import AttachmentSettings
 from notify.config.certificates import tls_reason, verifying_context
 from notify.config.providers import SmtpProvider
+from notify.config.receipts import ReceiptAddress
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure
 from notify.providers.mail_message import Mail, MailComposer
@@ -58,22 +59,31 @@ class MailProvider:
         self._composer = MailComposer(settings, attachments or AttachmentSettings())
         self._pool = SmtpPool(settings, self._composer.domain)
 
-    def send(self, notification: Notification, *, deadline: float) -> Receipt:
+    def send(
+        self,
+        notification: Notification,
+        *,
+        deadline: float,
+        receipts_to: ReceiptAddress | None = None,
+    ) -> Receipt:
         """Hand one mail over. Raises ``DeliveryFailure``."""
         # A reply can quote these only once the mail has been composed.
         recipient = subject = ""
         try:
             with self._pool.connection(deadline) as connection:
                 eight_bit = connection.has_extn("8bitmime")
-                mail = self._composer.compose(notification, datetime.now(UTC), eight_bit=eight_bit)
+                mail = self._composer.compose(
+                    notification, datetime.now(UTC), eight_bit=eight_bit, receipts_to=receipts_to
+                )
                 recipient, subject = mail.recipient, notification.subject or ""
                 code, text = connection.deliver(mail)
         except SmtpRefusal as refused:
             failure = refusal(
                 refused.stage, refused.code, refused.text, recipient=recipient, subject=subject
             )
+            token = receipts_to.token if receipts_to else ""
             # The server got the recipient with an ASCII domain, so redact that spelling too.
-            private = private_to(notification, (*refused.secrets, recipient))
+            private = private_to(notification, (*refused.secrets, recipient, token))
             failure.answer = excerpt(readable(refused.text).encode(), private)
             raise failure from None
         return Receipt(provider=self.name, provider_id=queue_id(text), code=str(code))

@@ -210,6 +210,19 @@ class WebMetrics(ProcessMetrics):
             "route",
             buckets=_COMMIT,
         )
+        self.receipt_requests = self._counter(
+            "notify_receipt_requests",
+            "Requests to /receipts: taken, or why not",
+            "provider",
+            "result",
+        )
+        self.receipt_events = self._counter(
+            "notify_receipt_events",
+            "Events in the requests that were taken: their state, or why they are ignored",
+            "channel",
+            "provider",
+            "state",
+        )
 
 
 class ArchiverMetrics(ProcessMetrics):

@@ -105,7 +105,7 @@ def test_every_listed_code_is_in_the_contract_and_the_other_way_round(name: str)
     found: list[CodeRule | None] = []
     for case in contract(name)["failures"]:
         answer = Response(status=case["status"], body=case["body"].encode(), whole=True)
-        listed = lookup(answers, case["status"], read_body(answer, answers))
+        listed = lookup(answers.codes, case["status"], read_body(answer, answers))
         assert (listed is None) == case.get("unlisted", False), case
         found.append(listed)
     assert [code for code in answers.codes if code not in found] == []
@@ -116,7 +116,7 @@ def test_no_code_hides_another(name: str) -> None:
     answers = shipped(name).answers
     for code in answers.codes:
         if code.code is not None and not code.contains:
-            assert lookup(answers, code.status or 200, ParsedBody(code=code.code)) is code
+            assert lookup(answers.codes, code.status or 200, ParsedBody(code=code.code)) is code
     assert len(set(map(_condition, answers.codes))) == len(answers.codes)
 
 

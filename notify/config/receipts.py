@@ -1,0 +1,93 @@
+"""``[receipts]`` in ``notify.toml``: where providers send receipts, and the tokens in those URLs.
+
+A token is an HMAC of what its holder may speak of: one generation of one notification, or all
+notifications of one provider. So it is checked without a lookup, and whoever sees the URL of one
+notification can forge no receipt for another.
+"""
+
+import hmac
+from dataclasses import dataclass, field
+from typing import Annotated, Final, NamedTuple, Self
+from urllib.parse import urlsplit
+
+from pydantic import AfterValidator, SecretStr, model_validator
+
+from notify.config.types import HttpUrl, SecretFile, Strict
+
+_MIN_SECRET: Final = 24
+
+
+class ReceiptScope(NamedTuple):
+    """What a token may speak of. Without an id, that is every notification of the provider."""
+
+    channel: str
+    provider: str
+    id: str = ""
+    generation: str = ""
+
+    def token(self, secret: SecretStr) -> str:
+        """Returns 128 bits as hexadecimal digits."""
+        text = "\n".join(self).encode(errors="replace")
+        return hmac.digest(secret.get_secret_value().encode(), text, "sha256")[:16].hex()
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReceiptAddress:
+    """What a provider is given, so that its receipts find their way back.
+
+    ``url`` is None at a site that takes only bounces by mail.
+    """
+
+    generation: str
+    token: str = field(repr=False)
+    url: str | None = field(repr=False)
+
+
+def _check_base(url: str) -> str:
+    if "@" in urlsplit(url).netloc or any(c in "?#" or not "!" <= c <= "~" for c in url):
+        raise ValueError("must be ASCII, without a login, a query, a fragment or spaces")
+    return url.rstrip("/")
+
+
+def _check_secret(secret: SecretStr) -> SecretStr:
+    if len(secret) < _MIN_SECRET:
+        raise ValueError(f'must have at least {_MIN_SECRET} characters: "openssl rand -hex 32"')
+    return secret
+
+
+_Secret = Annotated[SecretFile, AfterValidator(_check_secret)]
+
+
+class ReceiptSettings(Strict):
+    """Delivery receipts. Without these keys no provider is asked for any, and none is taken."""
+
+    url: Annotated[HttpUrl, AfterValidator(_check_base)] | None = None
+    """Where providers reach the path /receipts of "notify api", such as
+    https://notify.example.com/receipts. Bounces by mail need none."""
+    secret_file: _Secret | None = None
+    """A random text, the same on all hosts, from which the secret part of each URL is made."""
+    previous_secret_file: _Secret | None = None
+    """The secret before the last change. Receipts that were asked for with it are still taken."""
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if self.secret_file is None and (self.url or self.previous_secret_file):
+            raise ValueError("secret_file: is required, or anybody could send receipts")
+        return self
+
+    def address(self, scope: ReceiptScope) -> ReceiptAddress | None:
+        """Returns where receipts of this scope go, or None if the site takes none."""
+        if self.secret_file is None:
+            return None
+        token = scope.token(self.secret_file)
+        # No character of an id needs escaping, so a vendor cannot sign another spelling of it.
+        query = f"?id={scope.id}&generation={scope.generation}" if scope.id else ""
+        url = self.url and f"{self.url}/{scope.provider}/{token}{query}"
+        return ReceiptAddress(generation=scope.generation, token=token, url=url)
+
+    def allows(self, scope: ReceiptScope, token: str) -> bool:
+        """Returns whether the token was made for this scope. Both may come from a stranger."""
+        secrets = filter(None, (self.secret_file, self.previous_secret_file))
+        return token.isascii() and any(
+            hmac.compare_digest(scope.token(secret), token) for secret in secrets
+        )

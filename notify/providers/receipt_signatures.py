@@ -1,0 +1,116 @@
+"""Checks the signatures that vendors put on their receipts. Pure.
+
+Only Standard Webhooks limits a signature's age. Other vendors repeat a request for hours, and a
+receipt that is replayed changes nothing.
+"""
+
+import hashlib
+import hmac
+import re
+from base64 import b64encode
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final
+from urllib.parse import parse_qsl, urlsplit
+
+from notify.core.message import read_json
+from notify.providers.answers import find
+from notify.providers.standard_webhooks import rejection_reason
+
+_MAX_FIELDS: Final = 1000
+
+
+@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
+class VendorRequest:
+    """A request as the vendor sent it.
+
+    ``url`` is the public one, whatever a proxy has made of it. Names of headers are in lower case.
+    """
+
+    url: str
+    headers: Mapping[str, str]
+    body: bytes
+    received_at: datetime
+
+    def content(self, format: str) -> Any:
+        """Decodes the request in one of the formats of ``ReceiptSpec``. Raises ``ValueError``."""
+        if format == "any":
+            start = self.body.lstrip()[:1]
+            format = {b"": "query", b"{": "json", b"[": "json"}.get(start, "form")
+        if format == "query":
+            return dict(_fields(urlsplit(self.url).query))
+        if format == "form":
+            return dict(_fields(self.body.decode()))
+        return read_json(self.body)
+
+
+def _fields(text: str) -> list[tuple[str, str]]:
+    return parse_qsl(text, keep_blank_values=True, max_num_fields=_MAX_FIELDS)
+
+
+def _same(expected: str, given: Any) -> bool:
+    return isinstance(given, str) and given.isascii() and hmac.compare_digest(expected, given)
+
+
+def _twilio(request: VendorRequest, key: str) -> bool:
+    """Checks an HMAC-SHA1 of the URL and the sorted form: twilio.com/docs/usage/security.
+
+    Twilio signs some URLs with their port and some without, so its own libraries try both.
+    """
+    url = urlsplit(request.url)
+    host = url.netloc.removesuffix(f":{url.port}")
+    port = url.port or (443 if url.scheme == "https" else 80)
+    form = "".join(name + value for name, value in sorted(set(_fields(request.body.decode()))))
+    for netloc in (host, f"{host}:{port}"):
+        text = url._replace(netloc=netloc).geturl() + form
+        digest = hmac.digest(key.encode(), text.encode(), "sha1")
+        if _same(b64encode(digest).decode(), request.headers.get("x-twilio-signature")):
+            return True
+    return False
+
+
+def _vonage(request: VendorRequest, key: str) -> bool:
+    """Checks ``sig`` of the other fields, by any of the five methods that an account can choose.
+
+    See developer.vonage.com/en/getting-started/concepts/signing-messages.
+    """
+    fields = request.content("any")
+    if not isinstance(fields, dict):
+        return False
+    given = str(fields.pop("sig", "")).lower()
+    text = "".join(f"&{name}={re.sub('[&=]', '_', str(fields[name]))}" for name in sorted(fields))
+    digests = [hashlib.md5((text + key).encode()).digest()] + [
+        hmac.digest(key.encode(), text.encode(), method)
+        for method in ("md5", "sha1", "sha256", "sha512")
+    ]
+    return any(_same(digest.hex(), given) for digest in digests)
+
+
+def _mailgun(request: VendorRequest, key: str) -> bool:
+    """Checks an HMAC-SHA256 of a timestamp and a nonce. It does not cover the event."""
+    signature = find(request.content("json"), "signature")
+    text = f"{find(signature, 'timestamp')}{find(signature, 'token')}"
+    digest = hmac.digest(key.encode(), text.encode(), "sha256")
+    return _same(digest.hex(), find(signature, "signature"))
+
+
+def _standard_webhooks(request: VendorRequest, key: str) -> bool:
+    """Checks the headers webhook-*, which are called svix-* where Svix sends for the vendor."""
+    id, timestamp, signature = (
+        request.headers.get(f"webhook-{name}") or request.headers.get(f"svix-{name}", "")
+        for name in ("id", "timestamp", "signature")
+    )
+    now = request.received_at.timestamp()
+    return not rejection_reason(
+        key, id=id, timestamp=timestamp, signature=signature, body=request.body, now=now
+    )
+
+
+CHECKS: Final[Mapping[str, Callable[[VendorRequest, str], bool]]] = {
+    "mailgun": _mailgun,
+    "standard-webhooks": _standard_webhooks,
+    "twilio": _twilio,
+    "vonage": _vonage,
+}
+"""Each returns whether the request is signed with the key, or raises ``ValueError``."""

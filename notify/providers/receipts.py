@@ -1,0 +1,199 @@
+"""Reads a vendor's request as delivery receipts, as ``[receipts]`` in its profile describes.
+
+``authorize`` checks the token in the URL, before any of the body is read. ``read_events`` checks
+the vendor's signature and decodes the body, and ``read_receipt`` translates each event.
+
+No text of the vendor's is kept. It may quote the recipient, whom we do not know here and so could
+not redact; a receipt has the profile's words for its code instead.
+"""
+
+import re
+from contextlib import suppress
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import Any, Final
+from urllib.parse import parse_qsl, urlencode
+
+from notify.config import AnyProvider, Settings, SmtpProvider
+from notify.config.profiles import REASONS, ReceiptSpec
+from notify.config.receipts import ReceiptScope
+from notify.config.zonenames import zone
+from notify.core.message import read_json
+from notify.core.notification import CHANNELS, ID_PATTERN
+from notify.core.outcomes import DeliveryFailure, Reason
+from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.errors import ForgedReceipt, InvalidInput, Unavailable
+from notify.providers.answers import PROVIDER_ID, ParsedBody, find, first, lookup, same_code
+from notify.providers.explanations import enhanced_code, enhanced_meaning
+from notify.providers.http import HttpClient, Request
+from notify.providers.receipt_signatures import CHECKS, VendorRequest
+from notify.providers.smtp_replies import SmtpStage, refusal
+
+_MAX_EVENTS: Final = 5000
+_GENERATION: Final = re.compile(r"[1-9][0-9]{0,8}")
+# An unlisted code is kept unless it could be a phone number, an address or a sentence.
+_CODE: Final = re.compile(r"(?!.*[0-9]{7})[A-Za-z0-9_.:-]{1,32}")
+_ONE_LINE: Final = re.compile(r"[ -~]{1,64}")
+_ANY_TEXT: Final = re.compile(r".*", re.DOTALL)
+_EARLIEST: Final = datetime(2000, 1, 1, tzinfo=UTC)
+# SNS waits 15 seconds for our answer.
+_SUBSCRIBE_TIMEOUT: Final = 10.0
+
+
+class IgnoredEvent(StrEnum):
+    """Why an authentic event is no receipt."""
+
+    UNLISTED = "unlisted"
+    """The profile does not list its state, such as the opening of a mail."""
+    UNIDENTIFIED = "unidentified"
+    """It names no notification, or another one than its URL was made for."""
+
+
+def authorize(
+    settings: Settings, name: str, token: str, query: str
+) -> tuple[ReceiptScope, AnyProvider, ReceiptSpec]:
+    """Returns what the URL ``NAME/TOKEN?QUERY`` may speak of, its provider, and how to read it.
+
+    The token also tells providers of the same name in different channels apart. Raises
+    ``ForgedReceipt``, or ``ConfigError`` if the token is right and its channel's file is invalid.
+    """
+    # The first value of a name is ours: a vendor may append an "id" of its own.
+    ours = dict(reversed(parse_qsl(query)))
+    for channel in CHANNELS:
+        for scope in (
+            ReceiptScope(channel, name, ours.get("id", ""), ours.get("generation", "")),
+            ReceiptScope(channel, name),
+        ):
+            if not settings.receipts.allows(scope, token):
+                continue
+            settings.raise_if_invalid(channel)
+            providers = settings.channel(channel).providers if channel in settings.channels else ()
+            for provider in providers:
+                spec = provider.receipt_spec
+                if provider.name == name and spec and spec.format != "dsn":
+                    return scope, provider, spec
+    raise ForgedReceipt("secret")
+
+
+def read_events(request: VendorRequest, provider: AnyProvider, spec: ReceiptSpec) -> list[Any]:
+    """Returns the events in an authentic request. If SNS asks to confirm a subscription, it does.
+
+    Raises ``ForgedReceipt``, ``InvalidInput``, or ``Unavailable`` if SNS cannot be reached.
+    """
+    key = provider.receipt_key
+    try:
+        if key is not None and not CHECKS[spec.check](request, key.get_secret_value()):
+            raise ForgedReceipt("signature")
+    except ValueError:  # the part with the signature cannot be read
+        raise ForgedReceipt("signature") from None
+    try:
+        content = request.content(spec.format)
+    except ValueError:
+        raise InvalidInput(f"the body cannot be read as {spec.format}") from None
+    if spec.format == "sns" and isinstance(provider, SmtpProvider):
+        return _open_sns(content, provider.receipts_topics)
+    events = content if isinstance(content, list) else [content]
+    if len(events) > _MAX_EVENTS or not all(isinstance(event, dict) for event in events):
+        raise InvalidInput(f"the body must be an object, or at most {_MAX_EVENTS} of them")
+    return events
+
+
+def _open_sns(envelope: Any, topics: tuple[str, ...]) -> list[Any]:
+    """Returns the event that a message of Amazon SNS carries as JSON in a string, if any."""
+    topic, kind = find(envelope, "TopicArn"), find(envelope, "Type")
+    if topic not in topics:
+        raise ForgedReceipt("topic")
+    if kind == "SubscriptionConfirmation":
+        # The host follows from the configured topic. The message's own SubscribeURL is not
+        # fetched, because it could lead anywhere.
+        _, partition, _, region, *_ = topic.split(":")
+        host = f"sns.{region}.amazonaws.com{'.cn' if partition == 'aws-cn' else ''}"
+        query = {"Action": "ConfirmSubscription", "TopicArn": topic}
+        query["Token"] = _text(envelope, ("Token",), _ANY_TEXT)
+        url = f"https://{host}/?{urlencode(query, errors='replace')}"
+        try:
+            response = HttpClient().send(Request(method="GET", url=url), _SUBSCRIBE_TIMEOUT)
+        except DeliveryFailure as failure:
+            raise Unavailable(f"the subscription is not confirmed: {host}: {failure}") from None
+        if response.status != 200:
+            raise Unavailable(f"the subscription is not confirmed: {host}: HTTP {response.status}")
+    if kind == "Notification":
+        # SES tests a new topic with a plain sentence.
+        with suppress(ValueError):
+            return [read_json(_text(envelope, ("Message",), _ANY_TEXT))]
+    return []
+
+
+def read_receipt(
+    event: Any, spec: ReceiptSpec, scope: ReceiptScope, now: datetime
+) -> DeliveryReceipt | IgnoredEvent:
+    """Translates one event, which may be any JSON value."""
+    word = first(event, spec.state)
+    states = (s for s, words in spec.states.items() if any(same_code(word, w) for w in words))
+    state = next(states, None)
+    if state is None:
+        return IgnoredEvent.UNLISTED
+
+    id = _text(event, spec.id, ID_PATTERN)
+    generation = _text(event, spec.generation, _GENERATION)
+    provider_id = _text(event, spec.provider_id, PROVIDER_ID)
+    if scope.id:
+        if id not in ("", scope.id):
+            return IgnoredEvent.UNIDENTIFIED
+        # The token does not cover the provider's id, which could be that of another notification.
+        id, generation, provider_id = scope.id, scope.generation, ""
+    if not id and not provider_id:
+        return IgnoredEvent.UNIDENTIFIED
+
+    failure = DeliveryFailure(Reason.REFUSED)
+    if state is not ReceiptState.DELIVERED:
+        failure = _read_failure(event, spec, scope.channel)
+    undelivered = state is ReceiptState.UNDELIVERED
+    return DeliveryReceipt(
+        channel=scope.channel,
+        provider=scope.provider,
+        state=state,
+        at=_read_time(first(event, spec.at), spec.zone, now),
+        received_at=now,
+        id=id or None,
+        generation=int(generation) if id and generation else None,
+        provider_id=provider_id or None,
+        code=failure.code,
+        reason=failure.reason.value if undelivered else "",
+        detail=failure.detail,
+        suppress=state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress),
+    )
+
+
+def _read_failure(event: Any, spec: ReceiptSpec, channel: str) -> DeliveryFailure:
+    """Explains an event's code: by the profile, or else like the reply of a mail server."""
+    code, message = _text(event, spec.code, _ONE_LINE), _text(event, spec.message, _ANY_TEXT)
+    if rule := lookup(spec.codes or (), None, ParsedBody(code=code, message=message)):
+        reason = rule.reason or next(iter(REASONS[rule.outcome]), Reason.REFUSED)
+        return DeliveryFailure(reason, rule.means, code=code, suppress=rule.action == "suppress")
+    # The quoted reply is often more exact than the reported status, which Exim gives as 5.0.0.
+    status = enhanced_code(message) or enhanced_code(code)
+    if channel == "email" and status.startswith(("4", "5")):
+        reply = refusal(SmtpStage.RCPT, int(f"{status[0]}50"), f"{status} {message}")
+        detail = enhanced_meaning(status)
+        return DeliveryFailure(reply.reason, detail, code=status, suppress=reply.suppress)
+    return DeliveryFailure(Reason.REFUSED, code=code if _CODE.fullmatch(code) else "")
+
+
+def _read_time(value: Any, zone_name: str, now: datetime) -> datetime:
+    """Reads ISO 8601 or seconds since 1970. Returns ``now`` for a missing or impossible time."""
+    try:
+        if isinstance(value, str) and "-" in value:
+            at = datetime.fromisoformat(value)
+        else:
+            at = datetime.fromtimestamp(float(value), UTC)
+        at = at.replace(tzinfo=at.tzinfo or zone(zone_name)).astimezone(UTC)
+    except (TypeError, ValueError, OverflowError, OSError):
+        return now
+    return at if _EARLIEST < at < now else now
+
+
+def _text(event: Any, paths: tuple[str, ...], pattern: re.Pattern[str]) -> str:
+    """Returns the text or whole number at the first of the paths, or "" unless it fits."""
+    value = first(event, paths)
+    return str(value) if type(value) in (str, int) and pattern.fullmatch(str(value)) else ""

@@ -1,0 +1,86 @@
+"""``/receipts``: takes the providers' receipts, and answers once RabbitMQ has confirmed them.
+
+Neither Redis nor the archive is asked, because some vendors wait less than a second. The archiver
+finds out later which notification a receipt belongs to.
+"""
+
+import logging
+from datetime import UTC, datetime
+from typing import Final
+
+from fastapi import APIRouter, Request, Response
+from fastapi.concurrency import run_in_threadpool
+from fastapi.responses import JSONResponse, PlainTextResponse
+
+from notify.broker import Outgoing
+from notify.broker.topology import RECEIPTS
+from notify.config import AnyProvider
+from notify.config.profiles import ReceiptSpec
+from notify.config.receipts import ReceiptScope
+from notify.core.receipts import DeliveryReceipt, encode_receipt
+from notify.errors import ConfigError, ForgedReceipt, InvalidInput, PublishError, Unavailable
+from notify.providers.receipt_signatures import VendorRequest
+from notify.providers.receipts import authorize, read_events, read_receipt
+from notify.telemetry.logs import recurring
+from notify.web.services import Services, ServicesDep
+
+log = logging.getLogger(__name__)
+router = APIRouter(include_in_schema=False, max_body_size=1_000_000)
+
+# Seconds. Twilio and SNS wait 15 for an answer, and Twilio repeats a request only within them.
+_CONFIRM_TIMEOUT: Final = 4.0
+
+
+@router.api_route("/receipts/{name}/{token}", methods=["GET", "POST"])
+async def take_receipts(name: str, token: str, request: Request, services: ServicesDep) -> Response:
+    """Answers 200 also for a repeat or an unknown id, or the vendor would go on sending it."""
+    settings, query = services.settings, request.scope["query_string"].decode("latin-1")
+    # A stranger must not be able to invent labels, or to write into the log.
+    names = {each.name for channel in settings.channels.values() for each in channel.providers}
+    label = name if name in names else ""
+
+    def refuse(result: str, error: Exception, response: Response) -> Response:
+        services.metrics.receipt_requests.labels(label, result).inc()
+        log.warning("receipt not taken", extra=recurring(provider=label, error=str(error)))
+        return response
+
+    try:
+        scope, provider, spec = authorize(settings, name, token, query)
+        sent = VendorRequest(
+            url=f"{settings.receipts.url}/{name}/{token}{'?' if query else ''}{query}",
+            headers=request.headers,
+            body=await request.body(),
+            received_at=datetime.now(UTC),
+        )
+        await run_in_threadpool(_publish, services, sent, scope, provider, spec)
+    except ForgedReceipt as error:
+        return refuse(f"wrong_{error.part}", error, Response(status_code=403))
+    except InvalidInput as error:
+        return refuse("unreadable", error, PlainTextResponse(str(error), 400))
+    except (Unavailable, PublishError, ConfigError) as error:
+        return refuse("unavailable", error, Response(None, 503, {"Retry-After": "5"}))
+    services.metrics.receipt_requests.labels(label, "taken").inc()
+    return (PlainTextResponse if isinstance(spec.answer, str) else JSONResponse)(spec.answer)
+
+
+def _publish(
+    services: Services,
+    request: VendorRequest,
+    scope: ReceiptScope,
+    provider: AnyProvider,
+    spec: ReceiptSpec,
+) -> None:
+    """Returns when all receipts in the request are confirmed, and counts its events."""
+    events = read_events(request, provider, spec)
+    results = [read_receipt(event, spec, scope, request.received_at) for event in events]
+    messages = [encode_receipt(each) for each in results if isinstance(each, DeliveryReceipt)]
+    if len(messages) == 1:  # ``publish_many`` would take a connection for each request
+        services.publisher.publish(RECEIPTS, messages[0], timeout=_CONFIRM_TIMEOUT)
+    else:
+        items = (Outgoing(key=None, exchange=RECEIPTS, message=each) for each in messages)
+        for published in services.publisher.publish_many(items, timeout=_CONFIRM_TIMEOUT):
+            if published.error is not None:
+                raise published.error
+    for result in results:
+        state = result.state if isinstance(result, DeliveryReceipt) else result
+        services.metrics.receipt_events.labels(scope.channel, scope.provider, state).inc()

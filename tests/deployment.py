@@ -221,6 +221,13 @@ class Deployment:
         self.until_logged(process, '"event":"ready"')
         return process
 
+    def api_key(self, name: str, *options: str) -> str:
+        """A new key, by default for sending and reading. A running API needs SIGHUP to know it."""
+        scopes = () if "--scope" in options else ("--scope", "send", "--scope", "read")
+        created = self.cli("api-key", "create", name, *scopes, *options)
+        assert created.returncode == 0, created.stderr
+        return created.stdout.strip()
+
     def until_logged(self, process: Process, text: str, seconds: float = 30.0) -> None:
         def seen() -> bool:
             assert process.popen.poll() is None or text in process.text(), process.text()

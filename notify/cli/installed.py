@@ -7,6 +7,10 @@ from notify.cli.caller import split_privileges
 from notify.cli.main import errors_as_exit_codes, main
 
 if __name__ == "__main__":
+    # Only root may change the configuration. Behind sudo these commands refuse, as ``notify``.
+    edits_keys = sys.argv[1:3] in (["api-key", "create"], ["api-key", "revoke"])
+    if edits_keys and os.environ.get("SUDO_UID", "0") == "0":
+        main()
     with errors_as_exit_codes():
         caller = split_privileges("notify")
     # Python was started with -I, so that root imports nothing from the plugins' directories.

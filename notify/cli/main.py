@@ -47,6 +47,7 @@ _SECTIONS: Final = {
     },
     "Setting up": {
         "config": ("config", "Check the configuration, or look up its keys."),
+        "api-key": ("api_key", "Make, list and revoke the keys of the HTTP API."),
         "template": ("template", "List and preview templates."),
         "schedule": ("schedule", "Manage notifications that are sent at set times."),
     },
@@ -77,8 +78,9 @@ class LazyCommands(UserDict[str, click.Command]):
 
     def __getitem__(self, name: str) -> click.Command:
         if name in self.data and name not in self._loaded:
-            self.data[name] = getattr(import_module(f"notify.cli.{_MODULES[name]}"), name)
-            _set_envvars(self.data[name], f"NOTIFY_{name}")
+            function = name.replace("-", "_")
+            self.data[name] = getattr(import_module(f"notify.cli.{_MODULES[name]}"), function)
+            _set_envvars(self.data[name], f"NOTIFY_{function}")
             _seal_files_before(self.data[name])
             self._loaded.add(name)
         return self.data[name]

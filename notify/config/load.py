@@ -7,12 +7,13 @@ import os
 import re
 import tomllib
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
+from notify.config.api_keys import KEY_ID, KEYS_FILE, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
 from notify.config.profiles import MailProfile, Profile, shipped_names
@@ -46,6 +47,8 @@ MODELS: Mapping[str, type[ChannelSettings]] = {
     "email": EmailSettings,
     "webhook": WebhookSettings,
 }
+OWN_FILES = {"channels": "channels/NAME.toml", "callbacks": CALLBACKS_FILE, "api_keys": KEYS_FILE}
+"""The fields of ``Settings`` that are not read from ``notify.toml``."""
 _Model = TypeVar("_Model", bound=Strict)
 _VARIABLE = re.compile(r"\$\{([A-Z][A-Z0-9_]*)(?::-([^}]*))?\}")
 
@@ -115,13 +118,16 @@ class _Loader:
         if callbacks and (webhook := channels.get("webhook")):
             providers = (*webhook.providers, *(v.provider(k) for k, v in callbacks.items()))
             channels["webhook"] = webhook.model_copy(update={"providers": providers})
+        api_keys = dict(self._read_api_keys(callbacks))
         if settings is None or main in self.problems or folder in self.problems:
             raise ConfigError([line for found in self.problems.values() for line in found])
         problems = {
             path.stem if path.parent == folder else path.name: found
             for path, found in self.problems.items()
         }
-        settings = settings.model_copy(update={"channels": channels, "callbacks": callbacks})
+        settings = settings.model_copy(
+            update={"channels": channels, "callbacks": callbacks, "api_keys": api_keys}
+        )
         return with_passwords(settings.read_from(self.root, problems))
 
     def _read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
@@ -160,6 +166,21 @@ class _Loader:
                 self._add_problem(path, f"{name}: channel webhook has a provider callback-{name}")
             elif callback := self._validate(CallbackSettings, values, path, name):
                 yield name, callback
+
+    def _read_api_keys(self, callbacks: Container[str]) -> Iterator[tuple[str, ApiKey]]:
+        """Yields the valid tables of ``api-keys.toml``, which need not exist."""
+        path = self.root / KEYS_FILE
+        if self.for_application or not os.path.lexists(path):
+            return
+        callbacks_valid = self.root / CALLBACKS_FILE not in self.problems
+        for id, values in (self._read(path) or {}).items():
+            if not KEY_ID.fullmatch(id) or not isinstance(values, dict):
+                # Somebody may have pasted a whole key here.
+                self._add_problem(path, f"{id[:20]}: must be a table with a key's id as its name")
+            elif key := self._validate(ApiKey, values, path, id):
+                if key.callback and key.callback not in callbacks and callbacks_valid:
+                    self._add_problem(path, f"{id}.callback: is not a name in {CALLBACKS_FILE}")
+                yield id, key
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
@@ -246,12 +267,10 @@ class _Loader:
     def _validate(
         self, model: type[_Model], values: dict[str, Any], path: Path, *tables: str
     ) -> _Model | None:
-        if model is Settings and "callbacks" in values:
-            self._add_problem(path, f"callbacks: belongs in {path.with_name(CALLBACKS_FILE)}")
-            return None
-        if model is Settings and "channels" in values:
-            self._add_problem(path, f"channels: belongs in {path.parent}/channels/NAME.toml")
-            return None
+        for name, file in OWN_FILES.items():
+            if model is Settings and name in values:
+                self._add_problem(path, f"{name}: belongs in {path.parent / file}")
+                return None
         try:
             context = {"profiles": self.profiles, "application": self.for_application}
             return model.model_validate(values, context=context)

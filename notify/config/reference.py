@@ -12,9 +12,10 @@ from typing import Any, NamedTuple, get_args
 from pydantic import BaseModel, BeforeValidator
 from pydantic.fields import FieldInfo
 
+from notify.config.api_keys import KEYS_FILE, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import ChannelSettings
-from notify.config.load import ENVIRONMENT_KEYS, MODELS
+from notify.config.load import ENVIRONMENT_KEYS, MODELS, OWN_FILES
 from notify.config.settings import Settings
 from notify.config.types import parse_duration
 
@@ -31,7 +32,7 @@ def reference() -> list[dict[str, str]]:
     """One row for each key; ``of`` lists the files or provider types that have the key."""
     owners: dict[Key, dict[str, None]] = {}
     files: dict[str, type[BaseModel]] = {"notify.toml": Settings, **MODELS}
-    files[CALLBACKS_FILE] = CallbackSettings
+    files |= {CALLBACKS_FILE: CallbackSettings, KEYS_FILE: ApiKey}
     for file, model in files.items():
         for owner, key in _keys(model, file):
             owners.setdefault(key, {})[owner] = None
@@ -50,7 +51,7 @@ def _keys(
     meanings = _meanings(model)
     overrides = model.DEFAULTS if issubclass(model, ChannelSettings) else {}
     for name, item in model.model_fields.items():
-        if model is Settings and name in ("channels", "callbacks"):
+        if model is Settings and name in OWN_FILES:
             continue
         key = f"{tables}{item.alias or name}"
         default = getattr(values, name) if values else item.get_default(call_default_factory=True)

@@ -16,6 +16,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
+from notify.ledger.admissions import Admission, admission_key, read_admission
 from notify.ledger.cancellations import (
     BATCH,
     ID,
@@ -161,6 +162,7 @@ class Ledger:
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
         self._marker = f"{prefix}:marker"
+        self._admissions = admission_key(prefix, "")
         self._cancelled = f"{prefix}:cancelled"
         self._cancellations_met: dict[str, str] = {}
         self._steps_seen = 0
@@ -202,7 +204,8 @@ class Ledger:
             terms.first_delay,
             "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE))),
         )
-        script: Command[list[Any]] = scripts.CLAIM.command((self._key(id), self._marker), arguments)
+        keys = self._key(id), self._marker, self._admissions + id
+        script: Command[list[Any]] = scripts.CLAIM.command(keys, arguments)
         cancellations: Command[list[Any]] = Command("HMGET", self._cancelled, *own, read_only=True)
         self._unanswered.pop((id, owner), None)
         try:
@@ -324,6 +327,12 @@ class Ledger:
     def record(self, id: str) -> Record | None:
         """Returns the record of a notification, or None if there is none."""
         return read_record(id, self._run(scripts.READ, id))
+
+    def admission(self, id: str) -> Admission | None:
+        """Returns the HTTP API's note of a notification that no worker has claimed yet."""
+        note: Command[str | None] = Command("GET", self._admissions + id, read_only=True)
+        self._redis.execute(note)
+        return read_admission(id, note.reply)
 
     def attempts(self, id: str) -> tuple[dict[str, Any], ...]:
         """Returns the failed attempts of a notification, oldest first."""

@@ -155,6 +155,8 @@ end
 local function claim()
   local form = type_of(key)
   if form == 'none' then
+    -- The record takes the place of the HTTP API's note.
+    redis.call('DEL', KEYS[3])
     if tonumber(first_queued_ms) < tonumber(redis.call('HGET', marker, $intact_since)) then
       -- The message is older than the last loss of keys: its record may have been among them.
       if redelivered == '1' then
@@ -398,3 +400,49 @@ MARK: Final = _script("return {count_step(ARGV[1])}")
 
 # KEYS: a key that serves nothing else
 PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")
+
+# The HTTP API's scripts; ``admissions`` describes the note.
+
+# KEYS: the record, the note and the cancellations. Returns an ``IdUse``.
+RESERVE_ID: Final = _script("""
+local digest, fingerprint, selector, seconds = unpack(ARGV)
+local form = type_of(key)
+if form == 'string' then
+  local sent = get_sent()
+  local same = sent[DIGEST] == digest or contains(sent[EARLIER_DIGESTS], digest)
+  return same and 'accepted' or 'conflict'
+elseif form == 'hash' then
+  local its_digest, earlier_digests = get($digest, $earlier_digests)
+  if its_digest ~= digest and not contains(earlier_digests, digest) then return 'conflict' end
+else
+  local pending = 'pending|' .. fingerprint
+  if redis.call('SET', KEYS[2], pending, 'NX', 'EX', seconds) then return 'new' end
+  local note = redis.call('GET', KEYS[2])
+  if note == pending then return 'pending' end
+  if not string.find(note, 'accepted|' .. fingerprint, 1, true) then return 'conflict' end
+end
+return redis.call('HEXISTS', KEYS[3], selector) == 1 and 'cancelled' or 'accepted'
+""")
+
+# KEYS: the record and the note. Without details, publishing has failed. A worker may have been
+# faster than this script: then the record says it all.
+SETTLE_ID: Final = _script("""
+local fingerprint, details, seconds = unpack(ARGV)
+local note = redis.call('GET', KEYS[2])
+if note and note ~= 'pending|' .. fingerprint then return end
+if details == '' or type_of(key) ~= 'none' then return redis.call('DEL', KEYS[2]) end
+return redis.call('SET', KEYS[2], 'accepted|' .. fingerprint .. details, 'EX', seconds)
+""")
+
+# A token bucket, stored as the time when it is full again (GCRA). A full bucket grants any count,
+# and goes into debt. Returns the time to wait, or 0 if the tokens were taken.
+TAKE_TOKENS: Final = _script("""
+local count, interval, burst = unpack(ARGV)
+local now = now_ms()
+local full_at = math.max(tonumber(redis.call('GET', key)) or 0, now)
+local wait = full_at - now - math.max(0, burst - count) * interval
+if wait >= 1 then return math.ceil(wait) end
+full_at = full_at + count * interval
+redis.call('SET', key, string.format('%.3f', full_at), 'PX', math.ceil(full_at - now))
+return 0
+""")

@@ -35,6 +35,7 @@ from notify.errors import (
     NotFound,
     UsageError,
 )
+from notify.ledger.admissions import admission_key
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
 from notify.schedules.schedule import (
     AUDIENCE,
@@ -85,8 +86,13 @@ for n = 2, #KEYS do
 end
 return done
 """)
-# KEYS: the sorted set and the entry. Returns 0 if there was no trace of the entry.
-_REMOVE: Final = Script("return redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])")
+# KEYS: the sorted set, the entry, and the note that the HTTP API may have made of it. Returns 0 if
+# there was no trace of the entry.
+_REMOVE: Final = Script("""
+local removed = redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])
+if removed > 0 then redis.call('DEL', KEYS[3]) end
+return removed
+""")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -258,12 +264,22 @@ class Schedules:
         self, id: str, values: Mapping[str, Any], expires_at: datetime | None = None
     ) -> Schedule:
         """Like ``send_at``, from a schedule's ``values``, which may name a template."""
+        # One ``now`` serves throughout, so an instant that passes during this call still fires.
+        now = datetime.now(UTC)
+        schedule = self.read_once(id, values, expires_at, now)
+        self.put_once(schedule, now)
+        self.wait_for_disk()
+        return schedule
+
+    def read_once(
+        self, id: str, values: Mapping[str, Any], expires_at: datetime | None, now: datetime
+    ) -> Schedule:
+        """Makes the checks of ``add_once``, without Redis."""
         try:
             check_id(id)
         except InvalidNotification as error:
             raise InvalidInput(str(error)) from None
-        # One ``now`` serves throughout, so an instant that passes during this call still fires.
-        now, read = datetime.now(UTC), partial(read_schedule, self.settings, self.templates, id)
+        read = partial(read_schedule, self.settings, self.templates, id)
         schedule = read(values, origin="once", now=now)
         if schedule.at is None:
             raise InvalidInput("at: is missing")
@@ -274,15 +290,17 @@ class Schedules:
             if seconds <= 0:
                 raise InvalidInput("expires_at: must be after the instant at which it is sent")
             schedule = read({**values, "expires_after": seconds}, origin="once", now=now)
+        return schedule
+
+    def put_once(self, schedule: Schedule, now: datetime) -> None:
+        """Stores what ``read_once`` returned. It is safe only after ``wait_for_disk``."""
         with translated(self.redis):
             if appends(self.redis) is False:
                 raise LedgerUnavailable("at: nothing would keep it: Redis has no append-only file")
         if not all(self.put([schedule], now=now)):
-            stored = self.get(id).schedule
+            stored = self.get(schedule.name).schedule
             if stored is None or stored.evolve(paused=False) != schedule:
                 raise InvalidInput("id: is in use, for another time or with other content")
-        self._wait_for_disk()
-        return schedule
 
     def scheduled(self, id: str) -> dict[str, Any] | None:
         """The status of a notification of ``send_at``; None once it is published, or if there is
@@ -337,8 +355,8 @@ class Schedules:
         self._edit(name, lambda old: old.evolve(paused=False), anew=True)
 
     def remove(self, name: str) -> None:
-        key = self.prefix + name
-        removed: Command[int] = _REMOVE.command([self._due_key, key])
+        keys = self._due_key, self.prefix + name, admission_key(self.settings.redis.prefix, name)
+        removed: Command[int] = _REMOVE.command(keys)
         self._replication.confirm(self.settings.redis.prefix, removed)
         if not removed.reply:
             raise _not_found(name)
@@ -473,7 +491,7 @@ class Schedules:
             if self.replace(entry, new, anew=anew):
                 return entry.schedule, new
 
-    def _wait_for_disk(self) -> None:
+    def wait_for_disk(self) -> None:
         """Waits until earlier writes are on disk. WAITAOF covers only its own connection, so this
         writes a marker there: Redis appends commands to its file in order."""
         wait, deadline = int(self.settings.redis.timeout * 500), time.monotonic() + _DISK_TIMEOUT

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import threading
 from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Final
 
@@ -15,7 +15,9 @@ from notify.batches.replay import Replays, open_replays
 from notify.broker import Publisher
 from notify.client import Client
 from notify.config import Settings
+from notify.delivery import provision
 from notify.errors import StoreUnavailable
+from notify.ledger.admissions import Admissions
 from notify.schedules.store import Schedules
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import WebMetrics
@@ -42,6 +44,7 @@ class Services:
     templates: Templates
     replays: Replays
     schedules: Schedules
+    admissions: Admissions
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
     )
@@ -67,6 +70,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
         )
         creating.start()
         creating.join(_ARCHIVE_RETRY)
+        redis = stack.enter_context(closing(provision.shared_redis(settings)))
         yield Services(
             settings=settings,
             metrics=metrics,
@@ -75,6 +79,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
             templates=Templates(settings.templates),
             replays=replays,
             schedules=stack.enter_context(Schedules(settings)),
+            admissions=Admissions(redis, prefix=settings.redis.prefix),
         )
 
 

@@ -17,7 +17,7 @@ def options(command: click.Command, path: str = "NOTIFY") -> Iterator[tuple[str,
             name = max(option.opts, key=len).removeprefix("--").replace("-", "_")
             yield f"{path}_{name}".upper(), option
     for name, child in getattr(command, "commands", {}).items():
-        yield from options(child, f"{path}_{name}")
+        yield from options(child, f"{path}_{name}".replace("-", "_"))
 
 
 def test_every_option_has_the_twin_that_the_help_promises() -> None:

@@ -54,7 +54,7 @@ OWNERS = {
     "pika": {"broker", "archive"},
     "prometheus_client": {"telemetry"},
     "pycurl": {"providers"},
-    "pydantic": {"config", "templates", "schedules", "cli"},
+    "pydantic": {"config", "templates", "schedules", "operations", "web", "cli"},
     "pydantic_core": {"config", "schedules"},
     "redbeat": {"schedules"},
     "redis": {"ledger", "schedules"},

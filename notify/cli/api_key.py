@@ -1,0 +1,112 @@
+"""``notify api-key``: the keys of the HTTP API."""
+
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, get_args
+
+import click
+
+from notify.cli.context import Context, by_option, echo, json_option, pass_context, seconds
+from notify.cli.tables import show_rows
+from notify.config import settings_directory
+from notify.config.api_keys import KEY_ID, Scope
+from notify.core.notification import CHANNELS, PRIORITIES
+from notify.errors import NotFound, UsageError
+from notify.operations.api_keys import create_key, revoke_key
+
+_COLUMNS: Final = ("id", "name", "state", "scopes", "channels", "priorities", "rate", "expires")
+_RELOAD: Final = '"systemctl reload notify-api" (SIGHUP) on each host that serves the API'
+_MAX_DAYS: Final = 3660
+
+
+def _key_id(text: str) -> str:
+    """Refuses a whole key before it could reach the system log."""
+    if not KEY_ID.fullmatch(text):
+        raise click.BadParameter('must be the eight characters that "notify api-key list" shows')
+    return text
+
+
+@click.group("api-key")
+def api_key() -> None:
+    """Manage the keys of the HTTP API, whose hashes are in the configuration's api-keys.toml."""
+
+
+@api_key.command()
+@click.argument("name")
+@click.option(
+    "--scope", "scopes", multiple=True, type=click.Choice(get_args(Scope)), help="Allow this."
+)
+@click.option(
+    "--channel",
+    "channels",
+    multiple=True,
+    type=click.Choice(CHANNELS),
+    help="Allow only this channel (default: all).",
+)
+@click.option(
+    "--priority",
+    "priorities",
+    multiple=True,
+    type=click.Choice(PRIORITIES),
+    help="Allow only this priority (default: normal).",
+)
+@click.option("--template", "templates", multiple=True, help="Allow no content but this template.")
+@click.option("--rate", help="Allow so many notifications, such as 600/m.")
+@click.option("--callback", metavar="NAME", help="Report its notifications to this callback.")
+@click.option("--expires", metavar="TIME", help="Refuse the key after this long, such as 90d.")
+@click.option("--test", is_flag=True, help="Make a key that sends and changes nothing.")
+@click.option("--like", type=_key_id, metavar="ID", help="Start from the permissions of this key.")
+@by_option
+@pass_context
+def create(context: Context, /, name: str, like: str | None, **options: Any) -> None:
+    """Make a key for an application, and print it once.
+
+    \b
+    notify api-key create shop --scope send --scope read
+    notify api-key create login --scope send --template code --priority urgent
+    notify api-key create shop --like Ab12Cd34
+
+    --scope, --channel, --priority and --template may be repeated. To rotate a key, make a second
+    one with --like, give it to the application, and then revoke the first.
+    """
+    context.caller.refuse_if_restricted("api-key create")
+    values = {field: value for field, value in options.items() if value} | {"name": name}
+    if like is not None:
+        if like not in context.settings.api_keys:
+            raise NotFound("--like: there is no key with this id; see notify api-key list")
+        values = context.settings.api_keys[like].model_dump(exclude={"expires"}) | values
+    if "scopes" not in values:
+        raise UsageError("give at least one --scope, such as: --scope send --scope read")
+    if (lifetime := seconds("--expires", options["expires"])) is not None:
+        if not 0 < lifetime <= _MAX_DAYS * 86400:
+            raise UsageError(f"--expires: must be longer than 0 and at most {_MAX_DAYS}d")
+        values["expires"] = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=lifetime)
+    if options["callback"] and options["callback"] not in context.settings.callbacks:
+        raise UsageError("--callback: there is none of this name in callbacks.toml")
+    for template in options["templates"]:
+        context.templates.get(template)
+    id, token = create_key(settings_directory(context.directory), **values)
+    echo(token)
+    echo(f"Key {id} of {name} is shown only this once. It works after {_RELOAD}.", err=True)
+
+
+@api_key.command("list")
+@json_option
+@pass_context
+def list_(context: Context, as_json: bool) -> None:
+    """List the keys and what they may do."""
+    now, rows = datetime.now(UTC), []
+    for id, key in context.settings.api_keys.items():
+        state = "expired" if key.expired(now) else "test" if key.test else "live"
+        rows.append({"id": id, "state": state} | key.model_dump(exclude={"sha256"}))
+    show_rows(rows, _COLUMNS, as_json=as_json)
+
+
+@api_key.command()
+@click.argument("id", type=_key_id)
+@by_option
+@pass_context
+def revoke(context: Context, id: str) -> None:
+    """Remove a key. What it has sent is still delivered."""
+    context.caller.refuse_if_restricted("api-key revoke")
+    revoke_key(settings_directory(context.directory), id)
+    echo(f"Key {id} is removed, but works until {_RELOAD}.")

@@ -1,0 +1,91 @@
+"""``api-keys.toml``: which application may do what through the HTTP API.
+
+A key reads ``notify_live_ID_SECRET``, or ``notify_test_…``, and ends with a checksum. As in
+GitHub's tokens, prefix and checksum let a scanner recognise one that has leaked. Only its SHA-256
+is stored: nobody can guess 178 random bits, so a slow hash would add nothing.
+"""
+
+import hashlib
+import hmac
+import re
+import secrets
+import string
+import zlib
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Annotated, Final, Literal
+
+from pydantic import AfterValidator, AwareDatetime, Field
+
+from notify.config.limits import parse_rate
+from notify.config.types import Strict
+
+KEYS_FILE: Final = "api-keys.toml"
+KEY_ID: Final = re.compile(r"[0-9A-Za-z]{8}")
+Scope = Literal["send", "read", "reveal", "suppress"]
+
+_BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
+_TOKEN: Final = re.compile(rf"notify_(?:live|test)_({KEY_ID.pattern})_[0-9A-Za-z]{{36}}")
+_NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
+# Notify's own ids begin with these. An application of such a name could read and cancel them.
+_RESERVED: Final = re.compile(r"schedule|heartbeat|status|endpoint-disabled|file-[0-9a-f]+")
+
+
+def _check_name(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise ValueError("must be 1 to 32 lower-case letters, digits, '_' or '-', a letter first")
+    if _RESERVED.fullmatch(name):
+        raise ValueError("is reserved for Notify's own notifications")
+    return name
+
+
+def _check_rate(rate: str) -> str:
+    parse_rate(rate)
+    return rate
+
+
+class ApiKey(Strict):
+    """One key; its table is named after its id."""
+
+    name: Annotated[str, AfterValidator(_check_name)]
+    """The application, whose ids begin with "NAME:". Keys of one name share their notifications."""
+    sha256: str = Field(pattern=r"^[0-9a-f]{64}$", repr=False)
+    """The hash of the key, as "notify api-key create" writes it."""
+    scopes: tuple[Scope, ...] = Field(min_length=1)
+    """What it may do: send (and cancel), read, reveal (a dead letter's recipient), suppress."""
+    channels: tuple[Literal["sms", "email", "webhook"], ...] | None = None
+    """The channels on which it may send and suppress; without this key, all."""
+    priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)
+    """The priorities that it may ask for."""
+    templates: tuple[str, ...] | None = None
+    """With this key, it may send these templates only, and no content of its own."""
+    rate: Annotated[str, AfterValidator(_check_rate)] | None = None
+    """How many notifications it may send. With "600/m": 600 at once, then ten a second."""
+    callback: str | None = None
+    """The callback that is told what becomes of its notifications."""
+    expires: AwareDatetime | None = None
+    """From this time on it is refused."""
+    test: bool = False
+    """A test key gets the same checks and answers, but sends and changes nothing."""
+
+    def expired(self, now: datetime) -> bool:
+        return self.expires is not None and now >= self.expires
+
+
+def new_token(*, test: bool = False) -> tuple[str, str]:
+    """Returns the id and the text of a new key."""
+    id, secret = ("".join(secrets.choice(_BASE62) for _ in range(length)) for length in (8, 30))
+    crc = zlib.crc32(secret.encode())
+    checksum = "".join(_BASE62[crc // 62**place % 62] for place in reversed(range(6)))
+    return id, f"notify_{'test' if test else 'live'}_{id}_{secret}{checksum}"
+
+
+def token_hash(token: str) -> str:
+    return hashlib.sha256(token.encode()).hexdigest()
+
+
+def find_key(keys: Mapping[str, ApiKey], token: str) -> ApiKey | None:
+    """Returns the key whose text is ``token``, expired or not. ``keys`` are by id."""
+    match = _TOKEN.fullmatch(token)
+    key = keys.get(match[1]) if match else None
+    return key if key and hmac.compare_digest(key.sha256, token_hash(token)) else None

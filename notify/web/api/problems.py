@@ -1,0 +1,248 @@
+"""Errors as problem details (RFC 9457). Each type has a page that says what to do.
+
+A problem names fields, and never quotes a value: the caller's logs must not fill with recipients.
+"""
+
+import logging
+import math
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from html import escape
+from typing import Any, Final, NamedTuple
+
+from fastapi import APIRouter, FastAPI, Request, Response
+from fastapi.exceptions import RequestValidationError
+from fastapi.responses import HTMLResponse
+from pydantic import ValidationError
+from starlette.exceptions import HTTPException
+
+from notify import errors
+from notify.config.types import describe_error
+from notify.telemetry.logs import recurring
+from notify.web.api.models import FieldError, Problem
+
+log = logging.getLogger(__name__)
+router = APIRouter(include_in_schema=False)
+
+PROBLEM_JSON: Final = "application/problem+json"
+# Any other name may be personal data that was sent as a key by mistake.
+_FIELD_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,39}|[0-9]{1,3}")
+_MAX_ERRORS: Final = 20
+RETRY_AFTER: Final = 5
+_SAFE: Final = "Sending it again with the same id is safe: it is delivered once."
+
+
+class ProblemType(NamedTuple):
+    """``advice`` is for the caller, and ``runbook`` for whoever operates Notify."""
+
+    status: int
+    title: str
+    advice: str
+    runbook: str = ""
+
+    @property
+    def retryable(self) -> bool:
+        return self.status == 429 or self.status >= 500
+
+
+PROBLEM_TYPES: Final = {
+    "malformed": ProblemType(
+        400, "The request cannot be read", "Nothing was done. Correct it, and send it again."
+    ),
+    "no-key": ProblemType(
+        401,
+        "A valid API key is needed",
+        "Nothing was done. Send it again with the header 'Authorization: Bearer KEY'."
+        " An operator makes a key with 'notify api-key create', and then reloads the API.",
+    ),
+    "not-allowed": ProblemType(
+        403,
+        "This key may not do that",
+        "Nothing was done. Ask an operator for a key that may, and send it again with that.",
+    ),
+    "not-found": ProblemType(
+        404,
+        "There is no such thing",
+        "Check the path against /v1/openapi.json. A key finds only its own application's"
+        " notifications, for as long as they are kept.",
+    ),
+    "wrong-method": ProblemType(
+        405, "This path does not take that method", "Nothing was done. See /v1/openapi.json."
+    ),
+    "too-late": ProblemType(
+        409,
+        "It is too late to cancel",
+        "Look the notification up to see what became of it. Asking again changes nothing.",
+    ),
+    "too-large": ProblemType(
+        413,
+        "The request is too large",
+        "Nothing was done. Shorten the content or split the batch, and send it again.",
+    ),
+    "unsupported-encoding": ProblemType(
+        415,
+        "The body must be JSON in UTF-8",
+        "Nothing was done. Send it again uncompressed, with 'Content-Type: application/json'.",
+    ),
+    "invalid": ProblemType(
+        422, "The request is not valid", "Nothing was done. Correct it, and send it again."
+    ),
+    "id-reused": ProblemType(
+        422,
+        "The id belongs to another notification",
+        "The first one stands, and this one was not sent. If both should go out, take a new id.",
+    ),
+    "too-fast": ProblemType(
+        429, "The key's rate is used up", "Nothing was done. Send it again after Retry-After."
+    ),
+    "internal": ProblemType(
+        500, "Something went wrong in Notify", f"Tell an operator, who finds it in the log. {_SAFE}"
+    ),
+    "queue-full": ProblemType(
+        503, "The queue takes no more", f"It was not queued. Slow down. {_SAFE}", "queue-grows"
+    ),
+    "broker-unavailable": ProblemType(
+        503, "RabbitMQ takes nothing at the moment", f"Wait a little. {_SAFE}", "publishing-fails"
+    ),
+    "not-declared": ProblemType(
+        503,
+        "The queue does not exist",
+        f"It was not queued. An operator must run 'notify queues declare'. {_SAFE}",
+        "queue-missing",
+    ),
+    "misconfigured": ProblemType(
+        503,
+        "The channel or template has an error",
+        f"It was not queued. An operator finds the error with 'notify config check'. {_SAFE}",
+    ),
+    "ledger-unavailable": ProblemType(
+        503,
+        "Redis is not available",
+        "Repeat the request later, with the same id; that is safe. Sending without send_at works.",
+        "redis-down",
+    ),
+    "archive-unavailable": ProblemType(
+        503,
+        "The archive is not available",
+        "Repeat the request later; that is safe. Sending is not affected.",
+        "archive-away",
+    ),
+    "unconfirmed": ProblemType(
+        504,
+        "RabbitMQ has not confirmed it in time",
+        f"It may or may not be queued. {_SAFE}",
+        "publishing-fails",
+    ),
+}
+_OUTAGES: Final = {
+    errors.QueueFull: "queue-full",
+    errors.Unroutable: "not-declared",
+    errors.Unconfirmed: "unconfirmed",
+    errors.BrokerUnavailable: "broker-unavailable",
+    errors.LedgerUnavailable: "ledger-unavailable",
+    errors.StoreUnavailable: "archive-unavailable",
+    errors.ConfigError: "misconfigured",
+}
+
+
+class ProblemError(errors.NotifyError):
+    """Ends a request with one of ``PROBLEM_TYPES``. ``retry_after`` is in seconds."""
+
+    def __init__(self, kind: str, detail: str = "", *, retry_after: float = RETRY_AFTER) -> None:
+        super().__init__(detail or PROBLEM_TYPES[kind].title)
+        self.kind = kind
+        self.retry_after = retry_after
+
+
+def problem_of(error: Exception) -> Problem:
+    """Translates any error. The text of an outage names servers and files, so it is only logged."""
+    kind, detail, fields = "internal", "", []
+    match error:
+        case ProblemError():
+            kind, detail = error.kind, str(error)
+        case RequestValidationError() | ValidationError():
+            kind, source = "invalid", ["body"] if isinstance(error, ValidationError) else []
+            for item in error.errors()[:_MAX_ERRORS]:
+                fields.append(_field_error([*source, *item["loc"]], describe_error(item)))
+        case errors.InvalidNotification(field="notification"):
+            kind, detail = "too-large", f"The notification {error.problem}"
+        case errors.InvalidNotification():
+            # Templates count the items of a list from 1, and JSON Pointer from 0.
+            path = [int(part) - 1 if part.isdecimal() else part for part in error.field.split(".")]
+            kind, fields = "invalid", [_field_error(["body", *path], error.problem)]
+        case errors.UsageError():
+            kind, detail = "invalid", str(error)
+        case HTTPException(status_code=status):
+            kind = next((name for name, t in PROBLEM_TYPES.items() if t.status == status), kind)
+        case errors.NotifyError():
+            kind = next((name for cls, name in _OUTAGES.items() if isinstance(error, cls)), kind)
+            log.warning("request not served", extra=recurring(type=kind, problem=str(error)))
+    for each in fields[:1]:
+        detail = f"{each.parameter or (each.pointer or '')[2:] or 'The body'}: {each.detail}"
+    described = PROBLEM_TYPES[kind]
+    return Problem(
+        type=f"/problems/{kind}",
+        title=described.title,
+        status=described.status,
+        detail=f"{detail or described.title}. {described.advice}",
+        retryable=described.retryable,
+        id=getattr(error, "id", None),
+        errors=fields or None,
+    )
+
+
+def _field_error(location: Sequence[str | int], detail: str) -> FieldError:
+    source, *path = (str(part) for part in location if _FIELD_NAME.fullmatch(str(part)))
+    if source == "body":
+        return FieldError(pointer="/".join(["#", *path]), detail=detail)
+    return FieldError(parameter=path[0] if path else source, detail=detail)
+
+
+def answer_with_problems(app: FastAPI) -> None:
+    """Makes every error of the application a problem, FastAPI's own and unexpected ones too."""
+
+    async def respond(_: Request, error: Exception) -> Response:
+        problem = problem_of(error)
+        headers = dict(error.headers or {}) if isinstance(error, HTTPException) else {}
+        if problem.status == 401:
+            headers["WWW-Authenticate"] = "Bearer"
+        if problem.retryable:
+            headers["Retry-After"] = str(math.ceil(getattr(error, "retry_after", RETRY_AFTER)))
+        body = problem.model_dump_json(exclude_none=True)
+        return Response(body, problem.status, headers, PROBLEM_JSON)
+
+    for kind in (errors.NotifyError, RequestValidationError, HTTPException, Exception):
+        app.add_exception_handler(kind, respond)
+    app.include_router(router)
+
+
+def documented(kinds: Iterable[str] = ()) -> dict[int | str, dict[str, Any]]:
+    """Returns OpenAPI's responses for these problems, and for those that any request can have."""
+    wanted, lines = {*kinds, "no-key", "not-allowed", "invalid", "internal"}, defaultdict(list)
+    for kind, each in PROBLEM_TYPES.items():
+        if kind in wanted:
+            lines[each.status].append(f"`/problems/{kind}`: {each.title}.")
+    content = {PROBLEM_JSON: {"schema": {"$ref": "#/components/schemas/Problem"}}}
+    return {
+        status: {"description": " ".join(lines[status]), "content": content} for status in lines
+    }
+
+
+@router.get("/problems/{kind}")
+async def explain_problem(kind: str) -> HTMLResponse:
+    if kind not in PROBLEM_TYPES:
+        raise ProblemError("not-found", f"The problems are {', '.join(PROBLEM_TYPES)}")
+    each = PROBLEM_TYPES[kind]
+    again = "yes, after Retry-After" if each.retryable else "that does no harm, but will not help"
+    paragraphs = [
+        f"HTTP status {each.status}. {each.advice}",
+        f"Send the same request again: {again}.",
+    ]
+    if each.runbook:
+        paragraphs.append(f"For operators: notify runbook {each.runbook}")
+    title = escape(each.title)
+    return HTMLResponse(
+        f'<!doctype html>\n<html lang="en">\n<title>{title}</title>\n<h1>{title}</h1>\n'
+        + "".join(f"<p>{escape(text, quote=False)}</p>\n" for text in paragraphs)
+    )

@@ -15,7 +15,7 @@ Touches SQLite or PostgreSQL, through SQLAlchemy and Alembic. The archiver also 
 from notify.archive.erasing import Erasure, Mention, PrivacyStore
 from notify.archive.letters import ArchivedLetter
 from notify.archive.migrations import NEWEST as SCHEMA
-from notify.archive.records import Activity, RecordFilter, RecordPage, RecordStore
+from notify.archive.records import ActivityCount, RecordFilter, RecordPage, RecordStore
 from notify.archive.search import COUNTABLE, LABEL, SPANS, Filter
 from notify.archive.store import Purge, Reveal, Store
 
@@ -24,7 +24,7 @@ __all__ = [
     "LABEL",
     "SCHEMA",
     "SPANS",
-    "Activity",
+    "ActivityCount",
     "ArchivedLetter",
     "Erasure",
     "Filter",

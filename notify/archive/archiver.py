@@ -16,10 +16,12 @@ from concurrent.futures import Future, wait
 from contextlib import closing, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from notify.archive.consumer import ArchiveConsumer, QueueMissing, Reader, connect, read_dead_letter
 from notify.archive.jobs import Job, Jobs
+from notify.archive.mover import move_records
 from notify.archive.retention import purging
 from notify.archive.store import Store
 from notify.broker import Publisher
@@ -45,6 +47,8 @@ from notify.errors import (
     StoreUnavailable,
     Unavailable,
 )
+from notify.ledger import SharedRedis
+from notify.ledger.stream import RecordStream
 from notify.telemetry.logs import event, recurring, set_up_logging
 from notify.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
 from notify.telemetry.reloading import Reloader
@@ -55,7 +59,7 @@ log = logging.getLogger(__name__)
 _Item = TypeVar("_Item", contravariant=True)
 
 CONNECTING: Final = "connecting to RabbitMQ"
-_CONFIG_SECTIONS: Final = ("archive", "broker", "log")
+_CONFIG_SECTIONS: Final = ("archive", "broker", "redis", "log")
 _STOP_TIMEOUT: Final = 1.5
 _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 10.0
@@ -81,9 +85,13 @@ def run_archiver(settings: Settings) -> None:
     with (
         closing(Store(settings.archive.url)) as store,
         closing(Publisher(settings.broker, metrics)) as publisher,
+        closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis,
     ):
         store.create()
-        jobs: dict[str, Job] = {}
+        stream = RecordStream(redis, prefix=settings.redis.prefix)
+        jobs: dict[str, Job] = {
+            "records": partial(move_records, stream, store, stop, metrics.records_moved.inc),
+        }
         # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
         valid = not settings.problems
         with (

@@ -48,7 +48,7 @@ from notify.telemetry.logs import mask
 DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
 # The states that a record can have. It only ever moves to the right: a mail can bounce after it was
 # delivered, and a copy that died says nothing against the one that was sent.
-_STATES: Final = (State.WAITING, *DEAD_STATES, State.SENT, State.DELIVERED, State.UNDELIVERED)
+STATES: Final = (State.WAITING, *DEAD_STATES, State.SENT, State.DELIVERED, State.UNDELIVERED)
 
 _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
@@ -60,6 +60,8 @@ _IDS_PER_QUERY: Final = 2000
 _MAX_COUNTED: Final = 5000
 _QUARTER_HOUR: Final = 900_000_000  # in microseconds
 _CHANGES: Final = META.c.name == "changes"
+# Written like this, it fits none of the indexes for lists, for a query that needs another one.
+_LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
 _PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
 _CHANGE_CURSOR: Final = re.compile(r"[0-9]{0,18}")
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
@@ -77,6 +79,7 @@ class RecordFilter:
     which is "0" at first and then the previous ``next``, they come in the order of their changes.
     """
 
+    id: str | None = None
     recipient: str | None = None
     recipient_key: str | None = None
     provider: str | None = None
@@ -102,7 +105,7 @@ class RecordPage:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Activity:
+class ActivityCount:
     """How many notifications reached ``state`` in the quarter of an hour that begins ``at``.
 
     One that was sent and then delivered counts in both states. ``seconds`` is the sum of the times
@@ -143,13 +146,13 @@ class RecordStore(Database):
             next=f"{page[-1].created_at}_{page[-1].seq}" if more else None,
         )
 
-    def activity(self, since: datetime, until: datetime) -> list[Activity]:
+    def activity(self, since: datetime, until: datetime) -> list[ActivityCount]:
         """Return the counts of the quarters of an hour that overlap this time, oldest first."""
         at = ACTIVITY.c.at
         query = select(ACTIVITY).where(at > micros(since) - _QUARTER_HOUR, at < micros(until))
         with self.reading() as connection:
             return [
-                Activity(**row._asdict() | {"at": instant(row.at), "state": State(row.state)})
+                ActivityCount(**row._asdict() | {"at": instant(row.at), "state": State(row.state)})
                 for row in connection.execute(query.order_by(*ACTIVITY.primary_key))
             ]
 
@@ -166,7 +169,7 @@ class RecordStore(Database):
             columns.changed_at < micros(before),
             ~exists().where(DEAD_LETTERS.c.id == columns.id),
         )
-        for state, channel in product(set(_STATES) - set(DEAD_STATES), CHANNELS):
+        for state, channel in product(set(STATES) - set(DEAD_STATES), CHANNELS):
             query = expired.where(columns.state == state, columns.channel == channel)
             page = query = query.order_by(columns.created_at).limit(_IDS_PER_QUERY)
             while True:
@@ -259,7 +262,7 @@ def save_records(
 
 
 def _progress(record: NotificationRecord) -> tuple[int, datetime]:
-    return _STATES.index(record.state), record.changed_at
+    return STATES.index(record.state), record.changed_at
 
 
 def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool:
@@ -369,7 +372,7 @@ def _select_newest(connection: Connection, wanted: RecordFilter) -> Select[Any]:
 
     parts = [query]
     if not _is_lookup(wanted):
-        states = [wanted.state] if wanted.state else _STATES
+        states = [wanted.state] if wanted.state else STATES
         channels = [clean(wanted.channel)] if wanted.channel else CHANNELS
         parts = [
             query.where(index.state == state, index.channel == channel)
@@ -394,8 +397,7 @@ def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
         *_within(columns.created_at, wanted),
     )
     if not _is_lookup(wanted):
-        # Written like this, it fits none of the indexes for lists, which are in another order.
-        query = query.where(func.coalesce(columns.latest, false()))
+        query = query.where(_LATEST_UNINDEXED)
     rows = connection.execute(query.order_by(columns.change).limit(wanted.limit)).all()
     return RecordPage(
         records=[*map(record_from_row, rows)],
@@ -404,8 +406,8 @@ def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
 
 
 def _is_lookup(wanted: RecordFilter) -> bool:
-    """Whether the filter asks for something that also finds earlier generations."""
-    return (wanted.recipient, wanted.recipient_key, wanted.provider_id) != (None, None, None)
+    """Whether the filter asks for something that has an index over all generations."""
+    return {wanted.id, wanted.recipient, wanted.recipient_key, wanted.provider_id} != {None}
 
 
 def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnElement[bool]]:
@@ -416,6 +418,8 @@ def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnE
         for name in ("recipient_key", "provider", "provider_id", "state", "channel", "template")
         if (value := getattr(wanted, name)) is not None
     ]
+    if wanted.id is not None:
+        found += [columns.id == clean(wanted.id), _LATEST_UNINDEXED]
     if wanted.application is not None:
         # SQLite cannot know that an application has more rows than a recipient: hide its index.
         application = columns.application + "" if _is_lookup(wanted) else columns.application
@@ -477,6 +481,14 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
     )
 
 
+def dead_state(reason: str, attempts: Iterable[Mapping[str, Any]]) -> State:
+    """Return the state of a generation that was given up after these attempts."""
+    if reason == Reason.CANCELLED:
+        return State.CANCELLED
+    unanswered = any(attempt.get("outcome") == "unknown" for attempt in attempts)
+    return State.UNKNOWN if unanswered or reason == Reason.UNKNOWN_OUTCOME else State.FAILED
+
+
 def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     """Return the record of a dead letter.
 
@@ -486,12 +498,6 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
         return None
     attempts = [each for each in letter.attempts if each.get("generation") == letter.generation]
     unanswered = [each for each in attempts if each.get("outcome") == "unknown"]
-    if letter.reason == Reason.CANCELLED:
-        state = State.CANCELLED
-    elif letter.reason == Reason.UNKNOWN_OUTCOME or unanswered:
-        state = State.UNKNOWN
-    else:
-        state = State.FAILED
     # A foreign publisher may have put anything into these.
     content, last = letter.notification or {}, (unanswered or attempts or [{}])[-1]
     texts = {name: content.get(name) for name in ("template", "callback")}
@@ -500,7 +506,7 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     return NotificationRecord(
         id=letter.id,
         generation=letter.generation,
-        state=state,
+        state=dead_state(letter.reason, attempts),
         channel=letter.channel,
         priority=letter.priority or "",
         recipient=mask(letter.recipient or ""),

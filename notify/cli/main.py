@@ -34,6 +34,7 @@ _SECTIONS: Final = {
     "Daily": {
         "send": ("send", "Send one notification, or a file of them."),
         "status": ("status", "Show what happened to a notification."),
+        "find": ("find", "Find notifications by recipient, id or label."),
         "queues": ("queues", "Show what is waiting, for how long, and for which workers."),
         "providers": ("providers", "Show the providers' health; disable, enable or test one."),
         "doctor": ("doctor", "Check the whole installation and say what is wrong."),
@@ -53,7 +54,7 @@ _SECTIONS: Final = {
     },
     "Services (systemd runs these)": {
         "worker": ("programs", "Deliver notifications from the queues."),
-        "archiver": ("programs", "Move dead letters from RabbitMQ into the archive."),
+        "archiver": ("programs", "Move records, receipts and dead letters into the archive."),
         "beat": ("programs", "Fire the schedules."),
         "api": ("programs", "Serve the HTTP API, receipts and the console."),
         "exporter": ("programs", "Serve metrics to Prometheus, and publish heartbeats."),

@@ -16,3 +16,11 @@ def duration(seconds: float) -> str:
     if whole < 7200:
         return f"{whole / 60:.0f} min"
     return f"{whole / 3600:.1f} h" if whole < 172_800 else f"{whole / 86400:.1f} d"
+
+
+def in_words(seconds: float) -> str:
+    """Formats a duration for a sentence, rounded down to its largest unit, like "3 days"."""
+    for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):
+        if (count := int(seconds // length)) > 0:
+            return f"{count} {unit}{'s' if count > 1 else ''}"
+    return "less than a minute"

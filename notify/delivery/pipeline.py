@@ -149,7 +149,7 @@ class Pipeline:
 
         step = self._decide(envelope, attempts)  # None, a retry or the archive
         result = self._log_attempt(envelope, attempts[-1], step)
-        history = self._record(envelope.notification, claim, attempts[-1], step)  # one atomic write
+        history = self._record(envelope, claim, attempts[-1], step)  # one atomic write
         if step is not None:
             self._outbox.publish(envelope, step, history)  # confirmed, then marked in the ledger
         return result
@@ -376,9 +376,10 @@ class Pipeline:
         )
 
     def _record(
-        self, notification: Notification, claim: Claimed, attempt: Attempt, step: NextStep | None
+        self, envelope: Envelope, claim: Claimed, attempt: Attempt, step: NextStep | None
     ) -> Sequence[dict[str, Any]]:
         """Writes the outcome with its next step. Returns the history if a dead letter needs it."""
+        notification = envelope.notification
         ledger, id, retention = self.ledger, notification.id, self.terms.retention
         if step is None:
             assert isinstance(attempt.outcome, Receipt)
@@ -389,7 +390,7 @@ class Pipeline:
         history = ledger.attempts_command(id) if step and step.do == "dead" else None
         commands = (*attempt.commands, history) if history else attempt.commands
         if not self._until_durable(
-            lambda: write(id, claim, retention=retention, commands=commands)
+            lambda: write(id, claim, retention=retention, envelope=envelope, commands=commands)
         ):
             raise Requeue("the lease ended before the outcome was written")
         return history.reply if history else ()

@@ -30,8 +30,12 @@ def shared_redis(settings: Settings) -> SharedRedis:
 
 
 def ledger(settings: Settings, redis: SharedRedis | None = None) -> Ledger:
-    own = settings.redis
-    return Ledger(redis or shared_redis(settings), prefix=own.prefix, replicas=own.replicas)
+    return Ledger(
+        redis or shared_redis(settings),
+        prefix=settings.redis.prefix,
+        replicas=settings.redis.replicas,
+        max_backlog=settings.archive.max_backlog if settings.archive.keep_sent else 0,
+    )
 
 
 def limits(settings: Settings, redis: SharedRedis | None = None) -> Limits:

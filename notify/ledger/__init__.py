@@ -1,6 +1,7 @@
 """What Redis knows of notifications: claims, outcomes, next steps, and the suppression list.
 
 ``ledger`` has the steps of a delivery, and ``scripts`` the Lua that makes each of them atomic.
+``stream`` has the records that wait there until ``archive`` takes them.
 
 Called by ``delivery`` for every notification, and by ``batches``, ``schedules``, ``operations``,
 ``testing`` and ``cli`` to read, replay, cancel and erase. ``limits`` and ``schedules`` use

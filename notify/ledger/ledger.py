@@ -5,6 +5,7 @@ outcome. A next step counts as unpublished until ``mark_published``: if the work
 the next claim returns the step instead of the right to send. ``scripts`` has the transitions.
 """
 
+import json
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -47,6 +48,8 @@ from notify.ledger.records import (
     read_record,
     read_summary,
 )
+from notify.recipients import digest as recipient_key
+from notify.telemetry.logs import mask
 
 _PROGRESS_KEPT: Final = 7 * 86400
 # A paused worker renews its note every second; that of a dead worker ends after so many.
@@ -54,6 +57,8 @@ _PAUSE_KEPT: Final = 10
 # A script blocks the server while it runs: about a millisecond for so many records.
 _RECORDS_PER_SCRIPT: Final = 200
 _KEYS_PER_SCAN: Final = 500
+_MAX_PROVIDER_ID: Final = 256
+_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -152,17 +157,24 @@ class Ledger:
 
     A method that takes ``commands`` executes them after its own step, in the same round trip.
     ``replicas`` must have a claim or an outcome before it counts; None means one, if the server
-    has any.
+    has any. At most about ``max_backlog`` records wait for the archiver; with 0 none is written.
     """
 
     def __init__(
-        self, redis: SharedRedis, *, prefix: str = "notify", replicas: int | None = None
+        self,
+        redis: SharedRedis,
+        *,
+        prefix: str = "notify",
+        replicas: int | None = None,
+        max_backlog: int = 0,
     ) -> None:
         self._redis = redis
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
         self._marker = f"{prefix}:marker"
         self._admissions = admission_key(prefix, "")
+        self._stream = f"{prefix}:{scripts.STREAM}"
+        self._max_backlog = max_backlog
         self._cancelled = f"{prefix}:cancelled"
         self._cancellations_met: dict[str, str] = {}
         self._steps_seen = 0
@@ -271,9 +283,13 @@ class Ledger:
         digest: str,
         receipt: Receipt,
         retention: float,
+        envelope: Envelope | None = None,
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
-        """Records a delivery. Returns False if the claim is no longer the caller's."""
+        """Records a delivery. Returns False if the claim is no longer the caller's.
+
+        With its ``envelope``, the same step passes the notification's record on to the archiver.
+        """
         # A provider's id is free text: what would break the format, or bloat it, is left out.
         provider_id = "".join(
             c for c in receipt.provider_id if c.isascii() and c.isprintable() and c not in "|%"
@@ -283,7 +299,8 @@ class Ledger:
             f"v1|{claim.generation}|{claim.attempt}|{digest}|%.0f"
             f"|{receipt.provider[:32]}|{provider_id[:45]}"
         )
-        outcome = ("sent", "", "", _ms(retention), text)
+        entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id)
+        outcome = ("sent", "", "", _ms(retention), text, *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
 
     def record_next_step(
@@ -294,14 +311,41 @@ class Ledger:
         attempt: AttemptRecord,
         step: NextStep,
         retention: float,
+        envelope: Envelope | None = None,
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
         """Records a failure together with its next step, which counts as unpublished.
 
-        Returns False if the claim is no longer the caller's.
+        Returns False if the claim is no longer the caller's. With its ``envelope``, the archiver
+        learns of a generation's first retry, so that what is stuck can be found by its recipient.
         """
-        outcome = (step.state, attempt.to_json(), step.to_json(), _ms(retention), "")
+        entry = self._stream_entry(envelope, step.state, attempt.provider, "")
+        outcome = (step.state, attempt.to_json(), step.to_json(), _ms(retention), "", *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
+
+    def _stream_entry(
+        self, envelope: Envelope | None, state: str, provider: str, provider_id: str
+    ) -> tuple[str, int]:
+        """Returns the entry that ``stream`` reads, or "" for none, and the stream's cap."""
+        if envelope is None or not self._max_backlog:
+            return "", 0
+        notification = envelope.notification
+        entry = (
+            notification.id,
+            envelope.generation,
+            state,
+            notification.channel,
+            notification.priority,
+            mask(notification.recipient),
+            recipient_key(notification.channel, notification.recipient),
+            envelope.first_queued.timestamp(),
+            notification.template,
+            dict(notification.labels),
+            notification.callback,
+            provider,
+            provider_id[:_MAX_PROVIDER_ID],
+        )
+        return _encode(entry), self._max_backlog
 
     def mark_published(self, id: str, generation: int, attempt: int) -> None:
         """Records that the broker has confirmed the next step of this attempt."""
@@ -446,7 +490,9 @@ class Ledger:
         with translated(self._redis.client):
             marker = cast("dict[str, str]", self._redis.client.hgetall(self._marker))
             info, keys = self._redis.client.info(), self._redis.client.dbsize()
-        return read_health(marker, info, int(keys))
+        backlog: Command[int] = Command("XLEN", self._stream, optional=True)
+        self._redis.execute(backlog)
+        return read_health(marker, info, int(keys), getattr(backlog, "reply", 0))
 
     def check(self) -> list[str]:
         """What is wrong with the server's settings: it must not evict and must persist."""
@@ -527,7 +573,7 @@ class Ledger:
         commands: Sequence[Command[Any]],
     ) -> bool:
         """Runs a script that needs the claim. Returns False if that is no longer the caller's."""
-        keys = self._key(id), self._marker
+        keys = self._key(id), self._marker, self._stream
         arguments = (claim.owner, claim.generation, claim.attempt, *arguments, self._steps_seen)
         step: Command[list[Any]] = script.command(keys, arguments)
         # The caller repeats the step until the replicas have it, which must not count twice.

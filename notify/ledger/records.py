@@ -85,6 +85,13 @@ class Record:
     """Of a notification that has not been sent, see ``ledger.tag``."""
 
 
+def read_attempt(stored: dict[str, Any]) -> dict[str, Any]:
+    """Completes an attempt that a script has written, since those cannot format a time."""
+    if "at_ms" in stored:
+        stored["at"] = _instant(stored.pop("at_ms")).isoformat()
+    return stored
+
+
 def read_record(id: str, reply: Sequence[str]) -> Record | None:
     """Reads the reply of the script ``READ``."""
     form, *values = reply
@@ -106,9 +113,6 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
     stored = dict(zip(values[::2], values[1::2], strict=True))
     length = int(stored.get(RecordField.HISTORY_LENGTH, 0))
     history = [json.loads(stored[f"{RecordField.HISTORY}{n + 1}"]) for n in range(length)]
-    for entry in history:
-        if "at_ms" in entry:  # written by a script, which cannot format a time
-            entry["at"] = _instant(entry.pop("at_ms")).isoformat()
     lease_until, step = stored.get(RecordField.LEASE_UNTIL), stored.get(RecordField.NEXT_STEP)
     return Record(
         id=id,
@@ -124,7 +128,7 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
         lease_until=None if lease_until is None else _instant(lease_until),
         step=None if step is None else NextStep.from_json(step),
         provider=stored.get(RecordField.PROVIDER, ""),
-        attempts=tuple(history),
+        attempts=tuple(map(read_attempt, history)),
         tags=stored.get(RecordField.TAGS, ""),
     )
 
@@ -167,7 +171,7 @@ class LedgerHealth:
 
     At most ``at_risk`` deliveries since ``intact_since`` repeated one whose record was lost.
     ``keys`` counts the whole database, ``evicted`` the keys that the server has dropped since it
-    started.
+    started. ``backlog`` records wait for the archiver, and ``dropped`` ones never reached it.
     """
 
     intact_since: datetime | None
@@ -177,6 +181,8 @@ class LedgerHealth:
     keys: int = 0
     evicted: int = 0
     replicas: int = 0
+    backlog: int = 0
+    dropped: int = 0
 
     @property
     def fill(self) -> float:
@@ -184,8 +190,10 @@ class LedgerHealth:
         return self.used_bytes / self.limit_bytes if self.limit_bytes else 0.0
 
 
-def read_health(marker: dict[str, str], info: Mapping[str, Any], keys: int) -> LedgerHealth:
-    """Combines the marker, the server's INFO and the number of keys."""
+def read_health(
+    marker: dict[str, str], info: Mapping[str, Any], keys: int, backlog: int
+) -> LedgerHealth:
+    """Combines the marker, the server's INFO, the number of keys and the stream's length."""
     intact_since = marker.get(MarkerField.INTACT_SINCE)
     return LedgerHealth(
         intact_since=_instant(intact_since) if intact_since else None,
@@ -193,6 +201,8 @@ def read_health(marker: dict[str, str], info: Mapping[str, Any], keys: int) -> L
         used_bytes=int(info["used_memory"]),
         limit_bytes=int(info["maxmemory"]),
         keys=keys,
+        backlog=backlog,
+        dropped=int(marker.get(MarkerField.DROPPED, 0)),
         evicted=int(info["evicted_keys"]),
         replicas=int(info["connected_slaves"]),
     )

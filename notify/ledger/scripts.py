@@ -23,6 +23,9 @@ from typing import Final
 
 from notify.ledger.connection import Script
 
+STREAM: Final = "records"
+"""The key of the stream to the archiver, after the prefix."""
+
 
 class RecordField(StrEnum):
     """The names of the fields. A script writes ``$state`` for ``STATE``.
@@ -49,6 +52,7 @@ class RecordField(StrEnum):
     HISTORY = "h"  # h1, h2, … hold the attempts as JSON
     HISTORY_LENGTH = "hn"
     WORKER_DEATHS = "wd"  # how many attempts ended with the death of the worker
+    REPORTED = "r"  # the generation that the stream was told to be waiting
 
 
 class MarkerField(StrEnum):
@@ -57,6 +61,7 @@ class MarkerField(StrEnum):
     STEPS = "n"  # how many steps were written
     INTACT_SINCE = "born"  # no key was lost since then
     AT_RISK = "risk"  # how many claims may have repeated a delivery whose record was lost
+    DROPPED = "dropped"  # how many entries of the stream never reached the archive
 
 
 _PRELUDE: Final = """
@@ -209,9 +214,10 @@ return {steps, unpack(claim())}
 """)
 
 # Writes the outcome together with its next step. Repeating it after a lost reply is safe.
+# KEYS[3]: the stream to the archiver, see ``stream``
 RECORD: Final = _script("""
 local owner, generation, attempt, new_state, attempt_json, next_step, retention, sent_format,
-  steps_seen = unpack(ARGV)
+  entry, max_backlog, steps_seen = unpack(ARGV)
 local now = now_ms()
 local steps = count_step(steps_seen)
 
@@ -226,12 +232,30 @@ end
 local state = form == 'hash' and state_under_claim(owner, generation, attempt)
 if state ~= 'sending' then return {steps, state == new_state and 'ok' or 'lost'} end
 
+-- Whatever goes wrong with the stream is counted, and does not fail the delivery.
+local function add_to_stream()
+  if entry == '' then return end
+  local history = {}
+  for n = 1, tonumber(get($history_length) or 0) do history[n] = get($history .. n) end
+  local id = redis.pcall('XADD', KEYS[3], '*', 'r', entry, 'h', table.concat(history, ','))
+  local dropped = 1
+  if type(id) == 'string' then
+    dropped = tonumber(redis.pcall('XTRIM', KEYS[3], 'MAXLEN', '~', max_backlog)) or 0
+  end
+  if dropped > 0 then redis.call('HINCRBY', marker, $dropped, dropped) end
+end
+
 if new_state == 'sent' then
+  add_to_stream()
   local earlier_digests, tags = get($earlier_digests, $tags)
   local suffix = string.gsub('|' .. (earlier_digests or '') .. '|' .. (tags or ''), '|+$$', '')
   redis.call('SET', key, string.format(sent_format, now) .. suffix, 'PX', retention)
 else
   add_to_history(attempt_json)
+  if new_state == 'waiting' and entry ~= '' and get($reported) ~= generation then
+    redis.call('HSET', key, $reported, generation)
+    add_to_stream()
+  end
   redis.call('HSET', key, $state, new_state, $unpublished, '1', $next_step, next_step,
     $changed_at, now)
   redis.call('HDEL', key, $lease_until)

@@ -269,7 +269,7 @@ def _later_outcome(row: ArchivedLetter, replays: Replays) -> str:
     at, generation = utc(record.changed_at), f"generation {record.generation}"
     if record.state == SENT:
         via = f" through {record.provider}" if record.provider else ""
-        return f"delivered{via} at {at}, {generation}"
+        return f"sent{via} at {at}, {generation}"
     if record.state in ("sending", "waiting"):
         return f"on its way, {generation}"
     return f"dead again since {at}, {generation}"

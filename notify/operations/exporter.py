@@ -96,6 +96,7 @@ class Sampler:
         archiver = [(DEAD, "dead", "", ""), (RECEIPTS, "receipts", "", "")]
         self._labels = {each[0]: each for each in [*archiver, *work, *delays]}
         self._down_since: dict[str, datetime] = {}
+        self._dropped = 0
         self._evicted: int | None = None
         self._intact_since: datetime | None = None
 
@@ -128,12 +129,14 @@ class Sampler:
         metrics.redis_keys.set(health.keys)
         metrics.redis_replicas.set(health.replicas)
         metrics.intact_since.set(intact.timestamp() if intact else 0)
+        metrics.records_waiting.set(health.backlog)
         metrics.at_risk.set(health.at_risk)
         if self._intact_since is not None and intact != self._intact_since:
             metrics.losses.inc()
         if self._evicted is not None:
             metrics.redis_evicted.inc(max(0, health.evicted - self._evicted))
-        self._intact_since, self._evicted = intact, health.evicted
+            metrics.records_dropped.inc(max(0, health.dropped - self._dropped))
+        self._intact_since, self._evicted, self._dropped = intact, health.evicted, health.dropped
         return True
 
     def _sample_broker(self, redis_up: bool) -> Mapping[Queue, int]:

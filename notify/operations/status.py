@@ -1,13 +1,16 @@
-"""``notify status``: what happened to one notification, as data and as text."""
+"""What happened to one notification. ``notify status``, the API and the console show this."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from notify.archive.records import DEAD_STATES, dead_state
 from notify.batches.replay import Replays
 from notify.broker.topology import ARCHIVER_QUEUES
-from notify.core.times import utc
+from notify.config import Settings
+from notify.core.record import NotificationRecord, State
+from notify.core.times import in_words, utc
 from notify.errors import Unavailable
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.ledger import selectors, tag
@@ -18,71 +21,135 @@ from notify.operations.dead_letters import (
     format_history,
     letter_history,
 )
+from notify.operations.find import record_facts
 from notify.operations.queues import delay_queues, read_queues
 from notify.schedules.store import Entry, Schedules
 
 _HEADLINES: Final = {
-    "sent": "delivered",
-    "sending": "being sent at this moment",
-    "waiting": "waiting for a retry",
-    "dead": "not delivered; it is in the dead-letter archive",
-    "unknown": "nobody knows whether it arrived; it is in the dead-letter archive",
-    "archived": "not delivered; it is in the dead-letter archive",
+    None: "no worker has recorded it",
+    State.QUEUED: "accepted, and waiting in its queue",
+    State.SENDING: "being sent at this moment",
+    State.WAITING: "waiting for a retry",
+    State.SENT: "sent",
+    State.DELIVERED: "delivered, as the provider's receipt says",
+    State.UNDELIVERED: "sent, but the provider's receipt says that it did not arrive",
+    State.FAILED: "not delivered",
+    State.UNKNOWN: "nobody knows whether it arrived",
+    State.CANCELLED: "cancelled",
+}
+_SCHEDULED_HEADLINES: Final = {
     "scheduled": "scheduled, and not sent yet",
     "paused": "scheduled, but paused: it is not sent until it is resumed",
     "quarantined": "scheduled, but set aside: as it is it cannot be sent",
     "missed": "not sent: its time was over before any beat could send it",
-    "not found": "no worker has recorded it",
 }
 
 
-def read_status(id: str, replays: Replays, schedules: Schedules) -> dict[str, Any]:
-    """Collects what the ledger, the archive and the schedules know of ``id``.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Story:
+    """All that is known of one notification, without content and with its recipient masked."""
 
-    ``state`` is "not found" if none of them knows it. Publishers write to RabbitMQ only, so the
-    notification may then be in one of ``queues``, which is None if RabbitMQ does not answer.
-    ``cancellation`` is one that will keep it from being sent. Raises ``LedgerUnavailable`` and
-    ``StoreUnavailable``.
+    id: str
+    state: State | None = None
+    """None if nothing is known. Publishers write to RabbitMQ only, so it may be in a queue."""
+    headline: str = ""
+    """The state in words, such as "sent, no receipt for 3 days"."""
+    records: tuple[NotificationRecord, ...] = ()
+    """Its generations in the archive, oldest first. They lag a moment behind the ledger."""
+    ledger: Record | None = None
+    attempts: tuple[dict[str, Any], ...] = ()
+    """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
+    letters: tuple[dict[str, Any], ...] = ()
+    """The dead letters with this id, oldest first, as ``letter_history`` gives them."""
+    scheduled: Mapping[str, Any] | None = None
+    """What ``Schedules.scheduled`` says of it."""
+    cancellation: Cancellation | None = None
+    """One that will keep it from being sent."""
+
+    @property
+    def record(self) -> NotificationRecord | None:
+        """The latest generation in the archive."""
+        return self.records[-1] if self.records else None
+
+
+def look_up(id: str, replays: Replays, schedules: Schedules) -> Story:
+    """Collects what the schedules, the ledger and the archive know of ``id``.
+
+    Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
-    settings, ledger = replays.settings, replays.ledger
     # In the order in which a notification passes them, so that one on the move is not missed.
-    scheduled, record, archived = (
-        schedules.scheduled(id),
-        ledger.record(id),
-        replays.archive.get(id),
+    scheduled = schedules.scheduled(id)
+    ledger = replays.ledger.record(id)
+    records = replays.records.get(id)
+    letters = replays.archive.get(id)
+
+    # The ledger has the latest attempts, until it forgets them all when the notification is sent.
+    latest = ledger.attempts if ledger else ()
+    covered = {attempt["generation"] for attempt in latest}
+    attempts = [a for each in records if each.generation not in covered for a in each.attempts]
+    queue = ledger.queue if ledger else ""
+    channel = records[-1].channel if records else queue.partition(".")[0]
+    story = Story(
+        id=id,
+        records=tuple(records),
+        ledger=ledger,
+        attempts=tuple(explain_attempt(a, channel, replays.settings) for a in (*attempts, *latest)),
+        letters=tuple(letter_history(row, replays, reveal=False) for row in letters),
+        scheduled=scheduled,
     )
-    queued_state = scheduled["state"] if scheduled else "not found"
-    state = record.state if record else ("archived" if archived else queued_state)
-    status: dict[str, Any] = {
-        "id": id,
-        "state": state,
-        "ledger": None,
-        "archive": [letter_history(row, replays, reveal=False) for row in archived],
-        "scheduled": scheduled,
-        "cancellation": None,
-        "queues": [],
-    }
-    if record:
-        channel = record.queue.partition(".")[0]
-        status["ledger"] = {k: v for k, v in asdict(record).items() if k not in ("digest", "tags")}
-        status["ledger"]["attempts"] = [
-            explain_attempt(a, channel, settings) for a in record.attempts
-        ]
-    if state in ("not found", "waiting", "scheduled"):
-        entry = schedules.read([id])[0] if state == "scheduled" else None
-        if found := _pending_cancellation(id, ledger, record, entry):
-            status["cancellation"] = {"reason": str(found), "before": found.before}
-    if state == "not found":
-        try:
-            status["queues"] = [
-                asdict(each)
-                | {"messages": each.messages, "delay": each.name in delay_queues(settings)}
-                for each in read_queues(settings).queues
-                if each.messages and each.name not in ARCHIVER_QUEUES
-            ]
-        except Unavailable:
-            status["queues"] = None
-    return status
+    state, cancellation = _state(story), None
+    if state in (None, State.SCHEDULED, State.QUEUED, State.WAITING):
+        entry = schedules.read([id])[0] if state is State.SCHEDULED else None
+        cancellation = _pending_cancellation(id, replays.ledger, ledger, entry)
+        if state and cancellation:
+            state = State.CANCELLED
+    story = replace(story, state=state, cancellation=cancellation)
+    return replace(story, headline=_headline(story, replays.settings, datetime.now(UTC)))
+
+
+def _state(story: Story) -> State | None:
+    """The ledger knows the present. The archive knows receipts, deaths in RabbitMQ and the past."""
+    ledger, record = story.ledger, story.record
+    if ledger is None:
+        if story.scheduled:
+            return State.FAILED if story.scheduled["state"] == "missed" else State.SCHEDULED
+        if record:
+            return record.state
+        return State.FAILED if story.letters else None
+
+    if record and record.generation == ledger.generation and record.state is not State.WAITING:
+        if ledger.state == "sent":
+            return State.SENT if record.state in DEAD_STATES else record.state
+        if record.created_at == datetime.fromisoformat(ledger.first_queued):
+            return record.state
+    if ledger.step and ledger.step.do == "dead":
+        attempts = [each for each in ledger.attempts if each["generation"] == ledger.generation]
+        return dead_state(ledger.step.reason, attempts)
+    replayed = ledger.state == "waiting" and not ledger.step
+    return State.QUEUED if replayed else State(ledger.state)
+
+
+def _headline(story: Story, settings: Settings, now: datetime) -> str:
+    state, ledger, record = story.state, story.ledger, story.record
+    if state and story.cancellation:
+        return "cancelled; it will be archived instead of sent"
+    if story.scheduled and not ledger:
+        return _SCHEDULED_HEADLINES[story.scheduled["state"]]
+    if state is State.QUEUED and ledger:
+        return "replayed, and waiting in its queue"
+    if state is State.SENDING and ledger and ledger.lease_until and ledger.lease_until < now:
+        return "its worker stopped before it recorded an outcome; the next one takes over"
+    if state in DEAD_STATES:
+        where = "in" if story.letters else "not (or not yet) in"
+        return f"{_HEADLINES[state]}; it is {where} the dead-letter archive"
+    if state is State.SENT and record and record.sent_at:
+        channel = settings.channel(record.channel) if record.channel in settings.channels else None
+        reporting = [p.name for p in channel.providers if p.receipt_spec] if channel else []
+        if not settings.receipts.url or record.provider not in reporting:
+            return _HEADLINES[state]
+        waited = (now - record.sent_at).total_seconds()
+        return "sent, no receipt yet" if waited < 60 else f"sent, no receipt for {in_words(waited)}"
+    return _HEADLINES[state]
 
 
 def _pending_cancellation(
@@ -104,19 +171,47 @@ def _pending_cancellation(
     return None
 
 
+def status_facts(story: Story, settings: Settings) -> dict[str, Any]:
+    """The story as ``notify status --json`` prints it.
+
+    If ``state`` is "not found", the notification may be in one of ``queues``, which is None if
+    RabbitMQ does not answer.
+    """
+    ledger, cancellation = story.ledger, story.cancellation
+    status: dict[str, Any] = {
+        "id": story.id,
+        "state": story.state or "not found",
+        "headline": story.headline,
+        "records": [record_facts(record) for record in story.records],
+        "attempts": story.attempts,
+        "ledger": None,
+        "archive": story.letters,
+        "scheduled": story.scheduled,
+        "cancellation": None,
+        "queues": [],
+    }
+    if ledger:
+        status["ledger"] = {k: v for k, v in asdict(ledger).items() if k not in ("digest", "tags")}
+        status["ledger"]["attempts"] = story.attempts
+    if cancellation:
+        status["cancellation"] = {"reason": str(cancellation), "before": cancellation.before}
+    if story.state is None:
+        try:
+            status["queues"] = [
+                asdict(each)
+                | {"messages": each.messages, "delay": each.name in delay_queues(settings)}
+                for each in read_queues(settings).queues
+                if each.messages and each.name not in ARCHIVER_QUEUES
+            ]
+        except Unavailable:
+            status["queues"] = None
+    return status
+
+
 def format_status(status: Mapping[str, Any]) -> str:
-    """The result of ``read_status`` as text. A dead letter reads as in ``notify dead show``."""
-    state, record, cancellation = status["state"], status["ledger"], status["cancellation"]
-    headline = _HEADLINES.get(state, state)
-    if state == "waiting" and not record["step"]:
-        headline = "replayed, and waiting in its queue"
-    elif state == "sending" and record["lease_until"] < datetime.now(UTC):
-        headline = "its worker stopped before it recorded an outcome; the next one takes over"
-    elif state in ("dead", "unknown") and not status["archive"]:
-        headline = headline.replace("it is in", "it is not (or not yet) in")
-    if cancellation and state != "not found":
-        headline = "cancelled; it will be archived instead of sent"
-    lines = [f"{status['id']}: {headline}"]
+    """The result of ``status_facts`` as text. A dead letter reads as in ``notify dead show``."""
+    state, ledger, cancellation = status["state"], status["ledger"], status["cancellation"]
+    lines = [f"{status['id']}: {status['headline']}"]
 
     if state == "not found":
         lines += _queue_lines(status["queues"])
@@ -129,21 +224,31 @@ def format_status(status: Mapping[str, Any]) -> str:
         if scheduled["problem"]:
             lines.append(f"  {scheduled['problem']}")
 
-    if record:
-        changed_at, step = record["changed_at"], record["step"]
-        archived = [attempt for letter in status["archive"] for attempt in letter["attempts"]]
-        for attempt in record["attempts"]:
-            if attempt not in archived:
-                lines += attempt_lines(attempt)
-        at, number = f"  {utc(changed_at)}", record["attempt"]
-        if state == "sent":
-            provider_id = f" (its id: {record['provider_id']})" if record["provider_id"] else ""
-            lines.append(f"{at}  {record['provider']} took it{provider_id}")
-            lines.append(f"  attempt {number} of generation {record['generation']} (times are UTC)")
-        elif state == "sending":
-            via = f" through {record['provider']}" if record["provider"] else ""
+    record = status["records"][-1] if status["records"] else None
+    if record and record["state"] not in DEAD_STATES:
+        about = [f"{record['channel']} to {record['recipient']}"]
+        about += [f"template {record['template']}"] if record["template"] else []
+        about += [f"{name}={value}" for name, value in record["labels"].items()]
+        lines.append(f"  {utc(record['created_at'])}  queued: {', '.join(about)}")
+    archived = [attempt for letter in status["archive"] for attempt in letter["attempts"]]
+    for attempt in status["attempts"]:
+        if attempt not in archived:
+            lines += attempt_lines(attempt)
+
+    sent = record if record and record["sent_at"] else ledger
+    if sent and state in (State.SENT, State.DELIVERED, State.UNDELIVERED):
+        at = utc(sent.get("sent_at") or sent["changed_at"])
+        provider_id = f" (its id: {sent['provider_id']})" if sent["provider_id"] else ""
+        which = f"attempt {ledger['attempt']} of " if ledger else ""
+        lines.append(f"  {at}  {sent['provider']} took it{provider_id}")
+        lines.append(f"  {which}generation {sent['generation']} (times are UTC)")
+    elif ledger:
+        changed_at, step = ledger["changed_at"], ledger["step"]
+        at, number = f"  {utc(changed_at)}", ledger["attempt"]
+        if state == State.SENDING:
+            via = f" through {ledger['provider']}" if ledger["provider"] else ""
             lines.append(f"{at}  attempt {number}{via} began (times are UTC)")
-        elif state == "waiting" and step:
+        elif step and (state == State.WAITING or cancellation):
             due = changed_at + timedelta(seconds=step["seconds"])
             lines.append(f"  {utc(due)}  attempt {number + 1} is due (times are UTC)")
             if due < datetime.now(UTC):
@@ -152,7 +257,7 @@ def format_status(status: Mapping[str, Any]) -> str:
                 lines.append("What to do: nothing; notify retry would end the wait")
         elif step and not status["archive"]:
             lines.append(f"{at}  given up as {step['reason']} (times are UTC)")
-        if record["unpublished"]:
+        if ledger["unpublished"]:
             lines.append("  the next step is not yet confirmed by RabbitMQ")
 
     # A later letter repeats the attempts of the earlier ones.

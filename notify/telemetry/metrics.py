@@ -266,6 +266,9 @@ class ArchiverMetrics(ProcessMetrics):
         self.purged = self._counter(
             "notify_purged_letters", "Dead letters that were deleted because their time was over"
         )
+        self.records_moved = self._counter(
+            "notify_records_moved", "Records that were moved from Redis into the archive"
+        )
         self.heartbeats_dropped = self._counter(
             "notify_heartbeats_dropped",
             "Heartbeats that came to the queue of the dead, and were not archived",
@@ -360,6 +363,12 @@ class ExporterMetrics(ProcessMetrics):
         self.at_risk = self._gauge(
             "notify_ledger_deliveries_at_risk",
             "The most deliveries since then that may repeat one whose record was lost",
+        )
+        self.records_waiting = self._gauge(
+            "notify_records_waiting", "Records that wait in Redis for the archiver"
+        )
+        self.records_dropped = self._counter(
+            "notify_records_dropped", "Records that never reached the archive, for lack of room"
         )
 
         self.heartbeat_success = self._gauge(

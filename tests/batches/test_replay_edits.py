@@ -83,7 +83,7 @@ def test_the_story_tells_of_it(
     again = shell("dead", "replay", "n-1", "--yes")
     assert again.code == 0, again
     deployment.until_sent("n-1")
-    assert "since then: delivered through texts" in shell("dead", "show", "n-1").out
+    assert "since then: sent through texts" in shell("dead", "show", "n-1").out
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ def test_one_notification_from_the_shell_to_the_gateway(deployment: Deployment) 
     deployment.worker("sms", "urgent")
     assert [item.body for item in deployment.sandbox.wait_for(1, 20)] == ["您好 👋"]
     status = eventually(lambda: _status(deployment, id), "delivered")
-    assert f"{id}: delivered\n" in status
+    assert f"{id}: sent\n" in status
     assert "texts took it" in status
     facts = json.loads(deployment.cli("status", id, "--json").stdout)
     assert facts["state"] == facts["ledger"]["state"] == "sent"
@@ -42,7 +42,7 @@ def test_one_notification_from_the_shell_to_the_gateway(deployment: Deployment) 
 
 def _status(deployment: Deployment, id: str) -> str:
     status = deployment.cli("status", id)
-    return status.stdout if status.returncode == 0 and "delivered" in status.stdout else ""
+    return status.stdout if status.returncode == 0 and ": sent" in status.stdout else ""
 
 
 def test_the_other_channels_and_options(deployment: Deployment) -> None:

@@ -38,7 +38,7 @@ def test_a_fresh_installation_is_green_and_delivers_on_every_channel(host: Host)
     *sends, status, received = first_step(5)
     host.follow(sends)
     eventually(lambda: len(host.accepted()) == 3, "a text, an email and a webhook", seconds=60)
-    assert "first: delivered" in host.shell(status)
+    assert "first: sent" in host.shell(status)
     assert "/hook/orders" in host.shell(received)
 
 

@@ -1,0 +1,61 @@
+"""The archiver's job that moves records from the ledger's stream into the archive.
+
+It commits a batch, and only then removes it from the stream. Several archivers may do so at once:
+at worst, two of them save the same batch.
+"""
+
+import logging
+import threading
+from collections.abc import Callable
+from typing import Final
+
+from notify.archive.database import Database
+from notify.archive.records import lock_records, save_records
+from notify.errors import Unavailable
+from notify.ledger.stream import BATCH_SIZE, RecordStream
+from notify.telemetry.logs import recurring
+
+log = logging.getLogger(__name__)
+
+# Records gather for so many seconds, so that a commit is worth its while.
+_INTERVAL: Final = 0.2
+# The pause while there is a backlog. SQLite has no queue of writers: those of dead letters and
+# receipts poll for the lock, and must find it free now and then.
+_YIELD: Final = 0.03
+_OUTAGE_PAUSE: Final = 1.0
+
+
+def move_batch(stream: RecordStream, archive: Database) -> int:
+    """Move the oldest records, and return their number. Raises ``Unavailable``."""
+    if len(stream) == 0:
+        return 0
+    with archive.writing() as connection:
+        # Reading under the lock keeps us from saving a record that was erased since we read it.
+        lock_records(connection)
+        entries = stream.read()
+        records = [record for record in entries.values() if record]
+        save_records(connection, records)
+    if unreadable := len(entries) - len(records):
+        log.error("unreadable records were dropped", extra=recurring(count=unreadable))
+    return stream.remove(entries, dropped=unreadable)
+
+
+def move_records(
+    stream: RecordStream,
+    archive: Database,
+    stop: threading.Event,
+    on_moved: Callable[[int], None],
+    on_alive: Callable[[], None],
+) -> None:
+    """Keep moving through outages of Redis and of the archive, until ``stop`` is set."""
+    pause = 0.0
+    while not stop.wait(pause):
+        on_alive()
+        try:
+            moved = move_batch(stream, archive)
+        except Unavailable as error:
+            log.error("records are not moved", extra=recurring(problem=str(error)))
+            pause = _OUTAGE_PAUSE
+        else:
+            on_moved(moved)
+            pause = _YIELD if moved == BATCH_SIZE else _INTERVAL

@@ -1,0 +1,89 @@
+"""The stream in which records wait for the archiver.
+
+The script ``RECORD`` appends to it in the step that writes the result, so there is never one
+without the other. An entry stays until it is committed to the archive. It needs no consumer group:
+what is in the stream is what is left to do, and saving a record twice does no harm.
+
+An entry's id is the time of the result. Its field ``r`` is the JSON array that ``Ledger`` has made,
+to which later versions may only append. ``h`` has the failed attempts, separated by commas.
+"""
+
+import json
+from collections.abc import Collection, Iterator, Mapping
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from notify.core.record import NotificationRecord, State
+from notify.ledger.connection import SharedRedis, translated
+from notify.ledger.records import read_attempt
+from notify.ledger.scripts import STREAM, MarkerField
+
+# Reading so many blocks the server for a few milliseconds.
+BATCH_SIZE: Final = 1000
+
+
+class RecordStream:
+    """Reads and removes entries. Thread-safe. Every method raises ``LedgerUnavailable``."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+        self._client: Any = redis.client
+        self._key = f"{prefix}:{STREAM}"
+        self._marker = f"{prefix}:marker"
+
+    def __len__(self) -> int:
+        with translated(self._client):
+            return int(self._client.xlen(self._key))
+
+    def read(self, after: str = "0") -> dict[str, NotificationRecord | None]:
+        """Returns the oldest batch by the ids of its entries; None for one that cannot be read."""
+        with translated(self._client):
+            entries = self._client.xrange(self._key, f"({after}", count=BATCH_SIZE)
+        return {id: _decode(id, fields) for id, fields in entries}
+
+    def scan(self) -> Iterator[tuple[str, NotificationRecord]]:
+        """Yields all records, each with the id of its entry."""
+        batch = self.read()
+        while batch:
+            yield from ((id, record) for id, record in batch.items() if record)
+            batch = self.read(after=[*batch][-1]) if len(batch) == BATCH_SIZE else {}
+
+    def remove(self, ids: Collection[str], *, dropped: int = 0) -> int:
+        """Removes entries, of which ``dropped`` count as lost. Returns how many were there."""
+        with translated(self._client):
+            removed = int(self._client.xdel(self._key, *ids)) if ids else 0
+            if removed and dropped:
+                self._client.hincrby(self._marker, MarkerField.DROPPED, dropped)
+        return removed
+
+
+def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
+    try:
+        at = datetime.fromtimestamp(int(entry.partition("-")[0]) / 1000, UTC)
+        values = json.loads(fields["r"])
+        id, generation, state, channel, priority, recipient, key, queued = values[:8]
+        template, labels, callback, provider, provider_id = values[8:13]
+        history = map(read_attempt, json.loads(f"[{fields['h']}]"))
+        attempts = tuple(each for each in history if each["generation"] == generation)
+        failure = attempts[-1] if attempts and state == State.WAITING else {}
+        return NotificationRecord(
+            id=id,
+            generation=generation,
+            state=State(state),
+            channel=channel,
+            priority=priority,
+            recipient=recipient,
+            recipient_key=key,
+            created_at=datetime.fromtimestamp(queued, UTC),
+            changed_at=at,
+            sent_at=at if state == State.SENT else None,
+            template=template,
+            labels=labels,
+            callback=callback,
+            provider=provider or None,
+            provider_id=provider_id or None,
+            reason=failure.get("reason"),
+            code=failure.get("code") or None,
+            attempts=attempts,
+        )
+    except (KeyError, TypeError, ValueError, OverflowError):
+        return None

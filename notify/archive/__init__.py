@@ -1,9 +1,11 @@
-"""The archive: dead letters in an SQL database, and the process that puts them there.
+"""The archive: records and dead letters in an SQL database, and the process that puts them there.
 
 Start with ``store``, which adds, finds, counts and purges letters. Below it are ``database``
 (transactions), ``schema``, ``letters`` (rows) and ``search`` (queries). ``archiver`` is the
 process; it reads RabbitMQ through ``consumer`` and runs ``retention``. ``erasing`` removes one
 person, and ``copying`` moves the archive to another database.
+
+``records`` has the record of every notification; ``mover`` brings those of workers from Redis.
 
 Called by ``batches``, which keeps its tables in the same database, and by ``operations``,
 ``testing`` and ``cli``. Workers never load it.

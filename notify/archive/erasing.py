@@ -2,7 +2,7 @@
 
 An erased letter stays as a stub for statistics: channel, reason, provider, code, template, batch,
 schedule and times. It also keeps its identity, a digest, so that a redelivered copy is recognised
-and does not bring the person back.
+and does not bring the person back. Their records are deleted.
 
 Only somebody who can name the person can find the record of the erasure. The proof is a slow digest
 (scrypt), salted with a key of this archive: trying one phone number takes a tenth of a second, and
@@ -18,13 +18,18 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias
 
-from sqlalchemy import Connection, Row, Select, Table, delete, insert, select, update
+from sqlalchemy import ColumnElement, Connection, Row, Select, Table, delete, insert, select, update
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.types import String
 
 from notify.archive.database import Database
 from notify.archive.letters import ERASED, ArchivedLetter, clean, from_row, instant, micros
-from notify.archive.records import delete_records_of_letters
+from notify.archive.records import (
+    delete_records,
+    delete_records_of_letters,
+    label_key,
+    record_from_row,
+)
 from notify.archive.schema import (
     BATCHES,
     DEAD_LETTERS,
@@ -32,9 +37,12 @@ from notify.archive.schema import (
     ERASURES,
     LABELS,
     METADATA,
+    NOTIFICATION_LABELS,
+    NOTIFICATIONS,
     REPLAY_LETTERS,
 )
 from notify.core.recipients import RECIPIENT_CHECKS
+from notify.core.record import NotificationRecord
 from notify.recipients import digest
 
 NameTest: TypeAlias = Callable[[str], bool]
@@ -46,7 +54,14 @@ _MAX_BATCHES: Final = 1000
 _PROOF: Final = "proof"
 _SCRYPT_COST: Final = {"n": 1 << 15, "r": 8, "p": 1, "maxmem": 1 << 26, "dklen": 32}
 # Tables that are not scrubbed: letters and labels are erased instead, and the rest name nobody.
-_NOT_SCRUBBED: Final = ("dead_letters", "dead_labels", "meta", "erasures", "erasure_keys")
+_NOT_SCRUBBED: Final = (
+    "dead_letters",
+    "dead_labels",
+    "notification_labels",
+    "meta",
+    "erasures",
+    "erasure_keys",
+)
 # The columns of a letter that may name a person.
 _TEXTS: Final = (
     *("id", "recipient", "detail", "notification", "attempts", "labels", "headers", "trace"),
@@ -104,6 +119,12 @@ class PrivacyStore(Database):
         query = select(DEAD_LETTERS).where(DEAD_LETTERS.c.recipient_key.in_(keys))
         return (from_row(row._asdict()) for row in self._pages(query))
 
+    def records(self, keys: Sequence[str]) -> list[NotificationRecord]:
+        """Return the records of what was addressed to the person, oldest first."""
+        query = select(NOTIFICATIONS).where(NOTIFICATIONS.c.recipient_key.in_(keys))
+        with self.reading() as connection:
+            return [*map(record_from_row, connection.execute(query.order_by("created_at")))]
+
     def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:
         """Yield the other letters that name the person. This reads the whole archive."""
         columns = DEAD_LETTERS.c
@@ -129,10 +150,14 @@ class PrivacyStore(Database):
                 return
             after = rows[-1].seq
 
-    def texts(self, names: NameTest) -> dict[str, int]:
-        """Count the rows that name the person in each of the other tables."""
+    def texts(self, keys: Sequence[str], names: NameTest) -> dict[str, int]:
+        """Count the rows that name the person in each other table, except their own records."""
         tables = [table for table in METADATA.sorted_tables if table.name not in _NOT_SCRUBBED]
-        found = {table.name: sum(1 for _ in self._rows_naming(table, names)) for table in tables}
+        only = {NOTIFICATIONS: [NOTIFICATIONS.c.recipient_key.not_in(keys)]}
+        found = {
+            table.name: sum(1 for _ in self._rows_naming(table, names, *only.get(table, ())))
+            for table in tables
+        }
         return {name: number for name, number in found.items() if number}
 
     def files(self) -> list[str]:
@@ -150,19 +175,30 @@ class PrivacyStore(Database):
                 total += _erase(connection, seqs[start : start + _ROWS_PER_TRANSACTION])
         return total
 
+    def erase_records(self, keys: Sequence[str], ids: Sequence[str]) -> int:
+        """Delete the person's generations of these ids, and return their number."""
+        total, theirs = 0, NOTIFICATIONS.c.recipient_key.in_(keys)
+        for start in range(0, len(ids), _PAGE_SIZE):
+            with self.writing() as connection:
+                total += delete_records(connection, ids[start : start + _PAGE_SIZE], theirs)
+        return total
+
     def scrub(self, names: NameTest, redact: Callable[[str], str]) -> dict[str, int]:
         """Remove the person's name from all other tables, except from primary keys.
 
         Returns the number of changed rows by table.
         """
         changed: dict[str, int] = {}
-        for table in METADATA.sorted_tables:
+        # Records come first, while the rows that go with them still have their ids.
+        for table in sorted(METADATA.sorted_tables, key=lambda each: each is not NOTIFICATIONS):
             if table.name in _NOT_SCRUBBED:
                 continue
             rows = [(key, texts) for key, texts in self._rows_naming(table, names) if texts]
             for start in range(0, len(rows), _ROWS_PER_TRANSACTION):
                 with self.writing() as connection:
                     for key, texts in rows[start : start + _ROWS_PER_TRANSACTION]:
+                        if table is NOTIFICATIONS:
+                            _unlist_record(connection, key[0], texts, names)
                         new = {name: _redact_text(text, redact) for name, text in texts.items()}
                         keys = zip(table.primary_key.columns, key, strict=True)
                         this_row = [column == value for column, value in keys]
@@ -171,7 +207,7 @@ class PrivacyStore(Database):
         return changed
 
     def _rows_naming(
-        self, table: Table, names: NameTest
+        self, table: Table, names: NameTest, *conditions: ColumnElement[bool]
     ) -> Iterator[tuple[tuple[Any, ...], dict[str, str]]]:
         """Yield the primary key of each row that names the person, with the non-key texts that
         do."""
@@ -179,7 +215,7 @@ class PrivacyStore(Database):
         texts = [each for each in table.columns if isinstance(each.type, String)]
         with self.reading() as connection:
             query = select(*keys, *texts).execution_options(yield_per=_ROWS_PER_TRANSACTION)
-            for row in connection.execute(query):
+            for row in connection.execute(query.where(*conditions)):
                 values = zip(texts, row[len(keys) :], strict=True)
                 found = [(each, text) for each, text in values if text and names(_unescape(text))]
                 if found:
@@ -270,6 +306,22 @@ def _erase(connection: Connection, seqs: Sequence[int]) -> int:
     connection.execute(delete(LABELS).where(LABELS.c.dead_seq.in_(seqs)))
     delete_records_of_letters(connection, [row.id for row in found])
     return len(found)
+
+
+def _unlist_record(
+    connection: Connection, seq: int, texts: Mapping[str, str], names: NameTest
+) -> None:
+    """Keep another's record from being found by the person's name, which these texts of it have.
+
+    An id cannot be changed, so a record whose id names them is deleted.
+    """
+    if "id" in texts:
+        delete_records(connection, [texts["id"]])
+    labels, columns = json.loads(texts.get("labels", "{}")), NOTIFICATION_LABELS.c
+    keys = [label_key(*label) for label in labels.items() if any(map(names, label))]
+    connection.execute(
+        delete(NOTIFICATION_LABELS).where(columns.seq == seq, columns.label.in_(keys))
+    )
 
 
 def _strip_attempt(attempt: Mapping[str, Any]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from hashlib import blake2b
 from itertools import product
 from typing import Any, Final
@@ -54,9 +54,21 @@ _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
     *("provider", "provider_id", "reason", "code"),
 )
+_EXACT_FIELDS: Final = (
+    "id",
+    "recipient_key",
+    "provider",
+    "provider_id",
+    "state",
+    "channel",
+    "template",
+)
 _TIMES: Final = ("created_at", "changed_at", "sent_at")
 _MAX_TEXT: Final = 256
 _IDS_PER_QUERY: Final = 2000
+_MAX_CLOCK_SKEW: Final = timedelta(days=1)
+# The sums name nobody and are small, so they stay that much longer than the records.
+_ACTIVITY_OUTLIVES: Final = timedelta(days=90)
 _MAX_COUNTED: Final = 5000
 _QUARTER_HOUR: Final = 900_000_000  # in microseconds
 _CHANGES: Final = META.c.name == "changes"
@@ -162,12 +174,16 @@ class RecordStore(Database):
         An id stays as long as it has a dead letter, which would otherwise look as if it had never
         been sent again. ``stop`` is called between two transactions, as in ``Store.purge``.
         """
+        with self.writing() as connection:
+            connection.execute(
+                delete(ACTIVITY).where(ACTIVITY.c.at < micros(before - _ACTIVITY_OUTLIVES))
+            )
         columns, deleted = NOTIFICATIONS.c, 0
         expired = select(columns.id, columns.created_at).where(
             columns.latest,
             columns.created_at < micros(before),
             columns.changed_at < micros(before),
-            ~exists().where(DEAD_LETTERS.c.id == columns.id),
+            select(func.count()).where(DEAD_LETTERS.c.id == columns.id).scalar_subquery() == 0,
         )
         for state, channel in product(set(STATES) - set(DEAD_STATES), CHANNELS):
             query = expired.where(columns.state == state, columns.channel == channel)
@@ -184,11 +200,6 @@ class RecordStore(Database):
                     return deleted
                 page = query.where(columns.created_at >= rows[-1].created_at)
         return deleted
-
-    def purge_activity(self, before: datetime) -> None:
-        """Delete the counts of the time before."""
-        with self.writing() as connection:
-            connection.execute(delete(ACTIVITY).where(ACTIVITY.c.at < micros(before)))
 
 
 # Writing.
@@ -222,6 +233,9 @@ def save_records(
 
     news, counted = [], []
     for record in records:
+        if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
+            # A publisher's word must not keep a record at the top of all lists, and from expiring.
+            record = replace(record, created_at=record.changed_at)
         generations, key = known[record.id], (record.id, record.generation)
         if any(_is_later_use(other, record) for other in generations.values()):
             continue
@@ -415,11 +429,9 @@ def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnE
     columns = NOTIFICATIONS.c
     found = [
         columns[name] == clean(value, _MAX_TEXT)
-        for name in ("recipient_key", "provider", "provider_id", "state", "channel", "template")
+        for name in _EXACT_FIELDS
         if (value := getattr(wanted, name)) is not None
     ]
-    if wanted.id is not None:
-        found += [columns.id == clean(wanted.id), _LATEST_UNINDEXED]
     if wanted.application is not None:
         # SQLite cannot know that an application has more rows than a recipient: hide its index.
         application = columns.application + "" if _is_lookup(wanted) else columns.application
@@ -427,10 +439,14 @@ def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnE
     if wanted.recipient is not None:
         channel = wanted.channel or channel_of(wanted.recipient)
         found.append(columns.recipient_key == digest(channel, wanted.recipient))
-    if wanted.recipient or wanted.recipient_key:
-        later = NOTIFICATIONS.alias().c
-        same = later.id == columns.id, later.recipient_key + "" == columns.recipient_key
-        found.append(columns.latest | ~exists().where(*same, later.generation > columns.generation))
+    if wanted.id or wanted.recipient or wanted.recipient_key:
+        other = NOTIFICATIONS.alias().c
+        later = select(func.count()).where(
+            other.id == columns.id, other.generation > columns.generation
+        )
+        if not wanted.id:
+            later = later.where(other.recipient_key + "" == columns.recipient_key)
+        found.append(_LATEST_UNINDEXED | (later.scalar_subquery() == 0))
     for key in label_keys:
         labels = NOTIFICATION_LABELS.alias().c
         found.append(exists().where(labels.seq == columns.seq, labels.label == key))

@@ -1,4 +1,4 @@
-"""Purges dead letters by age and by number, as ``[archive]`` in the configuration says.
+"""Purges records by age, and dead letters by age and number, as ``[archive]`` says.
 
 The archiver does this in a background thread, slowly enough not to delay its work. Several
 archivers may purge at once: each deletes what it still finds.
@@ -7,10 +7,11 @@ archivers may purge at once: each deletes what it still finds.
 import logging
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from notify.archive.records import RecordStore
 from notify.archive.search import Filter
 from notify.archive.store import Purge, Store
 from notify.config import ArchiveSettings
@@ -49,6 +50,9 @@ def purge(store: Store, settings: ArchiveSettings, now: datetime, stop: Callable
             break
     if total:
         log.info("purged", extra=event(letters=total))
+    with closing(RecordStore(store.url.render_as_string(hide_password=False))) as records:
+        if expired := records.purge(now - timedelta(seconds=settings.keep_sent), stop):
+            log.info("purged", extra=event(records=expired))
     return total
 
 
@@ -74,11 +78,9 @@ def purging(
                 log.error("purging is broken", extra=event(error=safe_traceback(error)))
 
     thread = threading.Thread(target=run, name="retention", daemon=True)
-    if settings.limited:
-        thread.start()
+    thread.start()
     try:
         yield
     finally:
         stop.set()
-        if settings.limited:
-            thread.join(_STOP_TIMEOUT)
+        thread.join(_STOP_TIMEOUT)

@@ -32,6 +32,7 @@ from notify.operations.privacy import (
 from notify.telemetry.logs import mask
 
 _COUNT_LABELS: Final = {
+    "notifications": "records of notifications to them",
     "letters": "dead letters to them",
     "unreadable_messages": "dead letters without a valid recipient that name them",
     "mentions": "dead letters to others that name them",
@@ -102,10 +103,10 @@ def erase(
 ) -> None:
     """Erase a person for good, and list what is out of reach.
 
-    Schedules that send only to this person are removed. Each dead letter leaves a stub without
-    recipient and content, for statistics. A suppression stays as a digest, so that an opt-out still
-    holds. Notifications that arrive later are stored again. An SQLite archive is rewritten at the
-    end, and the archiver waits meanwhile.
+    Their records, and schedules that send only to them, are removed. Each dead letter leaves a stub
+    without recipient and content, for statistics. A suppression stays as a digest, so that an
+    opt-out still holds. Notifications that arrive later are stored again. An SQLite archive is
+    rewritten at the end, and the archiver waits meanwhile.
 
     The exit code is 5 if something is left to do.
     """

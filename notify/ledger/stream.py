@@ -40,11 +40,11 @@ class RecordStream:
             entries = self._client.xrange(self._key, f"({after}", count=BATCH_SIZE)
         return {id: _decode(id, fields) for id, fields in entries}
 
-    def scan(self) -> Iterator[tuple[str, NotificationRecord]]:
-        """Yields all records, each with the id of its entry."""
+    def __iter__(self) -> Iterator[NotificationRecord]:
+        """Yields all records, oldest first."""
         batch = self.read()
         while batch:
-            yield from ((id, record) for id, record in batch.items() if record)
+            yield from filter(None, batch.values())
             batch = self.read(after=[*batch][-1]) if len(batch) == BATCH_SIZE else {}
 
     def remove(self, ids: Collection[str], *, dropped: int = 0) -> int:
@@ -65,6 +65,8 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
         history = map(read_attempt, json.loads(f"[{fields['h']}]"))
         attempts = tuple(each for each in history if each["generation"] == generation)
         failure = attempts[-1] if attempts and state == State.WAITING else {}
+        if state not in (State.SENT, State.WAITING):
+            return None
         return NotificationRecord(
             id=id,
             generation=generation,

@@ -8,13 +8,17 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Self
 
 from notify.archive import Erasure, Mention, PrivacyStore
+from notify.archive.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
+from notify.core.record import NotificationRecord
 from notify.delivery import provision
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
+from notify.ledger.stream import BATCH_SIZE, RecordStream
 from notify.ledger.suppressions import Suppression
 from notify.operations.dead_letters import export_facts
+from notify.operations.find import record_facts
 from notify.operations.person import Person
 from notify.recipients import digest
 from notify.schedules.store import Entry, Schedules
@@ -37,6 +41,8 @@ class PersonReport:
     """What is stored about a person."""
 
     person: Person
+    notifications: Sequence[NotificationRecord]
+    """The records of what was addressed to them, in the archive or on the way there."""
     letters: Mapping[str, Counter[str]]
     """Dead letters to them, counted by channel, by reason and by state."""
     mentions: Sequence[Mention]
@@ -60,6 +66,7 @@ class PersonReport:
         suppressed = self.suppression
         return {
             "channel": self.person.channel,
+            "notifications": len(self.notifications),
             "letters": self.letters["channel"].total(),
             **{f"letters_by_{name}": dict(counts) for name, counts in self.letters.items()},
             "mentions": [each.seq for each in self.mentions if not each.theirs],
@@ -102,6 +109,7 @@ class PersonalData:
         self.archive = PrivacyStore(settings.archive.url)
         self._redis = provision.shared_redis(settings)
         self._ledger = provision.ledger(settings, self._redis)
+        self._stream = RecordStream(self._redis, prefix=settings.redis.prefix)
         self._suppressions = provision.suppressions(settings, self._redis)
         self._schedules = Schedules(settings)
 
@@ -116,7 +124,12 @@ class PersonalData:
 
     def find(self, person: Person) -> PersonReport:
         """Reads the whole archive, and all schedules."""
-        ids: dict[str | None, None] = {}
+        # The stream comes first, so that a record that is being moved is not missed.
+        waiting = [each for each in self._stream if each.recipient_key in person.keys]
+        notifications = {
+            (each.id, each.generation): each for each in self.archive.records(person.keys) + waiting
+        }
+        ids: dict[str | None, None] = {id: None for id, _ in notifications}
         letters: dict[str, Counter[str]] = {
             name: Counter() for name in ("channel", "reason", "state")
         }
@@ -131,9 +144,10 @@ class PersonalData:
         files = {each.schedule.file for each in schedules if each.schedule and each.schedule.file}
         return PersonReport(
             person=person,
+            notifications=list(notifications.values()),
             letters=letters,
             mentions=mentions,
-            texts=self.archive.texts(person.is_in),
+            texts=self.archive.texts(person.keys, person.is_in),
             schedules=[each for each in schedules if _may_name(person, each)],
             records=[
                 record
@@ -172,6 +186,7 @@ class PersonalData:
             "dead_letters": [
                 export_facts(row, True) for row in self.archive.letters(report.person.keys)
             ],
+            "records": [record_facts(each) for each in report.notifications],
             "ledger_records": records,
             "suppression": report.suppression and asdict(report.suppression),
         }
@@ -186,10 +201,14 @@ class PersonalData:
         theirs = {each.seq: each.id for each in report.mentions if each.theirs}
         others = [each.seq for each in report.mentions if not each.theirs]
         schedules = self._remove_schedules(person)
-        letters, records = self._erase_letters(person)
-        records += self._erase_records(theirs.values())
+        # What still waits in Redis would bring the person back, so it is moved first.
+        for _ in range(0, len(self._stream), BATCH_SIZE):
+            move_batch(self._stream, self.archive)
+        notifications, letters, records = self._erase_addressed(person)
+        records += self._erase_in_ledger(theirs.values())
         counts = {
             "schedules": schedules,
+            "notifications": notifications,
             "letters": letters,
             "messages": self.archive.erase(list(theirs)),
             "mentions": self.archive.erase(others) if mentions else 0,
@@ -223,19 +242,21 @@ class PersonalData:
             removed += sum(self._schedules.write(replace(each, score=None) for each in theirs))
         return removed
 
-    def _erase_letters(self, person: Person) -> tuple[int, int]:
-        """Returns how many letters and how many ledger records were erased."""
-        letters = records = 0
+    def _erase_addressed(self, person: Person) -> tuple[int, int, int]:
+        """Returns how many records of the archive, letters and ledger records were erased."""
+        notifications = letters = records = 0
         for _ in range(_MAX_ROUNDS):
             ids = {row.seq: row.letter.id for row in self.archive.letters(person.keys)}
-            if not ids:
-                return letters, records
+            recorded = [each.id for each in self.archive.records(person.keys)]
+            if not ids and not recorded:
+                return notifications, letters, records
             # The ledger comes first: once the archive is erased, the ids are lost.
-            records += self._erase_records(ids.values())
+            records += self._erase_in_ledger([*ids.values(), *recorded])
+            notifications += self.archive.erase_records(person.keys, recorded)
             letters += self.archive.erase(list(ids))
         raise StoreUnavailable("letters to this recipient keep arriving: stop sending, then go on")
 
-    def _erase_records(self, ids: Iterable[str | None]) -> int:
+    def _erase_in_ledger(self, ids: Iterable[str | None]) -> int:
         return sum(self._ledger.erase(id) for id in set(ids) if id is not None)
 
 

@@ -34,12 +34,15 @@ class Ours:
         limits: Mapping[str, Any] = LIMITS,
         breaker: Mapping[str, Any] | None = None,
         retry: Mapping[str, Any] | None = None,
+        record: bool = True,
     ) -> None:
         self._folder = folder
         config = folder / "config"
         shutil.copytree(ROOT / "config", config)
         main = tomllib.loads((config / "notify.toml").read_text(encoding="utf-8"))
         main["broker"]["retry_delays"] = RETRY_DELAYS
+        if not record:
+            main.setdefault("archive", {})["keep_sent"] = 0
         (config / "notify.toml").write_text(to_toml(main), encoding="utf-8")
         for channel in ("sms", "email"):
             path = config / "channels" / f"{channel}.toml"

@@ -9,6 +9,7 @@ from benching.scenarios import (
     emailing,
     prioritising,
     publishing,
+    recording,
     retrying,
     scaling,
     slow,
@@ -30,6 +31,7 @@ class Scenario:
 SCENARIOS: Final = (
     Scenario(name="publish", title="Publishing, each confirmed", run=publishing.run),
     Scenario(name="deliver", title="Delivering to an instant gateway", run=delivering.run),
+    Scenario(name="record", title="What the record costs a worker", run=recording.run),
     Scenario(name="workers", title="More workers with a share each", run=workers.run),
     Scenario(name="slow", title="A gateway that takes 200 ms", run=slow.run),
     Scenario(name="email", title="Email over reused connections", run=emailing.run),

@@ -235,6 +235,11 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 queries=[
                     ('max(notify_queue_messages{role="dead",state="ready"})', "in notify.dead"),
                     ("max(notify_archive_oldest_waiting_seconds)", "oldest held, seconds"),
+                    ("max(notify_records_waiting)", "records in Redis"),
+                    (
+                        "sum(increase(notify_records_dropped_total[1h]))",
+                        "records dropped within an hour",
+                    ),
                 ],
             ),
             Panel(

@@ -48,7 +48,7 @@ inhibit_rules:
   - source_matchers: [cause="NotifyRedisEvicts"]
     target_matchers: [alertname=~"Notify(LedgerLostKeys|RedisMemory)"]
   - source_matchers: [cause="NotifyArchiveAway"]
-    target_matchers: [alertname=~"Notify(ArchiverLate|ArchiverStopped)"]
+    target_matchers: [alertname=~"Notify(ArchiverLate|ArchiverStopped|RecordsWait)"]
 
   # A queue that stands still explains its own symptoms, and not those of another queue.
   - source_matchers: [cause="NotifyQueueMissing"]

@@ -190,6 +190,31 @@ groups:
             or more dies than it can store.
           runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
+      # The archiver empties the stream five times a second. Records that wait while it moves none
+      # are stuck, however few they are; 20,000 are a tenth of the room that they have as shipped.
+      - alert: NotifyRecordsWait
+        expr: >-
+          max(notify_records_waiting) > 20000
+          or (max(notify_records_waiting) > 0 and sum(increase(notify_records_moved_total[5m])) == 0)
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "records wait to be archived"
+          description: >-
+            What was sent is not found by its recipient yet, and its receipts and callbacks wait.
+            Sending goes on.
+          runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
+
+      - alert: NotifyRecordsDropped
+        expr: sum(increase(notify_records_dropped_total[15m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "records of sent notifications are lost"
+          description: >-
+            More records waited for the archiver than archive.max_backlog allows. Those notifications
+            were sent, but will not be found by their recipients, and get no receipts or callbacks.
+          runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
+
       # Recipients who want nothing are no failure, and neither is what somebody cancelled.
       - alert: NotifyDeadLetters
         expr: >-

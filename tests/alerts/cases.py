@@ -91,6 +91,16 @@ _PAIRS: dict[str, Pair] = {
         silent="7x20",
         labels=_ticket(reason="poison"),
     ),
+    "NotifyRecordsWait": Pair(
+        series="notify_records_moved_total",
+        fires="7x20",
+        silent="0+50x20",
+        labels=_ticket(),
+        beside={"notify_records_waiting": "30x20"},
+    ),
+    "NotifyRecordsDropped": Pair(
+        series="notify_records_dropped_total", fires="0x15 100x4", silent="100x20", labels=_ticket()
+    ),
     "NotifyRedisEvicts": Pair(
         series="notify_redis_evicted_keys_total", fires="0x15 9x4", silent="9x20", labels=_page()
     ),

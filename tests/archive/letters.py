@@ -11,7 +11,8 @@ from notify.batches.store import SENT, BatchStore
 from notify.core.deadletter import DeadLetter, from_envelope, read
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
-from notify.core.outcomes import Reason
+from notify.core.outcomes import Reason, Receipt
+from notify.ledger import Claimed, ClaimTerms, Ledger
 
 NOW = datetime(2026, 3, 1, 12, 0, 0, 123456, tzinfo=UTC)
 ATTEMPT = {
@@ -55,3 +56,19 @@ def replayed(store: Store, seq: int) -> None:
         batches.begin(Batch(name=f"r-{seq}", actor="ann", source=source), [seq])
         (letter,) = batches.letters(f"r-{seq}")
         batches.record_results([replace(letter, generation=2, result=SENT)])
+
+
+def record_sent(ledger: Ledger, notification: Notification) -> None:
+    """Does in the ledger what a worker does when the provider takes the notification."""
+    envelope = Envelope(notification=notification)
+    claim = ledger.claim(envelope, "worker", ClaimTerms(lease=30, retention=600))
+    assert isinstance(claim, Claimed)
+    receipt = Receipt(provider="texts", provider_id="SM1")
+    ledger.record_sent(
+        notification.id,
+        claim,
+        digest=notification.digest,
+        receipt=receipt,
+        retention=600,
+        envelope=envelope,
+    )

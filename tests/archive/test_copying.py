@@ -132,7 +132,7 @@ def test_a_target_that_is_not_empty(filled: Store, target: Store) -> None:
         lambda: check_target(target),
         lambda: copy_archive(filled, target, ignore_progress),
     ):
-        with pytest.raises(InvalidInput, match=r"not empty.*: 1 in dead_letters, 1 in dead"):
+        with pytest.raises(InvalidInput, match=r"not empty.* 1 in dead_letters, 1 in notif"):
             use()
     assert target.count(ALL) == 1
 

@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 # A few that share servers, so that several processes can run them side by side.
 GROUPS = {
     "publishing": ("publish", "email", "retries"),
-    "delivering": ("deliver", "workers", "slow", "idle"),
+    "delivering": ("deliver", "record", "workers", "slow", "idle"),
     "queueing": ("priority", "scale", "soak"),
     "storing": ("schedules", "archive"),
 }

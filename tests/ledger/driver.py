@@ -70,16 +70,23 @@ class LedgerDriver:
         return claim
 
     def record(self, claim: Claimed, state: str) -> bool:
+        envelope = self.envelope(claim.generation, claim.attempt)
         if state == "sent":
             receipt = Receipt(provider="texts", provider_id="abc-1")
             return self.ledger.record_sent(
-                ID, claim, digest=self.notification.digest, receipt=receipt, retention=RETENTION
+                ID,
+                claim,
+                digest=self.notification.digest,
+                receipt=receipt,
+                retention=RETENTION,
+                envelope=envelope,
             )
         return self.ledger.record_next_step(
             ID,
             claim,
             attempt=attempt_record(claim),
             step=STEPS[state],
+            envelope=envelope,
             retention=RETENTION,
         )
 

@@ -271,6 +271,12 @@ ALL_CHECKS: Final = (
         "what no replica has is lost in a failover, and may then be sent twice",
     ),
     Check(
+        "redis-records",
+        "records-wait",
+        "what was sent is not found by its recipient yet, and never if its record is dropped",
+        causes=("archive-schema", "rabbitmq-consumers"),
+    ),
+    Check(
         "redis-keys-lost",
         "ledger-lost-keys",
         "what the lost records said is not known: some notifications may have been sent twice",

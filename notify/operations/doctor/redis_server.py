@@ -45,6 +45,10 @@ class RedisFacts:
     config: Mapping[str, str] | None
     wanted_replicas: int | None
     at_risk: int
+    backlog: int
+    """Records that wait for the archiver; beyond ``max_backlog`` they were ``dropped``."""
+    max_backlog: int
+    dropped: int
     skew: float
     unlocked: bool
     """Redis accepts commands without a password."""
@@ -68,7 +72,7 @@ def gather(settings: Settings) -> RedisFacts:
         except LedgerUnavailable:
             config = None  # Many hosted servers refuse CONFIG.
     with closing(provision.ledger(settings)) as ledger:
-        at_risk = ledger.health().at_risk
+        health = ledger.health()
     url = urlsplit(settings.redis.url)
     is_local = all(map(is_loopback, redis_hosts(settings.redis.url)))
     return RedisFacts(
@@ -76,7 +80,10 @@ def gather(settings: Settings) -> RedisFacts:
         info=info,
         config=config,
         wanted_replicas=settings.redis.replicas,
-        at_risk=at_risk,
+        at_risk=health.at_risk,
+        backlog=health.backlog,
+        max_backlog=settings.archive.max_backlog,
+        dropped=health.dropped,
         skew=clock_skew(asked, datetime.fromtimestamp(seconds + micros / 1e6, UTC), answered),
         unlocked=_allows_anonymous(settings.redis.url, settings.redis.timeout),
         exposed=not is_local and not (url.password and url.scheme.startswith("rediss")),
@@ -116,6 +123,13 @@ def check(facts: RedisFacts) -> Iterator[Finding]:
         )
     else:
         yield fine("redis-keys-lost", "no key was lost")
+    waiting = f"{facts.backlog} records wait for the archiver, with room for {facts.max_backlog}"
+    if facts.dropped:
+        waiting += f"; {facts.dropped} have been dropped so far"
+    if facts.backlog > facts.max_backlog / 10:
+        yield warning("redis-records", waiting)
+    else:
+        yield (note if facts.dropped else fine)("redis-records", waiting)
     yield check_clock("clock-redis", "Redis", facts.skew, _CLOCK_TOLERANCE)
     if facts.unlocked:
         yield warning(

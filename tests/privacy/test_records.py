@@ -1,0 +1,49 @@
+"""Erasing reaches what was sent, wherever its record is at that moment."""
+
+from contextlib import closing
+
+import pytest
+
+from notify.archive import RecordFilter, RecordStore, Store
+from notify.archive.mover import move_batch
+from notify.config import Settings
+from notify.delivery import provision
+from notify.ledger import Ledger
+from notify.ledger.stream import RecordStream
+from notify.operations.person import parse_person
+from notify.operations.privacy import PersonalData
+from tests.archive.letters import dead, record_sent, sms
+from tests.privacy.conftest import NUMBER
+
+pytestmark = pytest.mark.redis
+
+OTHER = "+4917099999999"
+
+
+def test_records_are_shown_and_erased(
+    settings: Settings, store: Store, ledger: Ledger, data: PersonalData
+) -> None:
+    with (
+        closing(provision.shared_redis(settings)) as redis,
+        closing(RecordStore(settings.archive.url)) as records,
+    ):
+        stream = RecordStream(redis, prefix=settings.redis.prefix)
+        store.add([dead("dead")])
+        record_sent(ledger, sms("moved"))
+        record_sent(ledger, sms(f"about-{NUMBER[1:]}", recipient=OTHER))
+        move_batch(stream, store)
+        record_sent(ledger, sms("waits"))
+        record_sent(ledger, sms("other", recipient=OTHER, labels={"about": NUMBER, "team": "a"}))
+
+        report = data.find(parse_person(NUMBER))
+        assert [each["id"] for each in data.export(report)["records"]] == ["dead", "moved", "waits"]
+        assert data.erase(report, actor="ann").counts["notifications"] == 3
+        move_batch(stream, store)
+        store.add([dead("dead")])
+
+        (left,) = records.find(RecordFilter()).records
+        assert (left.id, left.labels) == ("other", {"about": "[erased]", "team": "a"})
+        assert records.find(RecordFilter(labels={"team": "a"})).records == [left]
+        assert records.find(RecordFilter(labels={"about": NUMBER})).records == []
+        known = filter(None, map(ledger.record, ("moved", "waits", "other")))
+        assert [each.provider_id for each in known] == ["", "", "SM1"]

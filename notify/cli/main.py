@@ -58,6 +58,7 @@ _SECTIONS: Final = {
         "beat": ("programs", "Fire the schedules."),
         "api": ("programs", "Serve the HTTP API, receipts and the console."),
         "exporter": ("programs", "Serve metrics to Prometheus, and publish heartbeats."),
+        "receipt": ("receipt", "Take a bounce from a mail server, which runs this."),
     },
     "Developing": {
         "up": ("programs", "Run everything in the foreground, with sandbox gateways."),

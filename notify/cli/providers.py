@@ -22,11 +22,12 @@ from notify.cli.context import (
 from notify.cli.tables import show_rows
 from notify.client import normalise_recipient
 from notify.config import AnyProvider, ProfileProvider
-from notify.config.profiles import shipped, shipped_names
+from notify.config.profiles import RECEIPT_URL, shipped, shipped_names
+from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
-from notify.errors import InvalidInput, NotFound
+from notify.errors import ConfigError, InvalidInput, NotFound
 from notify.limits import Mode, ProviderAccount
 from notify.operations.providers import find_provider, provider_health, switch_provider
 from notify.providers import build_provider
@@ -117,6 +118,29 @@ def profiles(context: Context, name: str | None, as_json: bool) -> None:
         for key, secret in profile.secrets.items()
     ]
     show_rows(needs, ("key", "needed", "about"), as_json=as_json)
+
+
+@providers.command()
+@click.argument("name")
+@click.option("--channel", help="Name the channel if several have a provider of this name.")
+@by_option
+@pass_context
+def receipts(context: Context, /, name: str, channel: str | None) -> None:
+    """Print the URL for receipts, to enter it at the vendor.
+
+    Keep it secret: it can speak of every notification that this provider has sent.
+    """
+    channel, provider = find_provider(context.settings, name, channel)
+    if provider.receipt_spec is None:
+        raise NotFound(f"{name} sends no receipts: neither it nor its profile has the key receipts")
+    if provider.receipt_spec.format == "dsn":
+        raise NotFound(f'{name} has no URL: its bounces come through "notify receipt mail"')
+    address = context.settings.receipts.address(ReceiptScope(channel, name))
+    if address is None or address.url is None:
+        raise ConfigError(["notify.toml: receipts.url: is not set"])
+    echo(address.url)
+    if isinstance(provider, ProfileProvider) and RECEIPT_URL in provider.profile.placeholders():
+        echo(f"You need not enter it: {name} gets a URL with each notification.", err=True)
 
 
 @providers.command("test")

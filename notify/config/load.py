@@ -192,7 +192,8 @@ class _Loader:
         for number, provider in enumerate(channel.providers):
             if isinstance(provider, SmtpProvider) and (spec := provider.receipt_spec):
                 key = "secret_file" if spec.format == "dsn" else "url"
-                if getattr(settings.receipts, key) is None:
+                main_is_valid = self.root / "notify.toml" not in self.problems
+                if main_is_valid and getattr(settings.receipts, key) is None:
                     problem = f"needs receipts.{key} in notify.toml"
                     self._add_problem(path, f"providers.{number}.receipts: {problem}")
         keep = settings.archive.keep

@@ -362,7 +362,7 @@ class MailProfile(Strict):
     @model_validator(mode="after")
     def _check(self) -> Self:
         _require_known(_texts("headers", self.headers), {"id", "generation", "receipt_token"})
-        if not (self.receipts.id or self.receipts.provider_id):
+        if not (self.receipts.id or self.receipts.provider_id or self.receipts.format == "dsn"):
             raise ValueError("receipts: needs id or provider_id")
         if self.receipts.secret is not None:
             raise ValueError("receipts.secret: the key is the provider's receipts_secret_file")

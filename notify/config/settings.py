@@ -260,6 +260,12 @@ class Settings(Strict):
     _directory: Path = PrivateAttr(default=Path("config"))
     _problems: Mapping[str, Sequence[str]] = PrivateAttr(default_factory=dict)
 
+    @model_validator(mode="after")
+    def _check_receipts(self) -> Self:
+        if self.receipts.secret_file and not self.archive.keep_sent:
+            raise ValueError("archive.keep_sent: must not be 0, because receipts need the record")
+        return self
+
     @property
     def templates(self) -> Path:
         return self._directory / "templates"

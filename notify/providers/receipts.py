@@ -173,10 +173,13 @@ def _read_failure(event: Any, spec: ReceiptSpec, channel: str) -> DeliveryFailur
         return DeliveryFailure(reason, rule.means, code=code, suppress=rule.action == "suppress")
     # The quoted reply is often more exact than the reported status, which Exim gives as 5.0.0.
     status = enhanced_code(message) or enhanced_code(code)
-    if channel == "email" and status.startswith(("4", "5")):
-        reply = refusal(SmtpStage.RCPT, int(f"{status[0]}50"), f"{status} {message}")
-        detail = enhanced_meaning(status)
-        return DeliveryFailure(reply.reason, detail, code=status, suppress=reply.suppress)
+    if channel == "email" and status.startswith("4"):
+        return DeliveryFailure(Reason.RECIPIENT_UNAVAILABLE, enhanced_meaning(status), code=status)
+    if channel == "email" and status.startswith("5"):
+        reply = refusal(SmtpStage.RCPT, 550, f"{status} {message}")
+        # Sendmail reports any 553 as 5.1.3, a bad address, even one that is about a blocklist.
+        dead = reply.suppress and (status != "5.1.3" or status in message)
+        return DeliveryFailure(reply.reason, enhanced_meaning(status), code=status, suppress=dead)
     return DeliveryFailure(Reason.REFUSED, code=code if _CODE.fullmatch(code) else "")
 
 

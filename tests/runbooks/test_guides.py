@@ -86,7 +86,7 @@ def test_each_part_of_the_configuration_is_valid(page: Path, tmp_path: Path) -> 
     for name, text in fenced(page, "toml"):
         (tmp_path / name).write_text(text, encoding="utf-8")
         for secret in re.findall(r'_file = "([^"]+)"', text):
-            (config / "secrets" / secret).write_text("secret")
+            (config / "secrets" / secret).write_text("secret" * 8)
     assert load_settings(config, environ={}).problems == []
 
 

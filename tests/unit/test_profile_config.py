@@ -245,6 +245,7 @@ def test_the_example_of_the_manual_works(tmp_path: Path) -> None:
 
 ANSWERS = [models.ResponseSpec, models.CodeRule, models.OutcomeRule]
 MODELS = [models.Profile, models.TokenSpec, models.RequestSpec, models.TextSpec, *ANSWERS]
+MODELS += [models.ReceiptSpec, models.MailProfile]
 
 
 @pytest.mark.parametrize("model", MODELS, ids=lambda model: model.__name__)

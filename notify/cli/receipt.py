@@ -1,0 +1,49 @@
+"""``notify receipt``: takes the delivery receipts that do not come over HTTP."""
+
+import os
+import sys
+from contextlib import closing
+from datetime import UTC, datetime
+from typing import Final
+
+import click
+
+from notify.broker import Publisher
+from notify.broker.topology import RECEIPTS
+from notify.cli.context import Context, echo, pass_context
+from notify.core.receipts import encode_receipt
+from notify.errors import ForgedReceipt, InvalidInput, NotifyError
+from notify.providers.bounces import read_bounce
+
+# In bytes. The report and the returned headers come before the returned content.
+_MAX_READ: Final = 1_000_000
+
+
+@click.group()
+def receipt() -> None:
+    """Take a bounce from a mail server."""
+
+
+@receipt.command()
+@pass_context
+def mail(context: Context) -> None:
+    """Read one bounce (RFC 3464) from standard input, and queue it as a receipt.
+
+    The exit codes suit a pipe of Postfix or Exim. It is 75 if RabbitMQ is away or the configuration
+    is wrong, so that the mail server tries again. It is 0 also for a mail that is no bounce of
+    ours, which would otherwise be returned to a sender who may be forged.
+    """
+    content = sys.stdin.buffer.read(_MAX_READ)
+    while sys.stdin.buffer.read(_MAX_READ):  # a broken pipe could count as a failed delivery
+        pass
+    try:
+        bounce = read_bounce(content, context.settings, datetime.now(UTC))
+        with closing(Publisher(context.settings.broker)) as publisher:
+            publisher.publish(RECEIPTS, encode_receipt(bounce))
+    except (InvalidInput, ForgedReceipt) as error:
+        echo(f"ignored: {error}")
+    except NotifyError as error:
+        echo(f"notify: {error}", err=True)
+        sys.exit(os.EX_TEMPFAIL)
+    else:
+        echo(": ".join(filter(None, (bounce.id, bounce.state, bounce.code, bounce.detail))))

@@ -1,0 +1,362 @@
+"""What vendors report is read right, and believed only as far as it is authentic."""
+
+import json
+import tomllib
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from email import message_from_bytes
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from notify.config import AttachmentSettings, Settings, SmtpProvider
+from notify.config.profiles import shipped, shipped_names
+from notify.config.receipts import ReceiptScope
+from notify.core.receipts import DeliveryReceipt, decode_receipt, encode_receipt
+from notify.errors import ForgedReceipt, InvalidInput, Unavailable
+from notify.providers.bounces import read_bounce
+from notify.providers.http import HttpClient
+from notify.providers.http_provider import HttpProvider
+from notify.providers.mail_message import MailComposer
+from notify.providers.receipt_signatures import CHECKS, VendorRequest
+from notify.providers.receipts import read_events, read_receipt
+from notify.testing.sandbox import Answer, Sandbox
+from tests.providers.values import mail, sms, sms_settings
+from tests.unit.configs import EMAIL, SMS, load, problems
+
+NOW = datetime(2026, 3, 2, tzinfo=UTC)
+KEY = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+TOPIC = "arn:aws:sns:eu-west-1:123456789012:events"
+MAIN = '[receipts]\nurl = "https://n.example/receipts/"\nsecret_file = "key"\n'
+GATEWAYS = {
+    "generic-http": 'values.url = "http://127.0.0.1/"',
+    "twilio": 'values = {account = "AC1", sender = "N"}\nsecrets.auth_token_file = "key"',
+    "vonage": 'values = {key = "k", sender = "N"}\nsecrets.api_secret_file = "key"',
+    "aliyun": 'values = {key_id="k", sign_name="N", template="T"}\nsecrets.secret_file = "key"',
+    "tencent": 'values = {key_id = "k", app = "1", template = "T"}\nsecrets.secret_file = "key"',
+}
+MAIL_SERVERS = {
+    "ses": f'receipts_topics = ["{TOPIC}"]',
+    "mailgun": 'receipts_secret_file = "key"',
+    "resend": 'receipts_secret_file = "key"',
+    "postmark": "",
+    "dsn": "",
+}
+EXAMPLES = {
+    path.stem: tomllib.loads(path.read_text(encoding="utf-8"))["events"]
+    for path in sorted(Path(__file__).with_name("receipts").glob("*.toml"))
+}
+
+
+def with_secrets(root: Path) -> Path:
+    for folder in ("secrets", "providers"):
+        (root / folder).mkdir()
+    (root / "secrets/key").write_text(KEY)
+    (root / "secrets/short").write_text("secret")
+    return root
+
+
+@pytest.fixture(scope="module")
+def settings(tmp_path_factory: pytest.TempPathFactory) -> Settings:
+    """Each shipped profile with receipts has a provider of its name."""
+    texts = "".join(
+        f'[[providers]]\nname = "{name}"\ntype = "profile"\nprofile = "{name}"\n{keys}\n'
+        for name, keys in GATEWAYS.items()
+    )
+    mails = "".join(
+        f'{EMAIL.replace("mails", name)}receipts = "{name}"\n{keys}\n'
+        for name, keys in MAIL_SERVERS.items()
+    )
+    files = {"notify.toml": MAIN, "channels/sms.toml": texts, "channels/email.toml": mails}
+    return load(with_secrets(tmp_path_factory.mktemp("config")), files)
+
+
+def provider_named(settings: Settings, name: str) -> tuple[ReceiptScope, Any]:
+    scope = ReceiptScope("sms" if name in GATEWAYS else "email", name)
+    providers = settings.channel(scope.channel).providers
+    return scope, next(each for each in providers if each.name == name)
+
+
+def posted(body: str, url: str = "https://n.example/", **headers: str) -> VendorRequest:
+    named = {name.replace("_", "-"): value for name, value in headers.items()}
+    return VendorRequest(url=url, headers=named, body=body.encode(), received_at=NOW)
+
+
+def test_every_shipped_profile_with_receipts_has_examples() -> None:
+    assert {name for name in shipped_names() if shipped(name).receipts} == set(GATEWAYS)
+    assert {*EXAMPLES, "dsn"} == {*GATEWAYS, *MAIL_SERVERS}
+
+
+@pytest.mark.parametrize("name", EXAMPLES)
+def test_a_vendors_events_are_read_without_personal_data(settings: Settings, name: str) -> None:
+    scope, provider = provider_named(settings, name)
+    for example in EXAMPLES[name]:
+        content = posted(example["body"]).content(provider.receipt_spec.format)
+        (event,) = content if isinstance(content, list) else [content]
+        receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
+        if isinstance(example["reads"], str):
+            assert receipt == example["reads"], example
+        else:
+            expected = {"suppress": False, "reason": ""} | example["reads"]
+            assert {key: getattr(receipt, key) for key in expected} == expected, example
+            assert "1701234567" not in repr(receipt) and "ada@" not in repr(receipt)
+
+
+@pytest.mark.parametrize("field", ["out_id", "biz_id", "success", "err_code", "report_time"])
+def test_no_value_of_a_field_spoils_a_receipt(settings: Settings, field: str) -> None:
+    scope, provider = provider_named(settings, "aliyun")
+    odd: list[Any] = [None, True, [], [{}], {"a": 1}, -1, 10**400, float("inf"), float("nan")]
+    odd += ["", "\x00", "\ud800", "x" * 9999, "0001-01-01", "9999-12-31T23:59-23:00", "1e99"]
+    for value in odd:
+        event = {"out_id": "a", "biz_id": "b", "success": False, field: value}
+        receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
+        if isinstance(receipt, DeliveryReceipt):
+            body = encode_receipt(receipt).body
+            assert decode_receipt(body) == receipt
+            assert receipt.at == NOW and len(body) < 500 and b"\\u" not in body
+
+
+def test_the_url_of_one_notification_cannot_speak_of_another(settings: Settings) -> None:
+    spec = provider_named(settings, "aliyun")[1].receipt_spec
+    scope = ReceiptScope("sms", "aliyun", "mine", "2")
+    assert read_receipt({"success": True, "out_id": "yours"}, spec, scope, NOW) == "unidentified"
+    receipt = read_receipt({"success": True, "biz_id": "of-yours"}, spec, scope, NOW)
+    assert isinstance(receipt, DeliveryReceipt)
+    assert (receipt.id, receipt.generation, receipt.provider_id) == ("mine", 2, None)
+
+
+# The vectors are from the tests of twilio-python, vonage-python-sdk, mailgun-php and
+# standard-webhooks.
+
+CALL = (
+    "CallSid=CA1234567890ABCDE&Digits=1234&From=%2B14158675309&To=%2B18005551212"
+    "&Caller=%2B14158675309"
+)
+TWILIO = [
+    posted(CALL, f"{site}/myapp.php?foo=1&bar=2", x_twilio_signature=signature)
+    for site, signature in [
+        ("https://mycompany.com", "RSOYDt4T1cUTdK1PDd93/VVr8B8="),
+        ("https://mycompany.com:1234", "RSOYDt4T1cUTdK1PDd93/VVr8B8="),
+        ("https://mycompany.com", "kvajT1Ptam85bY51eRf/AJRuM3w="),
+        ("http://mycompany.com:1234", "Zmvh+3yNM1Phv2jhDCwEM3q5ebU="),
+        ("http://mycompany.com", "0ZXoZLH/DfblKGATFgpif+LLRf4="),
+    ]
+]
+VONAGE = [
+    posted(f"b=2&a=1&timestamp=1461605396&sig={signature}")
+    for signature in (
+        "6af838ef94998832dbfc29020b564830",
+        "C15C21CED558C93A226C305F58F902F2",
+        "a321e824b9b816be7c3f28859a31749a098713d39f613c80d455bbaffae1cd24",
+    )
+]
+MAILGUN = posted(
+    '{"signature": {"timestamp": "1403645220",'
+    ' "token": "5egbgr1vjgqxtrnp65xfznchgdccwh5d6i09vijqi3whgowmn6",'
+    ' "signature": "9cfc5c41582e51246e73c88d34db3af0a3a2692a76fbab81492842f000256d33"}}'
+)
+SVIX = replace(
+    posted(
+        '{"test": 2432232314}',
+        svix_id="msg_p5jXN8AQM9LWM0D4loKWxJek",
+        svix_timestamp="1614265330",
+        svix_signature="v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=",
+    ),
+    received_at=datetime.fromtimestamp(1614265330, UTC),
+)
+
+
+@pytest.mark.parametrize(
+    ("check", "key", "signed"),
+    [
+        *(("twilio", "12345", each) for each in TWILIO),
+        *(("vonage", "secret", each) for each in VONAGE),
+        ("mailgun", "key-3ax6xnjp29jd6fds4gc373sgvjxteol0", MAILGUN),
+        ("standard-webhooks", KEY, SVIX),
+    ],
+)
+def test_published_signatures_hold(check: str, key: str, signed: VendorRequest) -> None:
+    assert CHECKS[check](signed, key)
+    assert not CHECKS[check](signed, key[:-1] + "x")
+    assert not CHECKS[check](replace(signed, body=signed.body.replace(b"2", b"3", 1)), key)
+
+
+def test_standard_webhooks_sign_the_raw_bytes_and_the_time() -> None:
+    compact = replace(SVIX, body=SVIX.body.replace(b" ", b""))
+    late = replace(SVIX, received_at=SVIX.received_at + timedelta(minutes=6))
+    assert not any(CHECKS["standard-webhooks"](each, KEY) for each in (compact, late))
+
+
+@pytest.mark.parametrize("name", ["twilio", "mailgun", "resend"])
+def test_a_vendor_that_signs_is_not_believed_without(settings: Settings, name: str) -> None:
+    _, provider = provider_named(settings, name)
+    odd = ("", "[]", "[" * 9999, '{"signature": {"token": "\\ud800", "signature": "ä"}}')
+    for body in (EXAMPLES[name][0]["body"], *odd):
+        with pytest.raises(ForgedReceipt, match="signature"):
+            read_events(posted(body, x_twilio_signature="ä"), provider, provider.receipt_spec)
+
+
+def from_sns(settings: Settings, **fields: Any) -> list[Any]:
+    _, provider = provider_named(settings, "ses")
+    body = json.dumps({"Type": "Notification", "TopicArn": TOPIC} | fields)
+    return read_events(posted(body), provider, provider.receipt_spec)
+
+
+def test_sns_carries_events_of_listed_topics_only(settings: Settings) -> None:
+    assert from_sns(settings, Message='{"eventType": "Send"}') == [{"eventType": "Send"}]
+    assert from_sns(settings, Message="Successfully validated SNS topic.") == []
+    for topic in (TOPIC + "2", [TOPIC], None):
+        with pytest.raises(ForgedReceipt, match="topic"):
+            from_sns(settings, Type="SubscriptionConfirmation", TopicArn=topic)
+
+
+def test_a_subscription_is_confirmed_at_amazon_wherever_it_points(settings: Settings) -> None:
+    asked = {"Type": "SubscriptionConfirmation", "Token": "a&b", "SubscribeURL": "http://10.0.0.1/"}
+    with patch.object(HttpClient, "send") as send:
+        send.return_value.status = 200
+        assert from_sns(settings, **asked) == []
+        assert [call.args[0].url for call in send.mock_calls] == [
+            "https://sns.eu-west-1.amazonaws.com/?Action=ConfirmSubscription"
+            f"&TopicArn={TOPIC.replace(':', '%3A')}&Token=a%26b"
+        ]
+        send.return_value.status = 500
+        with pytest.raises(Unavailable, match="not confirmed"):
+            from_sns(settings, **asked)
+
+
+# Asking for receipts.
+
+
+def test_an_answer_that_quotes_the_url_is_redacted(settings: Settings, sandbox: Sandbox) -> None:
+    text, address = sms(), settings.receipts.address(ReceiptScope("sms", "texts", "a", "1"))
+    assert address is not None
+    sandbox.script(text.recipient, Answer(status=400, body=f"bad: {address.url}"))
+    provider = HttpProvider(sms_settings(f"{sandbox.http_url}/sms"))
+    attempt = provider.attempt(text, deadline=10, receipts_to=address)
+    assert attempt.excerpt == "bad: https://n.example/receipts/texts/***?id=a&generation=1"
+
+
+def written(settings: Settings, name: str, id: str = "shop:7") -> bytes:
+    provider: SmtpProvider = provider_named(settings, name)[1]
+    address = settings.receipts.address(ReceiptScope("email", name, id, "2"))
+    composer = MailComposer(provider, AttachmentSettings())
+    notification = mail(id=id, recipient="ada@example.com")
+    return composer.compose(notification, NOW, receipts_to=address).content
+
+
+def test_a_mail_carries_what_its_vendor_gives_back(settings: Settings) -> None:
+    variables = message_from_bytes(written(settings, "mailgun"))["X-Mailgun-Variables"]
+    assert json.loads(variables) == {"notify-id": "shop:7", "notify-generation": "2"}
+    assert b"X-PM-Metadata-notify-id: shop:7\r\n" in written(settings, "postmark")
+    assert b"X-PM-Metadata-notify-id" not in written(settings, "postmark", "x" * 81)
+
+
+# Bounces by mail.
+
+
+def bounced(
+    original: bytes, action: str = "failed", status: str = "5.1.1", reply: str = ""
+) -> bytes:
+    report = (
+        "From MAILER-DAEMON  Sun Mar  1 10:00:00 2026\n"
+        "Content-Type: multipart/report; report-type=delivery-status; boundary=b\n\n"
+        "--b\n\nIt did not arrive.\n"
+        "--b\nContent-Type: message/delivery-status\n\nReporting-MTA: dns; mx.example.com\n\n"
+        f"Final-Recipient: RFC822; <Ada@example.com>\nAction: {action}\nStatus: {status}\n"
+        f"Diagnostic-Code: smtp;\n {reply}\n\n"
+        "--b\nContent-Type: message/rfc822\n\n"
+    )
+    return report.encode() + original + b"\n--b--\n"
+
+
+@pytest.mark.parametrize(
+    ("action", "status", "reply", "expected"),
+    [
+        ("failed", "5.1.1", "550 <ada@example.com> ungültig", ("undelivered", "5.1.1", True)),
+        ("Failed (for good)", "5.0.0", "550-5.1.1 Who?", ("undelivered", "5.1.1", True)),
+        ("failed", "5.2.2", "552 Full", ("undelivered", "5.2.2", False)),
+        ("failed", "5.1.1", "552 5.1.1 Over quota", ("undelivered", "5.1.1", False)),
+        ("failed", "5.7.1", "554 Blocked using Spamhaus", ("undelivered", "5.7.1", False)),
+        ("failed", "5.1.3", "553 https://blocklist.example/", ("undelivered", "5.1.3", False)),
+        ("failed", "4.4.7", "", ("undelivered", "4.4.7", False)),
+        ("delayed", "4.1.1", "450 User unknown", ("pending", "4.1.1", False)),
+        ("delivered", "2.0.0", "250 OK", ("delivered", "", False)),
+    ],
+)
+def test_only_a_dead_mailbox_is_suppressed(
+    settings: Settings, action: str, status: str, reply: str, expected: tuple[str, str, bool]
+) -> None:
+    receipt = read_bounce(bounced(written(settings, "dsn"), action, status, reply), settings, NOW)
+    assert (receipt.provider, receipt.id, receipt.generation) == ("dsn", "shop:7", 2)
+    assert (receipt.state, receipt.code, receipt.suppress) == expected
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "suppress"),
+    [
+        (b"message/rfc822", b"text/rfc822-headers", True),
+        (b"message/rfc822", b"message/global-headers", True),
+        (b"message/delivery", b"message/global-delivery", True),
+        (b"<Ada@example.com>", b"forwarded@example.org", False),
+    ],
+)
+def test_other_shapes_of_a_bounce(
+    settings: Settings, old: bytes, new: bytes, suppress: bool
+) -> None:
+    receipt = read_bounce(bounced(written(settings, "dsn")).replace(old, new), settings, NOW)
+    assert (receipt.state, receipt.suppress) == ("undelivered", suppress)
+
+
+def test_a_bounce_counts_only_with_the_token_of_its_own_mail(settings: Settings) -> None:
+    own = written(settings, "dsn")
+    for old, new in ((b"shop:7", b"shop:8"), (b"shop:7", b"\xff"), (b"ration: 2", b"ration: 1")):
+        with pytest.raises(ForgedReceipt):
+            read_bounce(bounced(own.replace(old, new)), settings, NOW)
+    nested = b"Content-Type: message/rfc822\n\n" * 2000
+    for other in (bounced(b"X-Notification-Id: shop:7\n"), bounced(own, "lost"), own, b"", nested):
+        with pytest.raises(InvalidInput):
+            read_bounce(other, settings, NOW)
+
+
+# The configuration.
+
+HEAD = 'title = "Acme"\nsource = "https://acme.example/"\n'
+REQUEST = HEAD + 'channels = ["sms"]\nrequest.url = "https://acme.example/"\n'
+TABLE = '[receipts]\nstate = "s"\nstates.delivered = ["ok"]\nid = "ref"\n'
+MAILS, OWN = "channels/email.toml", "providers/acme.toml"
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "problem"),
+    [
+        ("notify.toml", 'receipts.url = "https://n.example"', "secret_file: is required"),
+        ("notify.toml", MAIN.replace('"key"', '"short"'), "secret_file: must have at least 24"),
+        ("notify.toml", MAIN.replace('/"', '?a"'), "receipts.url: must be ASCII, without"),
+        ("notify.toml", MAIN + "[archive]\nkeep_sent = 0", "archive.keep_sent: must not be 0"),
+        (MAILS, EMAIL + 'receipts = "postmark"', "0.receipts: needs receipts.url"),
+        (MAILS, EMAIL + 'receipts = "dsn"', "0.receipts: needs receipts.secret_file"),
+        (MAILS, EMAIL + "receipts = [1]", "known: dsn, mailgun, postmark, resend, ses"),
+        (MAILS, EMAIL + 'receipts = "ses"', "receipts_topics: is required"),
+        (MAILS, EMAIL + 'receipts = "mailgun"', "receipts_secret_file: is required"),
+        (MAILS, EMAIL + 'receipts = "resend"\nreceipts_secret_file = "short"', "24 to 64 bytes"),
+        (OWN, REQUEST + 'request.plain = "{receipt_url}"', "receipts: is required"),
+        (OWN, REQUEST + TABLE.replace("id =", "code ="), "needs id or provider_id"),
+        (OWN, REQUEST + TABLE + 'check = "mailgun"', "needs the name of a secret"),
+        (OWN, REQUEST + TABLE + 'check = "twilio"', "check twilio goes with form"),
+        (OWN, REQUEST + TABLE + 'states.pending = ["ok"]', "ok is listed twice"),
+        (OWN, HEAD + 'headers.X-To = "{recipient}"\n' + TABLE, "no placeholder {recipient}"),
+    ],
+)
+def test_a_mistake_is_named(tmp_path: Path, file: str, text: str, problem: str) -> None:
+    (found,) = problems(with_secrets(tmp_path), {file: text})
+    assert found.startswith(file) and problem in found
+
+
+def test_an_own_profile_without_a_request_is_for_mail_servers_only(tmp_path: Path) -> None:
+    files = {"notify.toml": MAIN, OWN: HEAD + TABLE, MAILS: EMAIL + 'receipts = "acme"'}
+    files["channels/sms.toml"] = SMS.replace("generic-http", "acme")
+    assert problems(with_secrets(tmp_path), files) == [
+        "channels/sms.toml: providers.0.profile: the profile acme has no request"
+    ]

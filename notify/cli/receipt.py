@@ -27,7 +27,7 @@ def receipt() -> None:
 @receipt.command()
 @pass_context
 def mail(context: Context) -> None:
-    """Read one bounce (RFC 3464) from standard input, and queue it as a receipt.
+    """Queue the bounce (RFC 3464) on standard input as a receipt.
 
     The exit codes suit a pipe of Postfix or Exim. It is 75 if RabbitMQ is away or the configuration
     is wrong, so that the mail server tries again. It is 0 also for a mail that is no bounce of

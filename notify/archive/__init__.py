@@ -7,6 +7,9 @@ person, and ``copying`` moves the archive to another database.
 
 ``records`` has the record of every notification; ``mover`` brings those of workers from Redis.
 
+``receipts`` matches the providers' receipts with records, and ``settling`` carries out what follows
+from them. ``callbacks`` is the outbox for applications. ``jobs`` runs the archiver's threads.
+
 Called by ``batches``, which keeps its tables in the same database, and by ``operations``,
 ``testing`` and ``cli``. Workers never load it.
 

@@ -3,7 +3,8 @@
 It collects letters into a batch, commits the batch, and only then acknowledges it. While the
 archive is unavailable it consumes nothing, so that the letters stay safe in RabbitMQ instead of
 being redelivered in a loop. It probes the archive with the batch that failed, because adding a
-letter twice does no harm.
+letter twice does no harm. Receipts are taken from their queue in the same way, by one of the
+``jobs`` that ``run_archiver`` lists.
 """
 
 import logging
@@ -19,13 +20,16 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
+from notify.archive.callbacks import CallbackRelay
 from notify.archive.consumer import ArchiveConsumer, QueueMissing, Reader, connect, read_dead_letter
-from notify.archive.jobs import Job, Jobs
+from notify.archive.jobs import Job, Jobs, repeating
 from notify.archive.mover import move_records
+from notify.archive.records import RecordStore
 from notify.archive.retention import purging
+from notify.archive.settling import ReceiptArchive, read_receipt
 from notify.archive.store import Store
 from notify.broker import Publisher
-from notify.broker.topology import DEAD, direct_to_queue
+from notify.broker.topology import DEAD, RECEIPTS, direct_to_queue
 from notify.config import BrokerSettings, Settings
 from notify.core.deadletter import DeadLetter
 from notify.core.message import (
@@ -47,11 +51,12 @@ from notify.errors import (
     StoreUnavailable,
     Unavailable,
 )
-from notify.ledger import SharedRedis
+from notify.ledger import Ledger, SharedRedis
 from notify.ledger.stream import RecordStream
+from notify.ledger.suppressions import SuppressionList
 from notify.telemetry.logs import event, recurring, set_up_logging
 from notify.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
-from notify.telemetry.reloading import Reloader
+from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, since
 
 log = logging.getLogger(__name__)
@@ -59,11 +64,13 @@ log = logging.getLogger(__name__)
 _Item = TypeVar("_Item", contravariant=True)
 
 CONNECTING: Final = "connecting to RabbitMQ"
-_CONFIG_SECTIONS: Final = ("archive", "broker", "redis", "log")
+_CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "redis", "log")
 _STOP_TIMEOUT: Final = 1.5
 _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 10.0
 _POLL_SECONDS: Final = 0.5
+_OUTBOX_SECONDS: Final = 0.25
+_SWEEP_SECONDS: Final = 30.0
 _COMMIT_TIMEOUT: Final = 60.0
 # The limit for a batch, and for the letters that wait for the next one. RabbitMQ's prefetch counts
 # letters, not bytes, and a thousand letters of 16 MiB would exceed the process's memory.
@@ -79,18 +86,38 @@ def run_archiver(settings: Settings) -> None:
     stop, reporter = threading.Event(), Reporter(begins=CONNECTING)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
-    Reloader(settings, sections=_CONFIG_SECTIONS, then=reporter.resumed).watch()
+    callbacks = dict(settings.callbacks)
+
+    def adopt(old: Settings, new: Settings) -> Settings:
+        nonlocal callbacks
+        callbacks = new.callbacks if new.knows_all_callbacks else callbacks | new.callbacks
+        return adopt_log(old, new).model_copy(update={"callbacks": callbacks})
+
+    Reloader(settings, adopt=adopt, sections=_CONFIG_SECTIONS, then=reporter.resumed).watch()
     metrics = ArchiverMetrics()
     metrics.serve(settings, "archiver")
     with (
         closing(Store(settings.archive.url)) as store,
+        closing(RecordStore(settings.archive.url)) as records,
         closing(Publisher(settings.broker, metrics)) as publisher,
         closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis,
     ):
         store.create()
-        stream = RecordStream(redis, prefix=settings.redis.prefix)
+        prefix, replicas = settings.redis.prefix, settings.redis.replicas
+        stream = RecordStream(redis, prefix=prefix)
+        ledger = Ledger(redis, prefix=prefix, replicas=replicas)
+        suppressions = SuppressionList(redis, prefix=prefix, replicas=replicas)
+        receipts = ReceiptArchive(records, ledger, suppressions, metrics)
+        relay = CallbackRelay(records, publisher, metrics)
         jobs: dict[str, Job] = {
             "records": partial(move_records, stream, store, stop, metrics.records_moved.inc),
+            "receipts": lambda on_alive: Archiver(
+                settings.broker, receipts, stop=stop, queue=_RECEIPTS, on_alive=on_alive
+            ).run(),
+            "effects of receipts": repeating(receipts.carry_out, _OUTBOX_SECONDS, stop),
+            "stray receipts": repeating(receipts.sweep, _SWEEP_SECONDS, stop),
+            "callbacks": repeating(lambda: relay.publish(callbacks), _OUTBOX_SECONDS, stop),
+            "waiting callbacks": repeating(lambda: relay.watch(callbacks), _SWEEP_SECONDS, stop),
         }
         # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
         valid = not settings.problems
@@ -139,6 +166,9 @@ _LETTERS: Final = ArchiverQueue(
     items="letters",
     consuming="archiver consuming",
     log_archived=_log_letters,
+)
+_RECEIPTS: Final = ArchiverQueue(
+    name=RECEIPTS, read=read_receipt, items="receipts", consuming="consuming receipts"
 )
 
 

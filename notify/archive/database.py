@@ -6,7 +6,7 @@ import os
 import sqlite3
 import stat
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
@@ -43,6 +43,7 @@ RowValues: TypeAlias = Mapping[str, Any]
 
 # A value of PostgreSQL is at most 1 GB; the largest message that RabbitMQ takes is an eighth.
 _MAX_JSON_BYTES: Final = 64_000_000
+_MAX_PARAMETERS: Final = 2000
 _BUSY_SECONDS: Final = 10.0
 _WRITES: Final = "notify_writes"
 _DRIVER: Final = "postgresql+psycopg"
@@ -198,6 +199,12 @@ def disable_timeouts(connection: Connection) -> None:
     """Lift PostgreSQL's time limits for the current transaction."""
     if connection.dialect.name == "postgresql":
         connection.exec_driver_sql(_NO_TIMEOUTS)
+
+
+def chunks(values: Collection[Any]) -> list[list[Any]]:
+    """Split the values, because a statement can have only so many parameters."""
+    listed = list(values)
+    return [listed[n : n + _MAX_PARAMETERS] for n in range(0, len(listed), _MAX_PARAMETERS)]
 
 
 # Inserting many rows.

@@ -28,6 +28,7 @@ from notify.archive.records import (
     delete_records,
     delete_records_of_letters,
     label_key,
+    lock_records,
     record_from_row,
 )
 from notify.archive.schema import (
@@ -288,6 +289,7 @@ def _unescape(text: str) -> str:
 
 def _erase(connection: Connection, seqs: Sequence[int]) -> int:
     """Turn letters into stubs. Replays are locked first, as a replay does, to avoid a deadlock."""
+    lock_records(connection)
     of_letters = REPLAY_LETTERS.c.dead_seq.in_(seqs)
     replays = select(REPLAY_LETTERS.c.batch).where(of_letters)
     connection.execute(update(REPLAY_LETTERS).where(of_letters).values(id=None, note=""))

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final, Self, TypeAlias
 
+from notify.errors import PublishError, Unavailable
 from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
@@ -14,6 +15,7 @@ Job: TypeAlias = Callable[[Callable[[], None]], None]
 """Loops until the process stops, and calls its argument in each round, during outages too."""
 # Longer than it takes to notice a database server that has vanished.
 _HUNG_AFTER: Final = 120.0
+_OUTAGE_PAUSE: Final = 2.0
 _STOP_TIMEOUT: Final = 2.0
 
 
@@ -66,3 +68,23 @@ class Jobs:
             self._error = error
         finally:
             self._stop.set()
+
+
+def repeating(step: Callable[[], bool | None], seconds: float, stop: threading.Event) -> Job:
+    """Return a job that calls ``step`` every so many seconds, and at once after it returns True.
+
+    If a server is unavailable, that is logged, and the step is tried again.
+    """
+
+    def job(on_alive: Callable[[], None]) -> None:
+        pause = 0.0
+        while not stop.wait(pause):
+            on_alive()
+            try:
+                pause = 0.0 if step() else seconds
+            except (PublishError, Unavailable) as error:
+                fields = recurring(job=threading.current_thread().name, problem=str(error))
+                log.error("part of the archiver waits for a server", extra=fields)
+                pause = max(seconds, _OUTAGE_PAUSE)
+
+    return job

@@ -16,6 +16,8 @@ from notify.recipients import digest
 
 OPEN: Final = "open"
 REPLAYED: Final = "replayed"
+DELIVERED: Final = "delivered"
+"""A receipt has shown that the notification arrived after all."""
 ERASED: Final = "erased"
 
 # A letter's fields by how they are stored: unchanged, cut to fit an index, as JSON, as times.

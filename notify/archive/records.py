@@ -33,14 +33,32 @@ from sqlalchemy import (
 )
 from sqlalchemy.dialects import postgresql, sqlite
 
-from notify.archive.database import Database, insert_rows
+from notify.archive.callbacks import insert_callbacks
+from notify.archive.database import Database, chunks, insert_rows
 from notify.archive.letters import clean, instant, micros
-from notify.archive.schema import ACTIVITY, DEAD_LETTERS, META, NOTIFICATION_LABELS, NOTIFICATIONS
+from notify.archive.receipts import (
+    insert_receipts,
+    match_receipts,
+    receipt_from_row,
+    release_receipts,
+)
+from notify.archive.schema import (
+    ACTIVITY,
+    CALLBACKS,
+    DEAD_LETTERS,
+    META,
+    NOTIFICATION_LABELS,
+    NOTIFICATIONS,
+    RECEIPTS,
+)
+from notify.core.callbacks import CallbackEvent
 from notify.core.deadletter import DeadLetter
 from notify.core.notification import CHANNELS
 from notify.core.outcomes import Reason
+from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.recipients import channel_of
 from notify.core.record import NotificationRecord, State
+from notify.core.settlement import contradicts
 from notify.errors import InvalidInput
 from notify.recipients import digest
 from notify.telemetry.logs import mask
@@ -140,6 +158,59 @@ class RecordStore(Database):
         with self.writing() as connection:
             return len(save_records(connection, records))
 
+    def add_receipts(self, receipts: Iterable[DeliveryReceipt]) -> int:
+        """Save the receipts and apply them in one transaction; return how many were new."""
+        columns = NOTIFICATIONS.c
+        with self.writing() as connection:
+            lock_records(connection)
+            new = insert_receipts(connection, receipts)
+            ids = {row["id"] for row in new if row["id"]}
+            if others := {row["provider_id"] for row in new if not row["id"]}:
+                ids |= {
+                    *connection.scalars(select(columns.id).where(columns.provider_id.in_(others)))
+                }
+            known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
+            for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))):
+                known[row.id][row.generation] = record_from_row(row)
+            save_records(connection, match_receipts(connection, known))
+        return len(new)
+
+    def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
+        """Return the receipts of those notifications that have any, oldest first."""
+        columns, records = RECEIPTS.c, NOTIFICATIONS.c
+        query = select(RECEIPTS, records.state.label("result")).where(
+            columns.id.in_([clean(id) for id in ids]),
+            ~columns.unmatched,
+            records.id == columns.id,
+            records.generation == columns.generation,
+        )
+        found: dict[str, list[AppliedReceipt]] = {}
+        with self.reading() as connection:
+            for row in connection.execute(query.order_by(columns.received_at, columns.at)):
+                receipt = receipt_from_row(row)
+                conflict = contradicts(receipt, State(row.result))
+                applied = AppliedReceipt(
+                    receipt=receipt, generation=row.generation, conflict=conflict
+                )
+                found.setdefault(row.id, []).append(applied)
+        return found
+
+    def callbacks(self, id: str) -> list[CallbackEvent]:
+        """Return what is reported to the application of a notification, oldest first."""
+        query = select(CALLBACKS).where(CALLBACKS.c.id == clean(id)).order_by(CALLBACKS.c.seq)
+        with self.reading() as connection:
+            return [
+                CallbackEvent(
+                    id=json.loads(row.webhook)["id"],
+                    name=row.name,
+                    generation=row.generation,
+                    state=State(row.state),
+                    at=instant(row.at),
+                    published_at=instant(row.published_at),
+                )
+                for row in connection.execute(query)
+            ]
+
     def get(self, id: str) -> list[NotificationRecord]:
         """Return the generations of a notification, oldest first."""
         query = select(NOTIFICATIONS).where(NOTIFICATIONS.c.id == clean(id))
@@ -206,7 +277,10 @@ class RecordStore(Database):
 
 
 def lock_records(connection: Connection) -> int:
-    """Keep other writers out until the transaction ends, and return the last change's number."""
+    """Keep other writers out until the transaction ends, and return the last change's number.
+
+    Call it before locking any dead letter, or a receipt that closes that letter would deadlock.
+    """
     query = select(META.c.value).where(_CHANGES).with_for_update()
     return int(connection.execute(query).scalar_one())
 
@@ -218,6 +292,7 @@ def save_records(
 
     Repeats and order make no difference, and a state never goes back. An id that is used again
     after the ledger has forgotten it begins anew: the records of its earlier use are deleted.
+    Each new state gets its callback, and receipts that came early are applied.
     """
     records, columns = list(records), NOTIFICATIONS.c
     if not records:
@@ -225,7 +300,7 @@ def save_records(
     change = lock_records(connection)
     known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
     numbers: dict[tuple[str, int], tuple[int, int]] = {}  # of the row, and of its last change
-    for ids in _chunks({record.id for record in records}):
+    for ids in chunks({record.id for record in records}):
         for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))):
             known[row.id][row.generation] = record_from_row(row)
             numbers[row.id, row.generation] = row.seq, row.change
@@ -240,6 +315,7 @@ def save_records(
         if any(_is_later_use(other, record) for other in generations.values()):
             continue
         for other in [each for each in generations.values() if _is_later_use(record, each)]:
+            release_receipts(connection, record)
             delete_records(connection, [other.id], columns.generation == other.generation)
             del generations[other.generation]
         old = generations.get(record.generation)
@@ -272,6 +348,9 @@ def save_records(
     insert_rows(connection, NOTIFICATION_LABELS, labels)
     _count_activity(connection, counted)
     connection.execute(update(META).where(_CHANGES).values(value=change))
+    latest = [each for each in counted if each.generation == max(known[each.id])]
+    insert_callbacks(connection, latest)
+    save_records(connection, match_receipts(connection, known))
     return news
 
 
@@ -316,10 +395,14 @@ def delete_records(
 ) -> int:
     """Delete the records of these ids that meet the conditions, and return their number."""
     columns, deleted = NOTIFICATIONS.c, 0
-    for chunk in _chunks(ids):
+    for chunk in chunks(ids):
         lock_records(connection)
         query = select(columns.seq).where(columns.id.in_(chunk), *conditions)
         seqs = connection.scalars(query).all()
+        for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), (CALLBACKS, [])):
+            same = columns.id == table.c.id, columns.generation == table.c.generation
+            theirs = select(columns.seq).where(*same, *conditions).exists()
+            connection.execute(delete(table).where(table.c.id.in_(chunk), theirs, *own))
         _delete_rows(connection, seqs)
         deleted += len(seqs)
     return deleted
@@ -337,14 +420,8 @@ def delete_records_of_letters(connection: Connection, ids: Iterable[str | None])
 
 
 def _delete_rows(connection: Connection, seqs: Collection[int]) -> None:
-    for chunk, table in product(_chunks(seqs), (NOTIFICATION_LABELS, NOTIFICATIONS)):
+    for chunk, table in product(chunks(seqs), (NOTIFICATION_LABELS, NOTIFICATIONS)):
         connection.execute(delete(table).where(table.c.seq.in_(chunk)))
-
-
-def _chunks(values: Collection[Any]) -> list[list[Any]]:
-    """Split the values, because a statement can have only so many parameters."""
-    listed = list(values)
-    return [listed[n : n + _IDS_PER_QUERY] for n in range(0, len(listed), _IDS_PER_QUERY)]
 
 
 # Searching.

@@ -190,6 +190,63 @@ ACTIVITY: Final = Table(
     Column("seconds", Double, nullable=False),
 )
 
+
+def _receipts_index(flag: str, *names: str) -> Index:
+    """Return an index of the few receipts that have this flag."""
+    where = and_(column(flag, Boolean))
+    return Index(f"receipts_{flag}_{names[0]}", *names, sqlite_where=where, postgresql_where=where)
+
+
+# One row for each event from a provider. ``identity`` is a hash that its repeats share.
+RECEIPTS: Final = Table(
+    "receipts",
+    METADATA,
+    Column("identity", _indexed_text(32), primary_key=True),
+    # What the provider has named while it is unmatched, and then those of its record.
+    Column("id", _indexed_text()),
+    Column("generation", Integer),
+    Column("channel", Text, nullable=False),
+    Column("provider", Text, nullable=False),
+    Column("provider_id", _indexed_text()),
+    Column("state", String(16), nullable=False),
+    Column("code", Text, nullable=False),
+    Column("reason", Text, nullable=False),
+    Column("detail", Text, nullable=False),
+    Column("suppress", Boolean, nullable=False),
+    Column("at", BigInteger, nullable=False),
+    Column("received_at", BigInteger, nullable=False),
+    Column("unmatched", Boolean, nullable=False),
+    # Whether it was counted for staying unmatched.
+    Column("stray", Boolean, nullable=False),
+    # Whether the ledger or the suppression list has yet to learn of it.
+    Column("due", Boolean, nullable=False),
+    Index("receipts_id", "id"),
+    _receipts_index("unmatched", "provider_id"),
+    _receipts_index("unmatched", "stray", "received_at"),
+    _receipts_index("due", "received_at"),
+)
+
+# The outbox of callbacks. ``id`` and ``generation`` are those of the record that has changed.
+_UNPUBLISHED: Final = column("published_at").is_(None)
+CALLBACKS: Final = Table(
+    "callbacks",
+    METADATA,
+    Column("seq", SERIAL, primary_key=True, autoincrement=True),
+    Column("id", _indexed_text(128), nullable=False),
+    Column("generation", Integer, nullable=False),
+    Column("name", _indexed_text(), nullable=False),
+    Column("channel", Text, nullable=False),
+    Column("state", String(16), nullable=False),
+    Column("at", BigInteger, nullable=False),
+    Column("webhook", Text, nullable=False),
+    Column("published_at", BigInteger),
+    Index("callbacks_id", "id"),
+    Index(
+        "callbacks_waiting", "name", "seq", sqlite_where=_UNPUBLISHED, postgresql_where=_UNPUBLISHED
+    ),
+    sqlite_autoincrement=True,
+)
+
 # Who looked at personal data.
 REVEALS: Final = Table(
     "reveals",

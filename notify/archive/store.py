@@ -20,7 +20,12 @@ from notify.archive.letters import (
     micros,
     to_rows,
 )
-from notify.archive.records import delete_records_of_letters, record_of_letter, save_records
+from notify.archive.records import (
+    delete_records_of_letters,
+    lock_records,
+    record_of_letter,
+    save_records,
+)
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import Filter, Search, count_by
 from notify.core.deadletter import DeadLetter, identity
@@ -89,6 +94,7 @@ class Store(Database):
             return 0
         add = _add_to_sqlite if self.dialect == "sqlite" else _add_to_postgresql
         with self.writing() as connection:
+            lock_records(connection)
             new = add(connection, rows)
             insert_rows(connection, LABELS, [label for row in new for label in label_rows(row)])
             if len(new) < len(rows):
@@ -182,6 +188,7 @@ class Store(Database):
         deleted = 0
         while True:
             with self.writing() as connection:
+                lock_records(connection)
                 locked = list(connection.scalars(query))
                 # A replay may have taken a letter just before it was locked.
                 pending = select(_REPLAY_SEQ).where(_REPLAY_SEQ.in_(locked), _REPLAY_PENDING)

@@ -290,6 +290,7 @@ class Replays:
         ids = sorted({row.letter.id for row in rows if row.letter.id is not None})
         records, now_ms = self.ledger.summaries(ids)
         latest, generations = self.batches.last_deaths(ids), self.batches.generations(ids)
+        receipts = self.records.receipts(ids)
         facts = [read_letter(row, request, settings, now) for row in rows]
         readable = [each.notification for each in facts if each.notification is not None]
         recipients = [(each.channel, each.recipient) for each in readable]
@@ -310,6 +311,7 @@ class Replays:
                 now_ms=now_ms,
                 latest=latest.get(id, (0, ""))[0],
                 generations=generations.get(id, ()),
+                receipts=receipts.get(id, ()),
                 suppression=None if notification is None else next(suppressions),
                 provider_down=provider_down,
             )

@@ -9,15 +9,17 @@ from enum import StrEnum
 from typing import Any, Final, Self
 
 from notify.archive import ArchivedLetter, Filter
-from notify.archive.letters import REPLAYED
+from notify.archive.letters import DELIVERED, REPLAYED
 from notify.batches.batch import Batch
 from notify.batches.store import ReplayLetter
 from notify.client import normalise_recipient, prepare
 from notify.config import Settings
 from notify.config.providers import candidates
+from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.message import check_id, read_json
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
+from notify.core.receipts import AppliedReceipt, ReceiptState
 from notify.errors import InvalidNotification, UsageError
 from notify.ledger import RecordSummary
 from notify.ledger.suppressions import Suppression
@@ -101,6 +103,8 @@ class ReplayEdits:
     def apply(self, notification: Notification, settings: Settings, now: datetime) -> Notification:
         """The notification as it is to be sent. Raises ``InvalidNotification``."""
         changes: dict[str, Any] = dict(self.corrections)
+        if changes and notification.id.startswith(CALLBACK_PREFIX):
+            raise InvalidNotification(next(iter(changes)), "of a callback cannot be changed")
         if "recipient" in changes:
             changes["recipient"] = normalise_recipient(
                 notification.channel, changes["recipient"], settings
@@ -279,6 +283,8 @@ class LetterFacts:
     """The highest generation of the id in the archive."""
     generations: Sequence[ReplayLetter] = ()
     """The generations of the id that replays have taken."""
+    receipts: Sequence[AppliedReceipt] = ()
+    """Those of all generations of the id."""
     suppression: Suppression | None = None
     configured: bool = True
     provider_accepts: bool = True
@@ -302,8 +308,22 @@ class LetterFacts:
 
     @property
     def doubtful(self) -> bool:
-        """Whether it may have arrived."""
+        """Whether it may have arrived. A receipt can prove that it has not."""
         letter = self.row.letter
+        if any(each.receipt.state is ReceiptState.DELIVERED for each in self.receipts):
+            return True
+        denials = {
+            (each.generation, each.receipt.provider)
+            for each in self.receipts
+            if each.receipt.state is ReceiptState.UNDELIVERED
+        }
+        unanswered = {
+            (self.generation, str(attempt.get("provider")))
+            for attempt in letter.attempts
+            if (attempt.get("generation"), attempt.get("outcome")) == (self.generation, "unknown")
+        }
+        if unanswered and unanswered <= denials:
+            return False
         unknown = self.known is not None and self.known.state == "unknown"
         if letter.reason == Reason.CANCELLED:
             unknown = any(attempt.get("outcome") == "unknown" for attempt in letter.attempts)
@@ -417,7 +437,7 @@ def _reason_to_leave_out(
         return LeftOutReason.CONFLICT
     if later is not None and later.result is None:
         return LeftOutReason.TAKEN
-    if known is not None and known.state == "sent":
+    if facts.row.state == DELIVERED or (known is not None and known.state == "sent"):
         return LeftOutReason.DELIVERED
     if facts.on_its_way:
         return LeftOutReason.ON_ITS_WAY

@@ -70,7 +70,9 @@ filter_options = options(
         "--until", type=_PastInstant(), help="Select up to this UTC time, or up to so long ago."
     ),
     click.option(
-        "--state", type=click.Choice(["open", "replayed", "erased"]), help="Select by state."
+        "--state",
+        type=click.Choice(["open", "replayed", "delivered", "erased"]),
+        help="Select by state.",
     ),
     click.option("--text", help="Search subject, body, data and detail; slow in a large archive."),
 )

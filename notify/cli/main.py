@@ -50,6 +50,7 @@ _SECTIONS: Final = {
         "config": ("config", "Check the configuration, or look up its keys."),
         "api-key": ("api_key", "Make, list and revoke the keys of the HTTP API."),
         "template": ("template", "List and preview templates."),
+        "callback": ("callback", "Test an application's endpoint for callbacks."),
         "schedule": ("schedule", "Manage notifications that are sent at set times."),
     },
     "Services (systemd runs these)": {

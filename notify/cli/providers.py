@@ -187,7 +187,7 @@ def test(
         del content["subject"]
     notification = Notification(channel=channel, recipient=recipient, **content)
     deadline = context.settings.channel(channel).send.deadline if yes else None
-    outcome = _test_send(settings, notification, deadline)
+    outcome = send_directly(settings, notification, deadline)
     if outcome is None:
         echo("That was a dry run: nothing was sent. With --yes it is.")
     elif isinstance(outcome, Receipt):
@@ -204,7 +204,7 @@ def test(
         command.exit(FAILED)
 
 
-def _test_send(
+def send_directly(
     settings: AnyProvider, notification: Notification, deadline: float | None
 ) -> Outcome | None:
     """Prints the request, sends it, and prints the answer. Without a deadline it is a dry run."""

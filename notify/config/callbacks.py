@@ -1,8 +1,9 @@
 """``callbacks.toml``: the applications that are told what became of their notifications."""
 
+import re
 from typing import Annotated, Final, Literal
 
-from pydantic import BeforeValidator, Field, SecretStr
+from pydantic import AfterValidator, BeforeValidator, Field, SecretStr
 
 from notify.config.providers import CallbackProvider
 from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
@@ -13,10 +14,17 @@ SigningSecret = Annotated[SecretStr, BeforeValidator(read_signing_secret)]
 EventName = Literal["sent", "delivered", "undelivered", "failed", "unknown", "cancelled"]
 
 
+def _literal(url: str) -> str:
+    """A profile would take braces for a placeholder."""
+    if re.search(r"[{}\s]", url):
+        raise ValueError("must not contain braces or spaces")
+    return url
+
+
 class CallbackSettings(Strict):
     """One table of the file. Notifications choose it by its name."""
 
-    url: HttpUrl = Field(repr=False)
+    url: Annotated[HttpUrl, AfterValidator(_literal)] = Field(repr=False)
     """Where the events are posted. It may be in a private network."""
     secret_file: SigningSecret
     """The key that signs them (Standard Webhooks), as "openssl rand -base64 32" makes one."""
@@ -42,6 +50,7 @@ class CallbackSettings(Strict):
             "match": [{"host": callback_host(name)}],
             "url_file": SecretStr(self.url),
             "secrets": {key: secret for key, secret in secrets.items() if secret},
+            "breaker": {"enabled": False},
             "proxy": self.proxy,
         }
         return CallbackProvider.model_validate(values).model_copy(update={"ca_file": self.ca_file})

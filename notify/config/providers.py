@@ -249,6 +249,11 @@ class ProfileProvider(AnyProvider):
 class CallbackProvider(ProfileProvider):
     """The provider that a table of ``callbacks.toml`` adds to channel webhook."""
 
+    @cached_property
+    def to_recipient(self) -> bool:
+        """An application is a receiver like any other: if it is slow, nobody else must wait."""
+        return True
+
 
 def _require(key: str, given: Mapping[str, Any], known: Mapping[str, bool]) -> None:
     """Refuses unknown and missing names. ``known`` maps each name to whether it is optional."""

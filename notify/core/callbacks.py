@@ -5,15 +5,15 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from notify.core.notification import Notification
+from notify.core.notification import CALLBACK_NAME, Notification
 from notify.core.record import NotificationRecord, State
 
 CALLBACK_PREFIX: Final = "status:"
 """How the id of a callback begins. No publisher may use such an id."""
 # The order in which the states of one generation can follow each other.
 _RANKS: Final = {
-    State.CANCELLED: 1,
-    State.FAILED: 2,
+    State.FAILED: 1,
+    State.CANCELLED: 2,
     State.UNKNOWN: 3,
     State.SENT: 4,
     State.DELIVERED: 5,
@@ -47,10 +47,17 @@ def callback_host(name: str) -> str:
     return f"{name}.callback.invalid"
 
 
-def callback_for(name: str, record: NotificationRecord) -> Notification:
+def is_reported(record: NotificationRecord) -> bool:
+    """Whether the record names a callback and has a result. A callback never causes another."""
+    named = record.callback is not None and CALLBACK_NAME.fullmatch(record.callback) is not None
+    return named and record.state in _RANKS and not record.id.startswith(CALLBACK_PREFIX)
+
+
+def callback_for(record: NotificationRecord) -> Notification:
     """The webhook that reports a record's state. The same record gives the same id and body."""
+    # The time tells this use of an id from a later one.
     event = f"{record.id} {record.created_at.timestamp()} {record.generation} {record.state}"
-    at = record.changed_at.isoformat()
+    name, at = record.callback or "", record.changed_at.isoformat()
     data = {
         "id": record.id,
         "state": record.state.value,

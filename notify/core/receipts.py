@@ -50,7 +50,7 @@ class DeliveryReceipt:
 class AppliedReceipt:
     """A receipt with the generation that it belongs to.
 
-    It is a ``conflict`` if it says delivered or undelivered, and that generation has another state.
+    It is a ``conflict`` if it says the opposite of that generation's state.
     """
 
     receipt: DeliveryReceipt
@@ -87,7 +87,7 @@ def decode_receipt(body: bytes) -> DeliveryReceipt:
         if not all(isinstance(value, _TYPES[name]) for name, value in known.items()):
             raise ValueError
         receipt = DeliveryReceipt(**known)
-        if not 0 <= (receipt.generation or 0) < 2**31:
+        if isinstance(receipt.generation, bool) or not 0 <= (receipt.generation or 0) < 2**31:
             raise ValueError
     except (KeyError, OverflowError, TypeError, ValueError):
         raise MessageError(f"it is not a receipt of version {VERSION}") from None

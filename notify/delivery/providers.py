@@ -24,7 +24,7 @@ from enum import Enum, StrEnum, auto
 from typing import Any, Final, cast
 
 from notify.config import AnyProvider, ChannelSettings
-from notify.config.providers import candidates
+from notify.config.providers import CallbackProvider, candidates
 from notify.config.receipts import ReceiptScope, ReceiptSettings
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, PermanentFailure, Reason, Receipt
@@ -33,7 +33,7 @@ from notify.delivery.receivers import ReceiverBusy, ReceiverReservation, Receive
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
 from notify.limits import Granted, Limits, ProviderAccount, ProviderState, Sample
-from notify.providers import Provider, ReportingProvider
+from notify.providers import Provider, ReportingProvider, build_provider
 from notify.recipients import canonical
 from notify.telemetry.logs import event, recurring, safe_traceback
 
@@ -166,10 +166,15 @@ class Providers:
         self._suppression_key = suppression_key
         self._draw = draw
         self._clock = clock
+        self._settings = {each.name: each for each in settings.providers}
         self.adopt(settings)
 
     def adopt(self, settings: ChannelSettings) -> None:
-        """Works out what follows from the settings. A reload cannot add or remove a provider."""
+        """Works out what follows from the settings. A reload adds no provider but a callback's."""
+        for each in settings.providers:
+            if isinstance(each, CallbackProvider) and each != self._settings.get(each.name):
+                self._providers = {**self._providers, each.name: build_provider(each)}
+                self._slots.setdefault(each.name, _Slots())
         self._settings = {each.name: each for each in settings.providers}
         self._limited = {each.name for each in settings.providers if each.limits.any}
         self._to_recipient = {each.name for each in settings.providers if each.to_recipient}
@@ -540,8 +545,12 @@ class ProviderHealth:
         self._report_now = threading.Event()
 
     def adopt(self, providers: Sequence[AnyProvider]) -> None:
-        """Takes new settings, or a new order, for the same providers."""
-        self._providers = {provider.name: provider for provider in providers}
+        """Takes new settings, or a new order, for the same providers and perhaps more."""
+        added = {provider.name for provider in providers} - self._providers.keys()
+        with self._reporting, self._samples_lock:
+            self._states = self._states | {name: ProviderState() for name in added}
+            self._samples |= {name: Sample() for name in added}
+            self._providers = {provider.name: provider for provider in providers}
 
     def start(self) -> None:
         """Reads the providers' states, and starts the thread that reports once a second."""

@@ -21,6 +21,7 @@ from celery.worker.control import Panel
 
 from notify.broker import QueueDepth
 from notify.config import WORKERS, AnyProvider, ChannelSettings, Settings
+from notify.config.providers import CallbackProvider
 from notify.core.message import TASK
 from notify.delivery.app import make_app
 from notify.delivery.assembly import PipelineFactory
@@ -192,17 +193,21 @@ def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
     """Returns ``old`` with those parts of ``new`` that a running worker can adopt.
 
     These are the retries, the throttle, and each provider's limits, breaker, weight and position.
-    Adding or removing a provider needs a restart.
+    Adding or removing a provider needs a restart, except that callbacks are added and replaced.
     """
-    providers: tuple[AnyProvider, ...] = old.providers
-    known = {provider.name: provider for provider in old.providers}
-    if known.keys() == {provider.name for provider in new.providers}:
+    both = (*old.providers, *new.providers)
+    callbacks = {each.name: each for each in both if isinstance(each, CallbackProvider)}
+    known = {each.name: each for each in old.providers if each.name not in callbacks}
+    wanted = [each for each in new.providers if each.name not in callbacks]
+    providers: tuple[AnyProvider, ...] = tuple(known.values())
+    if known.keys() == {provider.name for provider in wanted}:
         providers = tuple(
             known[provider.name].model_copy(
                 update={name: getattr(provider, name) for name in _RELOADABLE}
             )
-            for provider in new.providers
+            for provider in wanted
         )
+    providers += tuple(callbacks.values())
     changes = {"retry": new.retry, "throttle": new.throttle, "providers": providers}
     return old.model_copy(update=changes)
 

@@ -15,6 +15,7 @@ from typing import Any, Final, cast
 
 from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
+from notify.core.record import NotificationRecord
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
 from notify.ledger.admissions import Admission, admission_key, read_admission
@@ -290,15 +291,9 @@ class Ledger:
 
         With its ``envelope``, the same step passes the notification's record on to the archiver.
         """
-        # A provider's id is free text: what would break the format, or bloat it, is left out.
-        provider_id = "".join(
-            c for c in receipt.provider_id if c.isascii() and c.isprintable() and c not in "|%"
-        )
+        provider = _provider_parts(receipt.provider, receipt.provider_id)
         # The script puts the time in place of %.0f.
-        text = (
-            f"v1|{claim.generation}|{claim.attempt}|{digest}|%.0f"
-            f"|{receipt.provider[:32]}|{provider_id[:45]}"
-        )
+        text = f"v1|{claim.generation}|{claim.attempt}|{digest}|%.0f|{provider}"
         entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id)
         outcome = ("sent", "", "", _ms(retention), text, *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
@@ -346,6 +341,17 @@ class Ledger:
             provider_id[:_MAX_PROVIDER_ID],
         )
         return _encode(entry), self._max_backlog
+
+    def confirm_delivery(self, record: NotificationRecord) -> bool:
+        """Records that a dead letter has arrived after all, as a receipt says.
+
+        Returns False, and changes nothing, unless that generation is the latest and is dead.
+        """
+        provider = _provider_parts(record.provider or "", record.provider_id or "")
+        arguments = record.generation, provider
+        changed: Command[int] = scripts.CONFIRM_DELIVERY.command([self._key(record.id)], arguments)
+        self._replication.confirm(self._prefix, changed)
+        return bool(changed.reply)
 
     def mark_published(self, id: str, generation: int, attempt: int) -> None:
         """Records that the broker has confirmed the next step of this attempt."""
@@ -613,6 +619,13 @@ def tag(selector: str) -> str:
     if kind in (BATCH, REPLAY, SCHEDULE):
         selector = f"{LABEL} {kind}={value}"
     return b64encode(blake2b(selector.encode(), digest_size=6).digest()).decode()
+
+
+def _provider_parts(provider: str, provider_id: str) -> str:
+    """Returns these two parts of a sent record."""
+    # A provider's id is free text: what would break the format, or bloat it, is left out.
+    safe = "".join(c for c in provider_id if c.isascii() and c.isprintable() and c not in "|%")
+    return f"{provider[:32]}|{safe[:45]}"
 
 
 def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:

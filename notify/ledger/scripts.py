@@ -2,7 +2,7 @@
 
     (no record) ─CLAIM─► sending ─RECORD─► sent
                           ▲   └───RECORD─► waiting, dead or unknown, with an unpublished next step
-                          └─CLAIM─ waiting ◄─REPLAY─ dead or unknown
+                          └─CLAIM─ waiting ◄─REPLAY─ dead or unknown ─CONFIRM_DELIVERY─► sent
 
 A record is a hash with the fields of ``RecordField`` as long as anything may happen to it. When the
 notification is sent, the record shrinks to one string (without the last parts if they are empty):
@@ -340,6 +340,19 @@ redis.call('HDEL', key, $unpublished, $next_step, $owner, $lease_until, $worker_
 if earlier ~= '' then redis.call('HSET', key, $earlier_digests, earlier) end
 redis.call('PEXPIRE', key, retention)
 return {'ok', generation}
+""")
+
+# A receipt says that a generation which ended as a dead letter has arrived after all.
+CONFIRM_DELIVERY: Final = _script("""
+local generation, provider_and_id = unpack(ARGV)
+if type_of(key) ~= 'hash' then return 0 end
+local state, its_generation, attempt, digest, earlier_digests, tags = get(
+  $state, $generation, $attempt, $digest, $earlier_digests, $tags)
+if its_generation ~= generation or (state ~= 'unknown' and state ~= 'dead') then return 0 end
+local sent = {'v1', generation, attempt, digest, string.format('%.0f', now_ms()), provider_and_id,
+  earlier_digests or '', tags or ''}
+redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
+return 1
 """)
 
 # Removes what could identify the recipient: the providers' answers and ids, and the tags. State,

@@ -14,7 +14,9 @@ from typing import Any, Final, cast
 from notify.config import EndpointSettings
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
+from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.recipients import RECIPIENT_CHECKS
+from notify.core.record import NotificationRecord
 from notify.errors import InvalidInput
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.recipients import digest
@@ -22,6 +24,8 @@ from notify.telemetry.logs import mask
 
 # The reason for an endpoint that was given up after nothing but failures.
 ENDPOINT_FAILING: Final = "endpoint_failing"
+# Longer than providers repeat their receipts.
+_ONCE_SECONDS: Final = 7 * 86400
 _WEBHOOK: Final = "webhook"
 # These failures are not the endpoint's fault, and do not count against it.
 _OUR_FAULTS: Final = frozenset(
@@ -185,6 +189,22 @@ class SuppressionList:
         """Records that the broker has confirmed the report about this recipient."""
         self._run(_MARK_REPORTED, channel, recipient)
 
+    def add_for(self, record: NotificationRecord, receipt: DeliveryReceipt) -> bool:
+        """Suppresses a record's recipient, who is known only masked; returns whether that is new.
+
+        It works once for each notification and kind of receipt, so that a repeat cannot bring back
+        a suppression that a person has lifted.
+        """
+        name, opted_out = record.recipient_key, receipt.state is ReceiptState.OPTED_OUT
+        reason = receipt.state.value if opted_out else receipt.reason or Reason.RECIPIENT_REFUSED
+        comment = "".join(filter(str.isprintable, receipt.detail or receipt.code))[:64]
+        done = f"{self._prefix}:receipt:{name}:{record.created_at.timestamp()}:{receipt.state}"
+        entry = record.recipient, reason[:32], receipt.provider[:32], comment
+        keys = (*self._keys(record.channel, name), done)
+        added: Command[list[str]] = _ADD_ONCE.command(keys, ("", name, _ONCE_SECONDS, *entry))
+        self._replication.confirm(self._prefix, added)
+        return bool(added.reply)
+
     # What operators do.
 
     def add(
@@ -260,10 +280,13 @@ class SuppressionList:
 
     def _command(self, script: Script, channel: str, recipient: str, *args: Any) -> Command[Any]:
         name = digest(channel, recipient)
-        entries, streaks = f"{self._suppressions}:{channel}", f"{self._streaks}:{channel}"
-        keys = f"{entries}:{name}", entries, f"{streaks}:{name}", streaks
+        keys = self._keys(channel, name)
         now = "" if self._clock is None else int(self._clock() * 1e6)
         return script.command(keys, (now, name, *args))
+
+    def _keys(self, channel: str, name: str) -> tuple[str, ...]:
+        entries, streaks = f"{self._suppressions}:{channel}", f"{self._streaks}:{channel}"
+        return f"{entries}:{name}", entries, f"{streaks}:{name}", streaks
 
     def _run(self, script: Script, channel: str, recipient: str, *args: Any) -> Any:
         command = self._command(script, channel, recipient, *args)
@@ -341,6 +364,16 @@ _ADD: Final = Script(
     + """
 if redis.call('EXISTS', entry) == 1 then return {} end
 return suppress(unpack(ARGV, 3))
+"""
+)
+
+# A fifth key remembers that it has run.
+_ADD_ONCE: Final = Script(
+    _PRELUDE
+    + """
+local first = redis.call('SET', KEYS[5], 1, 'NX', 'EX', ARGV[3])
+if not first or redis.call('EXISTS', entry) == 1 then return {} end
+return suppress(unpack(ARGV, 4))
 """
 )
 

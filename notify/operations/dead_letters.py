@@ -17,6 +17,7 @@ from notify.batches.replay import Replays
 from notify.batches.store import FAILED, SENT
 from notify.config import Settings
 from notify.config.types import parse_duration
+from notify.core.record import State
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.spreadsheets import csv_cell
@@ -107,8 +108,16 @@ def letter_history(row: ArchivedLetter, replays: Replays, reveal: bool) -> dict[
     """Everything known about a letter: its attempts, its replays, and what to do about it."""
     letter, explained = row.letter, explain(row.letter.reason)
     content, todo = letter.notification or {}, explained.todo
+    records = replays.records.get(letter.id or "")
+    results = [(each.generation, each.state) for each in records if each.sent_at is None]
     if row.state == "erased":
         todo = "nothing: whom it was for has been erased, and this is what stays for statistics"
+    elif row.state == "delivered":
+        todo = "nothing: the provider's receipt says that it arrived after all"
+    elif row.state == "open" and (letter.generation, State.UNDELIVERED) in results:
+        todo = (
+            f"a receipt says that it did not arrive; notify dead replay {letter.id} sends it again"
+        )
     elif row.state == "replayed":
         todo = f"nothing: it was sent again; notify status {letter.id} tells what became of it"
     facts = list_facts(row, reveal) | {

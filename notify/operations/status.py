@@ -9,6 +9,8 @@ from notify.archive.records import DEAD_STATES, dead_state
 from notify.batches.replay import Replays
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
+from notify.core.callbacks import CallbackEvent
+from notify.core.receipts import AppliedReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.times import in_words, utc
 from notify.errors import Unavailable
@@ -59,6 +61,10 @@ class Story:
     ledger: Record | None = None
     attempts: tuple[dict[str, Any], ...] = ()
     """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
+    receipts: tuple[AppliedReceipt, ...] = ()
+    """What providers have reported of all generations, oldest first."""
+    callbacks: tuple[CallbackEvent, ...] = ()
+    """What its application is told, oldest first."""
     letters: tuple[dict[str, Any], ...] = ()
     """The dead letters with this id, oldest first, as ``letter_history`` gives them."""
     scheduled: Mapping[str, Any] | None = None
@@ -94,6 +100,8 @@ def look_up(id: str, replays: Replays, schedules: Schedules) -> Story:
         records=tuple(records),
         ledger=ledger,
         attempts=tuple(explain_attempt(a, channel, replays.settings) for a in (*attempts, *latest)),
+        receipts=tuple(replays.records.receipts([id]).get(id, ())),
+        callbacks=tuple(replays.records.callbacks(id)),
         letters=tuple(letter_history(row, replays, reveal=False) for row in letters),
         scheduled=scheduled,
     )
@@ -184,6 +192,8 @@ def status_facts(story: Story, settings: Settings) -> dict[str, Any]:
         "headline": story.headline,
         "records": [record_facts(record) for record in story.records],
         "attempts": story.attempts,
+        "receipts": [asdict(each.receipt) | {"conflict": each.conflict} for each in story.receipts],
+        "callbacks": [asdict(each) for each in story.callbacks],
         "ledger": None,
         "archive": story.letters,
         "scheduled": story.scheduled,
@@ -259,6 +269,21 @@ def format_status(status: Mapping[str, Any]) -> str:
             lines.append(f"{at}  given up as {step['reason']} (times are UTC)")
         if ledger["unpublished"]:
             lines.append("  the next step is not yet confirmed by RabbitMQ")
+
+    for receipt in status["receipts"]:
+        said = f"receipt from {receipt['provider']}: {receipt['state'].replace('_', ' ')}"
+        parts = [said, receipt["detail"], receipt["code"] and f"code {receipt['code']}"]
+        if record and receipt["generation"] != record["generation"]:
+            parts.append(f"of generation {receipt['generation']}")
+        if receipt["conflict"]:
+            parts.append("which contradicts what else is known, and does not count")
+        lines.append(f"  {utc(receipt['at'])}  {', '.join(filter(None, parts))}")
+    for callback in status["callbacks"]:
+        told = f"callback to {callback['name']}: {callback['state']}"
+        fate = (
+            f"notify status {callback['id']}" if callback["published_at"] else "not published yet"
+        )
+        lines.append(f"  {utc(callback['at'])}  {told} ({fate})")
 
     # A later letter repeats the attempts of the earlier ones.
     if status["archive"]:

@@ -82,7 +82,7 @@ class HttpProvider:
         # Only URLs that publishers choose need the guard; the operator's own are trusted.
         guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
         self._client = HttpClient(
-            guard=guard if settings.to_recipient else None,
+            guard=guard if settings.to_recipient and settings.url_file is None else None,
             proxy=settings.proxy,
             certificates=settings.ca_file,
         )

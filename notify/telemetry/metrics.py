@@ -269,6 +269,24 @@ class ArchiverMetrics(ProcessMetrics):
         self.records_moved = self._counter(
             "notify_records_moved", "Records that were moved from Redis into the archive"
         )
+        self.receipts = self._counter(
+            "notify_receipts",
+            "Delivery receipts committed to the archive, repeats included",
+            "channel",
+            "provider",
+            "state",
+        )
+        self.receipts_unused = self._counter(
+            "notify_receipts_unused",
+            "Receipts that were repeated, unreadable, or stray: without a record after 5 minutes",
+            "reason",
+        )
+        for reason in ("repeated", "unreadable", "stray"):
+            self.receipts_unused.labels(reason)
+        self.callback_seconds = self._gauge(
+            "notify_callbacks_oldest_waiting_seconds",
+            "Age of the oldest callback that has not been published; 0 without one",
+        )
         self.heartbeats_dropped = self._counter(
             "notify_heartbeats_dropped",
             "Heartbeats that came to the queue of the dead, and were not archived",

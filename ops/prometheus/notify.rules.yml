@@ -180,11 +180,11 @@ groups:
       - alert: NotifyArchiverLate
         expr: >-
           max(notify_archive_oldest_waiting_seconds) > 300
-          or max(notify_queue_messages{role="dead",state="ready"}) > 5000
+          or max(notify_queue_messages{role=~"dead|receipts",state="ready"}) > 5000
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "dead letters wait to be archived"
+          summary: "dead letters or receipts wait to be archived"
           description: >-
             The archiver is more than five minutes or 5,000 letters behind: its database is slow,
             or more dies than it can store.
@@ -214,6 +214,34 @@ groups:
             More records waited for the archiver than archive.max_backlog allows. Those notifications
             were sent, but will not be found by their recipients, and get no receipts or callbacks.
           runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
+
+      # A provider that reports nothing but bounces may be silent for good reasons. The offset
+      # gives the receipts of a sudden batch time to come.
+      - alert: NotifyReceiptsSilent
+        expr: >-
+          sum by (channel, provider) (increase(notify_attempts_total{outcome="sent"}[50m] offset 10m)) > 20
+          and sum by (channel, provider) (increase(notify_receipts_total{state="delivered"}[1d])) > 0
+          unless sum by (channel, provider) (increase(notify_receipts_total[1h])) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "no receipts from {{ $labels.provider }}"
+          description: >-
+            The provider takes notifications and has reported nothing about them for an hour. Either
+            its receipts do not reach us, or it does not deliver.
+          runbook_url: "{{ $externalURL }}/user/notify/receipts-silent.md"
+
+      # A callback is published within a second.
+      - alert: NotifyCallbacksWait
+        expr: max(notify_callbacks_oldest_waiting_seconds) > 900
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "callbacks are not published"
+          description: >-
+            An application is not told what became of its notifications: callbacks.toml lacks its
+            name or has an error, or RabbitMQ does not take the callbacks.
+          runbook_url: "{{ $externalURL }}/user/notify/callbacks-wait.md"
 
       # Recipients who want nothing are no failure, and neither is what somebody cancelled.
       - alert: NotifyDeadLetters

@@ -36,6 +36,8 @@ NORMAL_WORK = f'queue="notify.sms.normal",role="work",{NORMAL}'
 BULK_WORK = f'queue="notify.sms.bulk",role="work",{BULK}'
 DEAD = 'queue="notify.dead",role="dead"'
 DELAY_QUEUE = 'queue="notify.delay.normal.5s",role="delay",priority="normal"'
+TAKEN = 'notify_attempts_total{channel="sms",provider="acme",outcome="sent"}'
+REPORTED = 'notify_receipts_total{channel="sms",provider="acme",state="delivered"}'
 HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
 URGENT_PAGE = {"channel": "sms", "priority": "urgent", "severity": "page"}
 NORMAL_PAGE = URGENT_PAGE | {"priority": "normal"}
@@ -379,6 +381,37 @@ def _more() -> list[Case]:
             "NotifyArchiverStopped",
             "is silent while the archive is away",
             {f"notify_queue_consumers{{{DEAD}}}": "0x20", "notify_archive_up": "0x20"},
+        ),
+        case(
+            "NotifyReceiptsSilent",
+            "fires",
+            {TAKEN: "0+5x90", REPORTED: "0+5x9 45x80"},
+            _ticket(channel="sms", provider="acme"),
+            at="90m",
+        ),
+        case(
+            "NotifyReceiptsSilent",
+            "is silent while they come",
+            {TAKEN: "0+5x90", REPORTED: "0+5x90"},
+            at="90m",
+        ),
+        case(
+            "NotifyReceiptsSilent",
+            "is silent at night",
+            {TAKEN: "0+5x9 45x80", REPORTED: "0+5x9 45x80"},
+            at="90m",
+        ),
+        case("NotifyReceiptsSilent", "is silent if none ever came", {TAKEN: "0+5x90"}, at="90m"),
+        case(
+            "NotifyCallbacksWait",
+            "fires",
+            {"notify_callbacks_oldest_waiting_seconds": "600+60x20"},
+            _ticket(),
+        ),
+        case(
+            "NotifyCallbacksWait",
+            "is silent for a restart of RabbitMQ",
+            {"notify_callbacks_oldest_waiting_seconds": "0x15 0+60x5"},
         ),
         case(
             "NotifyArchiverLate",

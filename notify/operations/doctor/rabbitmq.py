@@ -11,7 +11,7 @@ from urllib.parse import quote, unquote, urlsplit
 from notify.broker import reach
 from notify.broker.management import Management
 from notify.broker.queues import consumers
-from notify.broker.topology import DEAD, Topology, work_queue
+from notify.broker.topology import ARCHIVER_QUEUES, Topology, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
 from notify.delivery import provision
@@ -87,7 +87,10 @@ def gather(settings: Settings) -> RabbitFacts:
     paused = None
     with suppress(LedgerUnavailable), closing(provision.ledger(settings)) as ledger:
         paused = paused_queues(settings, ledger)
-    consumed = {DEAD, *(work_queue(channel, each) for channel, each in settings.queues())}
+    consumed = {
+        *ARCHIVER_QUEUES,
+        *(work_queue(channel, each) for channel, each in settings.queues()),
+    }
     with closing(Management(settings.broker)) as api:
         # The clock comes first, because the other requests are slow.
         asked, server_time, answered = datetime.now(UTC), api.clock(), datetime.now(UTC)
@@ -280,7 +283,7 @@ def _check_consumers(facts: RabbitFacts) -> Iterator[Finding]:
         no_worker += "; workers pause while Redis does not answer"
     for name, count in facts.consumers.items():
         if not count and name not in (facts.paused or ()):
-            message = "the archiver does not consume it" if name == DEAD else no_worker
+            message = "the archiver does not consume it" if name in ARCHIVER_QUEUES else no_worker
             yield critical("rabbitmq-consumers", f"queue {name}: {message}")
 
 

@@ -1,0 +1,112 @@
+"""The archiver's work on receipts: stores them, and carries out what follows from them in Redis."""
+
+import logging
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from sqlalchemy import delete, select, update
+
+from notify.archive.letters import clean, micros
+from notify.archive.receipts import receipt_from_row
+from notify.archive.records import RecordStore, lock_records
+from notify.archive.schema import RECEIPTS
+from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
+from notify.core.settlement import suppresses
+from notify.errors import MessageError
+from notify.ledger import Ledger
+from notify.ledger.suppressions import SuppressionList
+from notify.telemetry.logs import event, recurring
+from notify.telemetry.metrics import ArchiverMetrics, channel_label
+
+log = logging.getLogger(__name__)
+
+_STRAY_AFTER: Final = timedelta(minutes=5)
+# A stray is kept, because its notification may be retried for days before it has a record.
+_STRAY_KEPT: Final = timedelta(days=7)
+_EFFECTS_AT_ONCE: Final = 50
+_STRAYS_AT_ONCE: Final = 2000
+
+
+def read_receipt(method: Any, properties: Any, body: bytes) -> DeliveryReceipt | None:
+    """Read a message of the queue of receipts. One that cannot be read is logged, and None."""
+    try:
+        return decode_receipt(body)
+    except MessageError as error:
+        log.error("unreadable receipt dropped", extra=recurring(problem=str(error)))
+        return None
+
+
+class ReceiptArchive:
+    """Takes receipts from the archiver. Every method may be repeated, and raises ``Unavailable``.
+
+    ``add`` needs only the database, so receipts are stored and shown while Redis is away.
+    """
+
+    def __init__(
+        self,
+        records: RecordStore,
+        ledger: Ledger,
+        suppressions: SuppressionList,
+        metrics: ArchiverMetrics,
+    ) -> None:
+        self._records = records
+        self._ledger = ledger
+        self._suppressions = suppressions
+        self._metrics = metrics
+
+    def create(self) -> None:
+        self._records.create()
+
+    def add(self, items: Sequence[DeliveryReceipt | None]) -> int:
+        """Store and apply a batch in one transaction, and return how many events were new."""
+        receipts = [*filter(None, items)]
+        new = self._records.add_receipts(receipts) if receipts else 0
+        self._metrics.receipts_unused.labels("unreadable").inc(len(items) - len(receipts))
+        self._metrics.receipts_unused.labels("repeated").inc(len(receipts) - new)
+        for each in receipts:
+            provider = clean(each.provider, 32)
+            self._metrics.receipts.labels(channel_label(each.channel), provider, each.state).inc()
+        return new
+
+    def carry_out(self) -> bool:
+        """Change the ledger and the suppression list as is due; return whether more may be."""
+        columns = RECEIPTS.c
+        with self._records.reading() as connection:
+            due = select(RECEIPTS).where(columns.due).limit(_EFFECTS_AT_ONCE)
+            rows = connection.execute(due).all()
+        for row in rows:
+            receipt, generations = receipt_from_row(row), self._records.get(row.id)
+            record = next((each for each in generations if each.generation == row.generation), None)
+            if record is None:  # erased meanwhile
+                continue
+            fields = event(id=record.id, provider=receipt.provider)
+            if receipt.state is ReceiptState.DELIVERED and self._ledger.confirm_delivery(record):
+                log.info("dead letter closed by its receipt", extra=fields)
+            if suppresses(receipt, record.state) and self._suppressions.add_for(record, receipt):
+                log.info("recipient suppressed by a receipt", extra=fields)
+        if rows:
+            done = columns.identity.in_([row.identity for row in rows])
+            with self._records.writing() as connection:
+                connection.execute(update(RECEIPTS).where(done).values(due=False))
+        return len(rows) == _EFFECTS_AT_ONCE
+
+    def sweep(self, now: datetime | None = None) -> bool:
+        """Count the receipts that have found no notification as stray, and delete old strays.
+
+        Returns whether there may be more.
+        """
+        columns, now = RECEIPTS.c, now or datetime.now(UTC)
+        unmatched = select(columns.identity).where(columns.unmatched).limit(_STRAYS_AT_ONCE)
+        new = unmatched.where(~columns.stray, columns.received_at < micros(now - _STRAY_AFTER))
+        old = unmatched.where(columns.stray, columns.received_at < micros(now - _STRAY_KEPT))
+        with self._records.writing() as connection:
+            lock_records(connection)
+            mark = update(RECEIPTS).where(columns.identity.in_(new)).values(stray=True)
+            providers = connection.scalars(mark.returning(columns.provider)).all()
+            deleted = connection.execute(delete(RECEIPTS).where(columns.identity.in_(old))).rowcount
+        if providers:
+            self._metrics.receipts_unused.labels("stray").inc(len(providers))
+            fields = event(count=len(providers), providers=sorted(set(providers)))
+            log.warning("receipts match no notification", extra=fields)
+        return _STRAYS_AT_ONCE in (len(providers), deleted)

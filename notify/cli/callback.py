@@ -1,0 +1,62 @@
+"""``notify callback``: tries an application's endpoint for callbacks."""
+
+from datetime import UTC, datetime
+from typing import get_args
+
+import click
+
+from notify.cli.context import FAILED, Context, echo, pass_context
+from notify.cli.providers import send_directly
+from notify.config.callbacks import EventName
+from notify.core.callbacks import callback_for
+from notify.core.notification import new_id
+from notify.core.outcomes import DeliveryFailure
+from notify.core.record import NotificationRecord, State
+from notify.errors import NotFound
+
+
+@click.group()
+def callback() -> None:
+    """Test the callbacks that tell applications what became of their notifications."""
+
+
+@callback.command()
+@click.argument("name")
+@click.option(
+    "--state",
+    type=click.Choice(get_args(EventName)),
+    default="delivered",
+    show_default=True,
+    help="Report this state.",
+)
+@pass_context
+@click.pass_context
+def test(command: click.Context, context: Context, /, name: str, state: str) -> None:
+    """Post a signed example to the application NAME of callbacks.toml, and show its answer.
+
+    The example has the label test=true, and the id of no real notification. It bypasses the queues.
+    """
+    settings, now = context.settings, datetime.now(UTC)
+    if name not in settings.callbacks:
+        known = ", ".join(settings.callbacks) or "none"
+        raise NotFound(f"callbacks.toml has no valid callback {name!r}; it has {known}")
+    example = NotificationRecord(
+        id=f"test-{new_id()}",
+        generation=1,
+        state=State(state),
+        channel="sms",
+        priority="normal",
+        recipient="",
+        recipient_key="",
+        created_at=now,
+        changed_at=now,
+        labels={"test": "true"},
+        callback=name,
+        provider="example",
+    )
+    provider, webhook = settings.callbacks[name].provider(name), settings.channel("webhook")
+    outcome = send_directly(provider, callback_for(example), webhook.send.deadline)
+    if isinstance(outcome, DeliveryFailure):
+        echo(f"{name} has not taken it: {outcome}")
+        command.exit(FAILED)
+    echo(f"{name} has taken it")

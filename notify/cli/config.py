@@ -5,6 +5,7 @@ import click
 from notify.cli.context import Context, echo, json_option, pass_context
 from notify.cli.tables import show_rows
 from notify.config import load_settings
+from notify.config.users import read_users
 from notify.delivery.provision import stop_problem
 from notify.errors import ConfigError, UsageError
 from notify.schedules.files import read_folder
@@ -29,6 +30,9 @@ def check(context: Context) -> None:
         if not problems:
             schedules, schedule_problems = read_folder(settings, context.templates)
             problems.extend(schedule_problems)
+        settings.console.check_login()
+        if settings.console.login == "users":
+            read_users(settings.directory)
     except ConfigError as error:
         problems.extend(error.problems)
     problems.extend(check_templates(context.templates_directory))

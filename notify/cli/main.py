@@ -49,6 +49,7 @@ _SECTIONS: Final = {
     "Setting up": {
         "config": ("config", "Check the configuration, or look up its keys."),
         "api-key": ("api_key", "Make, list and revoke the keys of the HTTP API."),
+        "console-user": ("console_user", "Manage who may log in to the console."),
         "template": ("template", "List and preview templates."),
         "callback": ("callback", "Test an application's endpoint for callbacks."),
         "schedule": ("schedule", "Manage notifications that are sent at set times."),

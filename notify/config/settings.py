@@ -267,6 +267,10 @@ class Settings(Strict):
         return self
 
     @property
+    def directory(self) -> Path:
+        return self._directory
+
+    @property
     def templates(self) -> Path:
         return self._directory / "templates"
 

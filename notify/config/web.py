@@ -1,12 +1,19 @@
 """``[api]`` and ``[console]`` in ``notify.toml``: what ``notify api`` serves, and where."""
 
 import re
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal, get_args
 
-from pydantic import AfterValidator
+from pydantic import AfterValidator, Field
 
-from notify.config.types import Strict
+from notify.config.types import Networks, Strict
+from notify.errors import ConfigError
 
+Role = Literal["viewer", "support", "operator"]
+ROLES: Final[tuple[Role, ...]] = get_args(Role)
+"""Each may do what those before it may."""
+LOOPBACK: Final = re.compile(r"(localhost|127(\.[0-9]{1,3}){3}|\[::1\])(:[0-9]+)?", re.IGNORECASE)
+"""A host, perhaps with a port, that can only be this machine."""
+_HEADER_NAME: Final = r"^[A-Za-z0-9-]+$"
 _HOST_AND_PORT: Final = re.compile(r"(?:\[([0-9a-fA-F:.]+)\]|([A-Za-z0-9.-]+)):([0-9]{1,5})")
 
 
@@ -42,3 +49,30 @@ class ConsoleSettings(Strict):
     listen: Listen | None = None
     """HOST:PORT, or the path of a Unix socket; without it there is no console. It has an address of
     its own, so that a proxy that makes the API public does not make the console public too."""
+    login: Literal["none", "users", "proxy"] = "none"
+    """none, on loopback or a Unix socket only: whoever can connect is an operator. users: those of
+    "notify console-user". proxy: whom a proxy has logged in, and names in its headers."""
+    trusted_proxies: Networks = ()
+    """The addresses from which these headers are believed. A Unix socket needs none."""
+    user_header: str = Field(default="X-Forwarded-User", pattern=_HEADER_NAME)
+    """The proxy's header with the user's name."""
+    groups_header: str = Field(default="X-Forwarded-Groups", pattern=_HEADER_NAME)
+    """The proxy's header with the user's groups, separated by commas."""
+    groups: dict[str, Role] = Field(default_factory=dict)
+    """The role of each group: viewer, support or operator. The group "*" is every user."""
+
+    def check_login(self) -> None:
+        """Raises ``ConfigError`` if the login does not fit the address.
+
+        This is no validator, because a socket from systemd is known only to ``notify api``.
+        """
+        port = self.listen if self.listen and not self.listen.startswith("/") else None
+        if self.login == "none" and port and not LOOPBACK.fullmatch(port):
+            problem = f'login: must be "users" or "proxy", since other machines can reach {port}'
+        elif self.login == "proxy" and port and not self.trusted_proxies:
+            problem = "trusted_proxies: must have the proxy's address, except on a Unix socket"
+        elif self.login == "proxy" and not self.groups:
+            problem = "groups: must give a role to at least one of the proxy's groups"
+        else:
+            return
+        raise ConfigError([f"notify.toml: console.{problem}"])

@@ -113,6 +113,12 @@ class SuppressionList:
         self._redis.execute(*commands)
         return [command.reply for command in commands]
 
+    def get_by_key(self, channel: str, key: str) -> Suppression | None:
+        """Like ``get``, for a recipient of whom only the digest is known."""
+        with translated(self._redis.client):
+            values = self._redis.client.hgetall(self._keys(channel, key)[0])
+        return _read(channel, key, cast("dict[str, str]", values))
+
     def get_command(self, channel: str, recipient: str) -> Command[Suppression | None]:
         """Like ``get``, as a command that shares the round trip of a claim."""
         name = digest(channel, recipient)
@@ -237,7 +243,11 @@ class SuppressionList:
 
     def remove(self, channel: str, recipient: str) -> bool:
         """Ends a suppression and forgets the failures. Returns False if there was none."""
-        removed = self._command(_REMOVE, channel, recipient)
+        return self.remove_by_key(channel, digest(channel, recipient))
+
+    def remove_by_key(self, channel: str, key: str) -> bool:
+        """Like ``remove``, for a recipient of whom only the digest is known."""
+        removed: Command[int] = _REMOVE.command(self._keys(channel, key), ("", key))
         self._replication.confirm(self._prefix, removed)
         return bool(removed.reply)
 
@@ -250,9 +260,11 @@ class SuppressionList:
         self._replication.confirm(self._prefix, erased)
         return bool(erased.reply)
 
-    def page(self, channel: str, *, limit: int = 100) -> list[Suppression]:
-        """Returns the newest suppressions of a channel, newest first."""
-        newest = self._newest(f"{self._suppressions}:{channel}", limit)
+    def page(
+        self, channel: str, *, limit: int = 100, before: int | None = None
+    ) -> list[Suppression]:
+        """Returns a channel's suppressions, newest first. ``before`` is in epoch microseconds."""
+        newest = self._newest(f"{self._suppressions}:{channel}", limit, before)
         return [found for name, fields in newest if (found := _read(channel, name, fields))]
 
     def count(self, channel: str) -> int:
@@ -293,10 +305,14 @@ class SuppressionList:
         self._redis.execute(command)
         return command.reply
 
-    def _newest(self, index: str, limit: int) -> list[tuple[str, Mapping[str, str]]]:
+    def _newest(
+        self, index: str, limit: int, before: int | None = None
+    ) -> list[tuple[str, Mapping[str, str]]]:
         """Returns the newest digests of an index with their hashes, which are empty if gone."""
         with translated(self._redis.client):
-            names = cast("list[str]", self._redis.client.zrevrange(index, 0, limit - 1))
+            newest = "+inf" if before is None else f"({before}"
+            found = self._redis.client.zrevrangebyscore(index, newest, "-inf", 0, limit)
+            names = cast("list[str]", found)
             pipeline = self._redis.client.pipeline(transaction=False)
             for name in names:
                 pipeline.hgetall(f"{index}:{name}")

@@ -1,7 +1,6 @@
 """``notify find``: from whatever a person has typed to the records that it means."""
 
 import re
-from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any, Final
 
@@ -26,24 +25,13 @@ def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -
     ``narrowed`` are more fields of ``RecordFilter``, such as ``limit`` and ``cursor``. Raises
     ``StoreUnavailable``, and ``InvalidInput`` for an empty text or an impossible phone number.
     """
-    text, base, problem = text.strip(), RecordFilter(**narrowed), ""
+    text, base = text.strip(), RecordFilter(**narrowed)
     if not text:
         raise InvalidInput("give a recipient, an id, or a label as NAME=VALUE")
 
     readings = [replace(base, id=text)] if ID_PATTERN.fullmatch(text) else []
-    if (channel := channel_of(text)) != "sms":
-        with suppress(InvalidNotification):
-            readings.append(replace(base, recipient=read_recipient(channel, text)))
-    else:
-        # Gateways and spreadsheets leave out the plus, and many people write 00 for it.
-        for spelling in (text, f"+{text.removeprefix('00')}"):
-            try:
-                number = normalise_phone(spelling, settings.texts.default_region).number
-            except InvalidNotification as error:
-                problem = problem or error.problem
-            else:
-                readings.append(replace(base, recipient=number))
-    impossible = _NUMBER.fullmatch(text) and not any(each.recipient for each in readings)
+    recipients, problem = recipients_meant(text, settings)
+    readings += [replace(base, recipient=each) for each in recipients]
     if label := _LABEL.fullmatch(text):
         readings.append(replace(base, labels={label[1]: label[2]}))
     # A dead letter may have a recipient that is not valid.
@@ -52,9 +40,23 @@ def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -
     for wanted in readings:
         if (page := records.find(wanted)).records:
             return page
-    if impossible:
+    if _NUMBER.fullmatch(text) and not recipients:
         raise InvalidInput(f"recipient: {problem}")
     return RecordPage()
+
+
+def recipients_meant(text: str, settings: Settings) -> tuple[list[str], str]:
+    """Returns the recipients that a text can stand for, and why it is no phone number, or ""."""
+    if (channel := channel_of(text)) != "sms":
+        return [read_recipient(channel, text)], ""
+    numbers, problem = [], ""
+    # Gateways and spreadsheets leave out the plus, and many people write 00 for it.
+    for spelling in (text, f"+{text.removeprefix('00')}"):
+        try:
+            numbers.append(normalise_phone(spelling, settings.texts.default_region).number)
+        except InvalidNotification as error:
+            problem = problem or error.problem
+    return [*dict.fromkeys(numbers)], problem
 
 
 def how_long_kept(settings: Settings) -> str:

@@ -48,6 +48,7 @@ def run_api(settings: Settings) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
     reporter = Reporter()
+    settings.console.check_login()
     with open_sockets(settings) as sockets:
         addresses = {name: address_of(listener) for name, listener in sockets.items()}
         with open_services(_listening_at(addresses, settings)) as services:

@@ -16,8 +16,10 @@ from notify.broker import Publisher
 from notify.client import Client
 from notify.config import Settings
 from notify.delivery import provision
+from notify.delivery.provision import shared_redis
 from notify.errors import StoreUnavailable
 from notify.ledger.admissions import Admissions
+from notify.ledger.sessions import Sessions
 from notify.schedules.store import Schedules
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import WebMetrics
@@ -44,6 +46,7 @@ class Services:
     templates: Templates
     replays: Replays
     schedules: Schedules
+    sessions: Sessions
     admissions: Admissions
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
@@ -51,6 +54,7 @@ class Services:
 
     def adopt(self, settings: Settings) -> None:
         """Takes new settings and reads the templates anew, on the connections that are open."""
+        settings.console.check_login()
         self.client = Client(settings, publisher=self.publisher)
         self.replays = replace(self.replays, settings=settings)
         self.templates = self.schedules.templates = Templates(settings.templates)
@@ -78,6 +82,9 @@ def open_services(settings: Settings) -> Iterator[Services]:
             client=stack.enter_context(Client(settings, publisher=publisher)),
             templates=Templates(settings.templates),
             replays=replays,
+            sessions=Sessions(
+                stack.enter_context(closing(shared_redis(settings))), prefix=settings.redis.prefix
+            ),
             schedules=stack.enter_context(Schedules(settings)),
             admissions=Admissions(redis, prefix=settings.redis.prefix),
         )

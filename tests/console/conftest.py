@@ -1,6 +1,7 @@
 """Debian's Chromium and a site with a console: one of each for all tests of a module."""
 
 import shutil
+import signal
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any
@@ -14,6 +15,7 @@ from notify.testing.sandbox import Sandbox
 from tests.conftest import new_vhost
 from tests.console.browser import DESK
 from tests.deployment import Deployment
+from tests.waiting import eventually
 
 expect.set_options(timeout=30_000)
 
@@ -45,6 +47,19 @@ def site(
             process = deployment.api(console=True)
             yield deployment
             assert "is broken" not in process.text(), process.text()
+
+
+def without_console(site: Deployment) -> str:
+    return (site.settings.directory / "notify.toml").read_text().partition("[console]")[0]
+
+
+def configure(site: Deployment, console: str, until: str = "configuration read again") -> None:
+    """Gives the running console these keys of ``[console]``."""
+    text, process = f"{without_console(site)}[console]\n{console}\n", site.processes[0]
+    (site.settings.directory / "notify.toml").write_text(text)
+    before = process.text().count(until)
+    process.popen.send_signal(signal.SIGHUP)
+    eventually(lambda: process.text().count(until) > before, until)
 
 
 @pytest.fixture(scope="module")

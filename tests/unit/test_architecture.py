@@ -50,6 +50,7 @@ OWNERS = {
     "idna": {"recipients", "providers"},
     "jinja2": {"templates", "web"},
     "kombu": {"delivery"},
+    "markdown_it": {"web"},
     "phonenumbers": {"recipients"},
     "pika": {"broker", "archive"},
     "prometheus_client": {"telemetry"},

@@ -20,12 +20,20 @@ from notify.errors import (
     UsageError,
 )
 from notify.telemetry.logs import event, safe_traceback
+from notify.web.console import actions, find, login, notification, runbooks, suppressions
 from notify.web.console.pages import render
 from notify.web.services import Services
 
 log = logging.getLogger(__name__)
 
-SCREENS: Final[tuple[APIRouter, ...]] = ()
+SCREENS: Final[tuple[APIRouter, ...]] = (
+    find.router,
+    notification.router,
+    suppressions.router,
+    actions.router,
+    runbooks.router,
+    login.router,
+)
 
 _HEADERS: Final = {
     "Content-Security-Policy": (
@@ -52,6 +60,8 @@ _ERRORS: Final = (
 
 
 def build_console(services: Services) -> FastAPI:
+    """Raises ``ConfigError`` if the console would be open to strangers."""
+    services.settings.console.check_login()
     app = FastAPI(openapi_url=None, redirect_slashes=False, max_body_size=_MAX_FORM_BYTES)
     app.state.services = services
     for router in SCREENS:

@@ -1,18 +1,22 @@
 """What a handler answers with: a page, or after a change a redirect with a message."""
 
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Annotated, Any, Final
 from urllib.parse import quote, unquote, urlencode
 
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse, RedirectResponse
 from jinja2 import Environment, PackageLoader, StrictUndefined
+from pydantic import Field
 
 from notify.archive.actions import note_action
+from notify.archive.letters import micros
 from notify.core.times import utc
 from notify.telemetry.logs import legible, mask
 
 PAGE_SIZE: Final = 50
+Microseconds = Annotated[int, Field(ge=0, lt=2**62)]
+"""A time in a URL, counted from 1970."""
 _MESSAGE_COOKIE: Final = "notify_message"
 _MAX_MESSAGE: Final = 300
 
@@ -46,6 +50,14 @@ def redirect(path: str, message: str = "") -> Response:
         text = quote(message[:_MAX_MESSAGE], safe="", errors="replace")
         response.set_cookie(_MESSAGE_COOKIE, text, max_age=60, httponly=True)
     return response
+
+
+def set_cookie(
+    request: Request, response: Response, name: str, value: str, *, seconds: int, path: str = "/"
+) -> None:
+    """Sets a cookie in answer to a form, whose origin tells whether a proxy has added TLS."""
+    secure = request.headers.get("origin", "").startswith("https:")
+    response.set_cookie(name, value, max_age=seconds, path=path, secure=secure, httponly=True)
 
 
 def record_action(request: Request, action: str, subject: str, detail: str = "") -> None:
@@ -93,6 +105,15 @@ def ago(time: datetime) -> str:
     return f"{duration(seconds)} ago" if seconds > 0 else f"in {duration(-seconds)}"
 
 
+def instant(value: object) -> datetime | None:
+    """Reads a stored time, which is in UTC unless it says otherwise; None if it is malformed."""
+    try:
+        time = datetime.fromisoformat(str(value))
+        return time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+    except (ValueError, OverflowError):
+        return None
+
+
 def sentence(text: object) -> str:
     """Makes a sentence of a message that was written for the command line."""
     words = str(text).strip()
@@ -110,5 +131,13 @@ _TEMPLATES: Final = Environment(
 )
 _TEMPLATES.globals.update(url=url, with_query=with_query)
 _TEMPLATES.filters.update(
-    ago=ago, duration=duration, mask=mask, number="{:,.0f}".format, sentence=sentence, utc=utc
+    ago=ago,
+    day_and_time=lambda time: f"{time.astimezone(UTC):%-d %B %Y at %H:%M} UTC",
+    instant=instant,
+    micros=micros,
+    duration=duration,
+    mask=mask,
+    number="{:,.0f}".format,
+    sentence=sentence,
+    utc=utc,
 )

@@ -29,6 +29,8 @@ if (control) {
     const scrolled = [...content.querySelectorAll(".table")].map((table) => table.scrollLeft);
     content.replaceChildren(...page.getElementById("content").childNodes);
     content.querySelectorAll(".table").forEach((table, n) => (table.scrollLeft = scrolled[n]));
+    document.querySelector("h1").replaceWith(page.querySelector("h1"));
+    document.title = page.title;
     control.hidden = !page.getElementById("refresh");
     say(live);
   };

@@ -1,0 +1,33 @@
+"""The screen Actions: who did what."""
+
+from datetime import UTC, date, datetime, time
+from typing import Annotated
+
+from fastapi import APIRouter, Request, Response
+from pydantic import BeforeValidator
+
+from notify.archive.actions import list_actions
+from notify.archive.letters import micros
+from notify.web.console.access import Viewer
+from notify.web.console.pages import PAGE_SIZE, Microseconds, render
+from notify.web.services import ServicesDep
+
+router = APIRouter()
+
+
+@router.get("/actions")
+def actions(
+    request: Request,
+    services: ServicesDep,
+    user: Viewer,
+    actor: str = "",
+    action: str = "",
+    subject: str = "",
+    until: Annotated[date | None, BeforeValidator(lambda text: text or None)] = None,
+    before: Microseconds | None = None,
+) -> Response:
+    if until and before is None:
+        before = micros(datetime.combine(until, time.max, UTC))
+    wanted = {"actor": actor.strip(), "action": action.strip(), "subject": subject.strip()}
+    entries, next = list_actions(services.replays.archive, limit=PAGE_SIZE, before=before, **wanted)
+    return render(request, "actions.html", entries=entries, next=next, wanted=wanted, until=until)

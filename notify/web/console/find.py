@@ -1,0 +1,80 @@
+"""The screen Find, which is the start page.
+
+What was typed must not reach a URL, and with it histories and proxies' logs. Nor must its digest:
+all phone numbers of a country are hashed in minutes. So each search gets a random path, and its
+text stays in a cookie that the browser sends to that path only.
+"""
+
+import secrets
+from typing import Annotated, Final
+from urllib.parse import quote, unquote
+
+from fastapi import APIRouter, Form, Request, Response
+
+from notify.archive import RecordFilter, RecordPage
+from notify.core.notification import ID_PATTERN
+from notify.core.recipients import channel_of
+from notify.errors import InvalidInput, LedgerUnavailable
+from notify.operations.find import find, how_long_kept, recipients_meant
+from notify.operations.status import look_up
+from notify.web.console.access import Viewer
+from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
+from notify.web.services import ServicesDep
+
+router = APIRouter()
+
+_COOKIE: Final = "notify_search"
+_MAX_COOKIE: Final = 4000
+_LATEST: Final = 10
+
+
+@router.get("/")
+def start(request: Request, services: ServicesDep, user: Viewer) -> Response:
+    latest = services.replays.records.find(RecordFilter(limit=_LATEST))
+    return render(request, "find.html", text="", page=latest, kept=how_long_kept(services.settings))
+
+
+@router.post("/")
+def search(request: Request, user: Viewer, text: Annotated[str, Form()] = "") -> Response:
+    cookie = quote(text.strip(), safe="", errors="replace")
+    if len(cookie) > _MAX_COOKIE:
+        raise InvalidInput("this is too long for a recipient, an id or a label")
+    if not cookie:
+        return redirect("/")
+    path = url("/find", secrets.token_urlsafe(9))
+    response = redirect(path)
+    set_cookie(request, response, _COOKIE, cookie, seconds=3600, path=path)
+    return response
+
+
+@router.get("/find/{search}")
+def results(
+    request: Request, services: ServicesDep, user: Viewer, after: str | None = None
+) -> Response:
+    replays, settings = services.replays, services.settings
+    text = unquote(request.cookies.get(_COOKIE, ""))
+    if not text:
+        return redirect("/", "A search is kept for an hour, in one browser only. Search again.")
+    page, errors = RecordPage(), {}
+    try:
+        page = find(text, replays.records, settings, limit=PAGE_SIZE, cursor=after)
+    except InvalidInput as error:
+        errors["text"] = str(error)
+    try:
+        # What is scheduled or in a queue has no record yet.
+        if ID_PATTERN.fullmatch(text) and look_up(text, replays, services.schedules).state:
+            return redirect(url("/notifications", text))
+        meant = [(channel_of(each), each) for each in recipients_meant(text, settings)[0]]
+        suppressions = [each for each in replays.suppression_list.get_many(meant) if each]
+    except LedgerUnavailable:
+        suppressions = None
+    return render(
+        request,
+        "find.html",
+        status=400 if errors else 200,
+        errors=errors,
+        text=text,
+        page=page,
+        suppressions=suppressions,
+        kept=how_long_kept(settings),
+    )

@@ -1,0 +1,215 @@
+"""The screen Notification: the story of one, and what support can do about it."""
+
+import threading
+from contextlib import suppress
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Form, Request, Response
+from pydantic import BaseModel
+
+from notify.archive import ArchivedLetter
+from notify.archive.actions import REPLAY_ACTION
+from notify.archive.records import DEAD_STATES
+from notify.batches.batch import RUNNING
+from notify.batches.engine import Options
+from notify.batches.replay_rules import OWN, LeftOutReason, ReplayEdits, ReplayRequest
+from notify.client import normalise_recipient
+from notify.core.notification import ID_PATTERN
+from notify.core.outcomes import Reason
+from notify.core.record import State
+from notify.errors import (
+    BrokerUnavailable,
+    InvalidNotification,
+    NotFound,
+    PublishError,
+    UsageError,
+)
+from notify.ledger.cancellations import ID
+from notify.operations.cancel import CancelRequest, cancel
+from notify.operations.find import how_long_kept
+from notify.operations.status import Story, look_up
+from notify.providers.explanations import explain
+from notify.web.console.access import Support, User, Viewer
+from notify.web.console.pages import record_action, record_reveal, redirect, render, url
+from notify.web.services import Services, ServicesDep
+
+router = APIRouter(prefix="/notifications/{id}")
+
+_CANCELLABLE: Final = (State.SCHEDULED, State.QUEUED, State.WAITING)
+# For what the form can overcome: its field, and the problem in the form's words.
+_PROBLEMS: Final = {
+    LeftOutReason.UNKNOWN: ("twice", "It may have arrived. Tick the box to send it anyway."),
+    LeftOutReason.FORGOTTEN: ("twice", "It was sent again before. Tick the box to send it anyway."),
+    LeftOutReason.EXPIRED: ("late", "It has expired. Tick the box to send it anyway."),
+    LeftOutReason.SUPPRESSED: (
+        "recipient",
+        "This recipient is suppressed. Give another one, or lift the suppression first.",
+    ),
+}
+# Two replays never send the same letter. This only spares a double click a second, empty one.
+_sending_again: Final = threading.Lock()
+
+
+class SendAgainForm(BaseModel):
+    """``recipient`` is empty to keep it. ``twice`` and ``late`` accept a risk."""
+
+    recipient: str = ""
+    twice: bool = False
+    late: bool = False
+
+    def replay(self, seq: int, user: User) -> ReplayRequest:
+        edits = ReplayEdits(
+            recipient=self.recipient.strip() or None, expires_in=3600 if self.late else None
+        )
+        return ReplayRequest(
+            wanted=(seq,), actor=user.name, edits=edits, unknown=self.twice, priority=OWN
+        )
+
+
+@router.get("")
+def notification(request: Request, services: ServicesDep, user: Viewer, id: str) -> Response:
+    story = _story(services, id)
+    record, ledger, stored = story.record, story.ledger, services.replays.suppression_list
+    generations = {each.generation for each in (*story.records, ledger) if each}
+    generations |= {each["generation"] for each in story.letters}
+    # The letter that stands for the notification now, as opposed to earlier ones and conflicts.
+    letters = [
+        each
+        for each in story.letters
+        if each["generation"] == max(generations) and each["reason"] != Reason.CONFLICT
+    ]
+    return render(
+        request,
+        "notification.html",
+        story=story,
+        generations=sorted(generations),
+        letter=letters[-1] if letters and story.state in DEAD_STATES else None,
+        suppression=record and stored.get_by_key(record.channel, record.recipient_key),
+        interrupted=_interrupted_replay(services, story),
+        cancellable=story.state in _CANCELLABLE,
+        explain=explain,
+    )
+
+
+@router.post("/letters/{seq}/reveal")
+def reveal(request: Request, services: ServicesDep, user: Support, id: str, seq: int) -> Response:
+    """Answers with the page itself, so that no address shows it a second time off the record."""
+    row = _letter(services, id, seq)
+    record_reveal(request, f"{id}, dead letter {seq}")
+    return render(request, "revealed.html", id=id, row=row)
+
+
+@router.get("/letters/{seq}")
+def send_again_form(
+    request: Request, services: ServicesDep, user: Support, id: str, seq: int
+) -> Response:
+    row = _letter(services, id, seq)
+    return render(request, "send_again.html", id=id, row=row, form=SendAgainForm(), ready=False)
+
+
+@router.post("/letters/{seq}")
+def ask_to_send_again(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    id: str,
+    seq: int,
+    form: Annotated[SendAgainForm, Form()],
+) -> Response:
+    """The dry run. Answers with the question, or with the form and what stands in the way."""
+    row, errors = _letter(services, id, seq), {}
+    try:
+        if typed := form.recipient.strip():
+            form.recipient = normalise_recipient(row.letter.channel or "", typed, services.settings)
+        _, left_out, note = services.replays.plan(form.replay(seq, user)).verdicts[seq]
+        if left_out:
+            field, problem = _PROBLEMS.get(left_out, ("", f"It cannot be sent again: {note}"))
+            errors[field] = problem
+    except InvalidNotification as error:
+        errors["recipient"] = str(error)
+    values: dict[str, Any] = {"id": id, "row": row, "form": form, "errors": errors}
+    status = 400 if errors else 200
+    return render(request, "send_again.html", status=status, ready=not errors, **values)
+
+
+@router.post("/letters/{seq}/send")
+def send_again(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    id: str,
+    seq: int,
+    form: Annotated[SendAgainForm, Form()],
+) -> Response:
+    replay = form.replay(_letter(services, id, seq).seq, user)
+    with _sending_again:
+        plan = services.replays.plan(replay)
+        if not plan.ready:
+            note = plan.verdicts[seq][2]
+            return redirect(url("/notifications", id), f"No further copy was sent: {note}.")
+        name = services.replays.begin(replay)
+        corrected = plan.edits.get("recipient")
+        detail = f"{id}, to {corrected['new']} instead of {corrected['old']}" if corrected else id
+        record_action(request, REPLAY_ACTION, name, detail)
+        return _publish(services, id, name)
+
+
+@router.post("/finish")
+def finish_sending(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
+    with _sending_again:
+        name = _interrupted_replay(services, _story(services, id))
+        if name is None:
+            return redirect(url("/notifications", id))
+        record_action(request, "batch resume", name, id)
+        return _publish(services, id, name)
+
+
+@router.get("/cancel")
+def ask_to_cancel(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
+    return render(request, "cancel.html", story=_story(services, id))
+
+
+@router.post("/cancel")
+def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
+    story = _story(services, id)
+    if story.state in _CANCELLABLE:
+        record_action(request, "cancel", id)
+        cancel(services.settings, CancelRequest(kind=ID, value=id, by=user.name), dry_run=False)
+        story = _story(services, id)
+    if story.state is not State.CANCELLED:
+        raise UsageError(f"it is too late to cancel it: {story.headline}")
+    return redirect(url("/notifications", id), "It is cancelled, and will not be sent.")
+
+
+def _story(services: Services, id: str) -> Story:
+    story = look_up(id, services.replays, services.schedules) if ID_PATTERN.fullmatch(id) else None
+    if story is None or story.state is None:
+        kept = how_long_kept(services.settings)
+        raise NotFound(f"Nothing is known of this id. It may still be in a queue. {kept}")
+    return story
+
+
+def _letter(services: Services, id: str, seq: int) -> ArchivedLetter:
+    for row in services.replays.archive.get(id):
+        if row.seq == seq:
+            return row
+    raise NotFound("this dead letter is no longer in the archive")
+
+
+def _interrupted_replay(services: Services, story: Story) -> str | None:
+    """The name of a replay of this one notification that stopped before RabbitMQ had it."""
+    for letter in story.letters:
+        for taken, batch in services.replays.batches.of_letter(letter["seq"]):
+            stopped = batch.state == RUNNING and not batch.running
+            if stopped and batch.total == 1 and taken.result is None:
+                return batch.name
+    return None
+
+
+def _publish(services: Services, id: str, name: str) -> Response:
+    """Runs the replay. If RabbitMQ fails, the notification's page says so and offers to finish."""
+    message = ""
+    with suppress(BrokerUnavailable, PublishError):
+        sent = services.replays.resume(name, Options(patience=0)).sent
+        message = "It is on its way again." if sent else "It was not sent again: see why below."
+    return redirect(url("/notifications", id), message)

@@ -1,0 +1,140 @@
+"""The screen Suppressions: who gets nothing, and which endpoints are disabled or failing.
+
+In a URL a suppression goes by the microsecond in which it began. That says nothing about its
+recipient, and an old page cannot lift a newer opt-out of the same person.
+"""
+
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Form, Request, Response
+
+from notify.archive.letters import micros
+from notify.client import normalise_recipient
+from notify.config.settings import ChannelName
+from notify.core.notification import CHANNELS
+from notify.core.recipients import RECIPIENT_CHECKS, channel_of
+from notify.errors import InvalidNotification, NotFound
+from notify.ledger.suppressions import Suppression
+from notify.telemetry.logs import mask
+from notify.web.console.access import Support, Viewer
+from notify.web.console.pages import (
+    PAGE_SIZE,
+    Microseconds,
+    record_action,
+    record_reveal,
+    redirect,
+    render,
+    url,
+)
+from notify.web.services import Services, ServicesDep
+
+router = APIRouter(prefix="/suppressions")
+
+
+@router.get("")
+def suppressions(
+    request: Request,
+    services: ServicesDep,
+    user: Viewer,
+    channel: ChannelName | None = None,
+    before: Microseconds | None = None,
+) -> Response:
+    stored = services.replays.suppression_list
+    found = [
+        each
+        for name in ([channel] if channel else CHANNELS)
+        for each in stored.page(name, limit=PAGE_SIZE + 1, before=before)
+    ]
+    page = sorted(found, key=lambda each: each.since, reverse=True)[:PAGE_SIZE]
+    with_endpoints = channel in (None, "webhook") and before is None
+    return render(
+        request,
+        "suppressions.html",
+        channel=channel,
+        counts={name: stored.count(name) for name in CHANNELS},
+        page=page,
+        next=micros(page[-1].since) if len(found) > PAGE_SIZE else None,
+        failing=stored.failing("webhook", limit=PAGE_SIZE) if with_endpoints else [],
+    )
+
+
+@router.get("/add")
+def add_form(request: Request, user: Support) -> Response:
+    return render(request, "suppression_add.html", recipient="", reason="requested")
+
+
+@router.post("/add")
+def add(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    recipient: Annotated[str, Form()] = "",
+    reason: Annotated[str, Form(pattern="^[a-z_]{1,32}$")] = "requested",
+) -> Response:
+    channel = channel_of(recipient.strip())
+    try:
+        recipient = normalise_recipient(channel, recipient.strip(), services.settings)
+        problem = RECIPIENT_CHECKS[channel](recipient)
+    except InvalidNotification as error:
+        problem = error.problem
+    if problem:
+        form: dict[str, Any] = {"recipient": recipient, "reason": reason}
+        errors = {"recipient": f"This {problem}"}
+        return render(request, "suppression_add.html", status=400, errors=errors, **form)
+    record_action(request, "suppression add", f"{channel} {mask(recipient)}", reason)
+    stored = services.replays.suppression_list
+    new = stored.add(channel, recipient, reason=reason, source="operator", by=user.name)
+    result = "gets nothing from now on" if new else "was suppressed already"
+    return redirect("/suppressions", f"{mask(recipient)} {result}.")
+
+
+@router.get("/{channel}/{since}")
+def ask_to_lift(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    channel: ChannelName,
+    since: Microseconds,
+    id: str = "",
+) -> Response:
+    """``id`` is the notification to return to."""
+    found = _find(services, channel, since)
+    return render(request, "suppression.html", suppression=found, id=id, revealed=False)
+
+
+@router.post("/{channel}/{since}/reveal")
+def reveal(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    channel: ChannelName,
+    since: Microseconds,
+    id: Annotated[str, Form()] = "",
+) -> Response:
+    found = _find(services, channel, since)
+    record_reveal(request, f"suppression {channel} {mask(found.recipient)}")
+    return render(request, "suppression.html", suppression=found, id=id, revealed=True)
+
+
+@router.post("/{channel}/{since}")
+def lift(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    channel: ChannelName,
+    since: Microseconds,
+    id: Annotated[str, Form()] = "",
+) -> Response:
+    found = _find(services, channel, since)
+    masked = mask(found.recipient)
+    record_action(request, "suppression remove", f"{channel} {masked}", found.failure.detail)
+    services.replays.suppression_list.remove_by_key(channel, found.digest)
+    back = url("/notifications", id) if id else "/suppressions"
+    return redirect(back, f"{masked} is no longer suppressed.")
+
+
+def _find(services: Services, channel: str, since: int) -> Suppression:
+    page = services.replays.suppression_list.page(channel, limit=1, before=since + 1)
+    if not page or micros(page[0].since) != since:
+        raise NotFound("this suppression has been lifted")
+    return page[0]

@@ -1,0 +1,42 @@
+"""The list of who did what."""
+
+from contextlib import closing
+
+from sqlalchemy import update
+
+from notify.archive import PrivacyStore, Store
+from notify.archive.actions import list_actions, note_action
+from notify.archive.schema import ACTIONS
+from notify.batches.batch import Batch
+from notify.batches.store import BatchStore
+
+
+def test_the_consoles_actions_and_the_commands_are_one_list(archive_url: str) -> None:
+    with (
+        closing(Store(archive_url)) as store,
+        closing(BatchStore(archive_url)) as batches,
+        closing(PrivacyStore(archive_url)) as privacy,
+    ):
+        for name in ("by-console", "by-command"):
+            replay = Batch(name=name, source={"replay": {}}, fingerprint="", rate=0, actor="bob")
+            batches.add(replay)
+        note_action(store, "Ann", "dead replay", "by-console", "")
+        store.note_reveal("bob", "dead show 1", 1)
+        privacy.note_erasure("sms +491701234567", "eve", 2, {})
+
+        first, before = list_actions(store, limit=3)
+        second, end = list_actions(store, limit=3, before=before)
+        assert [(each.actor, each.action, each.subject) for each in first + second] == [
+            ("eve", "privacy erase", "a person"),
+            ("bob", "reveal", "dead show 1"),
+            ("Ann", "dead replay", "by-console"),
+            ("bob", "dead replay", "by-command"),
+        ]
+        assert end is None
+        assert list_actions(store, limit=9, actor="ann", subject="by-")[0] == first[2:]
+        assert list_actions(store, limit=9, actor="%")[0] == []
+
+        note_action(store, "Ann", "cancel", "order-7", "")
+        with store.writing() as connection:
+            connection.execute(update(ACTIONS).values(at=1))
+        assert len(list_actions(store, limit=1, actor="ann")[0]) == 2

@@ -50,6 +50,7 @@ _DEMO = "demo"
 )
 @click.option("--seed", type=int, help="Repeat the faults of the run with this seed.")
 @click.option("--archive", help="In outage-replay, use the empty database at this URL.")
+@click.option("--stay", is_flag=True, help="After the demo, keep all running, with the console.")
 @click.option("--json", "as_json", is_flag=True, help="Print the account as JSON.")
 @click.option(
     "--data",
@@ -69,13 +70,19 @@ def drill(
     outage: float | None,
     seed: int | None,
     archive: str | None,
+    stay: bool,
     as_json: bool,
     data: Path,
 ) -> None:
     """Break things while notifications flow to a sandbox; exit code 0 if none is lost.
 
     Each drill counts what the sandbox received and what the archive holds. It passes when
-    nothing is lost, and nothing was sent twice or is unknown that was not in flight at a fault.
+    nothing is lost, nothing was sent twice or is unknown that was not in flight at a fault, and
+    each notification has one record that says what became of it.
+
+    In receipts texts come through the HTTP API, and get early, late, doubled, contradicting and
+    forged receipts while the API and the archiver are killed. Each must end in the right state,
+    with its callback and, where that is due, a suppression.
 
     In gateway-outage and provider-outage texts and mails have a second provider, at a sandbox
     of its own. Then none of them may be archived because the first provider is away.
@@ -98,7 +105,10 @@ def drill(
     if name == _DEMO:
         own = {"--count": count, "--rate": rate, "--archive": archive}
         _refuse(own | {"--every": every, "--outage": outage, "--seed": seed}, name)
-        command.exit(0 if run_demo(data, as_json=as_json) else FAILED)
+        if stay and as_json:
+            raise click.UsageError("give either --stay or --json")
+        command.exit(0 if run_demo(data, as_json=as_json, stay=stay) else FAILED)
+    _refuse({"--stay": stay or None}, name)
     chosen = DRILLS[name]
     if chosen.replayed:
         _refuse({"--every": every, "--outage": outage, "--seed": seed}, name)

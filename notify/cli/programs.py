@@ -80,7 +80,8 @@ def api(context: Context) -> None:
 def up(data: Path) -> None:
     """Run RabbitMQ, Redis, sandbox gateways and Notify's services in the foreground.
 
-    A process that ends is started again.
+    Prints a curl command for the HTTP API, and the address of the console. A process that ends is
+    started again.
     """
     from notify.testing.up import run_up
 

@@ -3,7 +3,8 @@
 ``FakeClient`` records what an application sends, without any server.
 
 ``local`` runs a private RabbitMQ and Redis, ``sandbox`` plays the providers, and ``processes``
-runs Notify's own processes between the two. ``up``, ``demo`` and ``drill`` build on these three.
+runs Notify's own processes between the two. ``application`` plays a user of the HTTP API. ``up``,
+``demo`` and ``drill`` build on these four.
 
 Called by the command line (``notify up``, ``notify drill``), by tests and by benchmarks. No worker
 imports it.

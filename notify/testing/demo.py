@@ -1,15 +1,19 @@
 """``notify drill demo``: the main job told as a story, counted where the messages arrive.
 
-The demo publishes the notifications of ``demo.csv``. One is retried, two are archived, one of
-those is replayed, and a schedule fires. At the end every notification must be accounted for.
+The demo publishes the notifications of ``demo.csv`` and a batch, and a shop sends texts through the
+HTTP API. One is retried, some are archived, one of those is replayed, and a schedule fires.
+Receipts say which texts arrived, and the shop is called back. At the end every notification must
+be accounted for.
 """
 
 import json
+import shutil
+import signal
 import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime, timedelta
 from importlib.resources import files
 from pathlib import Path
@@ -22,33 +26,53 @@ from rich.table import Table
 from rich.text import Text
 
 from notify.archive import ArchivedLetter, Filter, Store
+from notify.archive.records import RecordFilter, RecordStore
+from notify.batches.publishing import run_batch
 from notify.batches.recipient_file import csv_rows
 from notify.batches.replay import open_replays
 from notify.batches.replay_rules import ReplayRequest
 from notify.client import Client
 from notify.config import Settings, load_settings
 from notify.core.notification import Notification
+from notify.core.record import State
 from notify.delivery import provision
 from notify.errors import NotifyError, Unavailable
 from notify.schedules.schedule import notification as notification_of
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
 from notify.telemetry.logs import legible
+from notify.testing.application import (
+    CALLBACK_PATH,
+    SampleApplication,
+    callback_events,
+    free_address,
+)
 from notify.testing.local import PrivateServers, servers_from_environment
 from notify.testing.processes import (
     Supervisor,
     commands,
     environment,
     find_config,
+    notify,
     own_virtual_host,
     wait_until_consumed,
 )
 from notify.testing.sandbox import Answer, Received, Sandbox
+from notify.testing.up import LINKED_CONFIG, link_config, write_instructions
 
 # The recipients in demo.csv whose gateways fail.
 BUSY = "+491709999503"
 BOUNCING = "nobody@bounce.example.com"
 CLOSED = "/hook/closed"
+# The shop's customers, and what becomes of their texts. Most have magic numbers of the sandbox.
+MISTYPED = "+491709999400"
+_CUSTOMERS = {
+    "+491701234567": State.DELIVERED,
+    "+491709990002": State.UNDELIVERED,
+    "+491709990006": State.DELIVERED,
+    MISTYPED: State.FAILED,
+}
+_READERS = ("ada", "boris", "chen", "dora", "emil", "fatima", "gao", "hana", "ivan", "julia")
 
 # The virtual host in RabbitMQ, and the prefix of the keys in Redis.
 NAMESPACE = "notify-demo"
@@ -57,9 +81,10 @@ _SETTLE_SECONDS = 45.0
 _NEWEST = 6
 
 
-def run_demo(directory: Path, *, as_json: bool = False) -> bool:
+def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> bool:
     """Play the demo with its data below ``directory``; return whether the counts add up.
 
+    With ``stay`` all goes on running afterwards, with the console, until SIGINT or SIGTERM.
     Raises ``Unavailable`` with one line that says what does not start.
     """
     with _DemoScreen(as_json=as_json) as screen, ExitStack() as stack:
@@ -72,37 +97,65 @@ def run_demo(directory: Path, *, as_json: bool = False) -> bool:
             path.unlink()
         sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))
 
+        config = directory / LINKED_CONFIG
+        shutil.rmtree(config, ignore_errors=True)
+        link_config(find_config({}), config)
+        shop = SampleApplication(
+            "shop", config, free_address(), callbacks_to=sandbox, receipts=True
+        )
         environ = environment(servers, sandbox, directory, NAMESPACE) | {
             "NOTIFY_RETRY_PRESET": "quick",
             "NOTIFY_LOG_FORMAT": "json",
-            "NOTIFY_CONFIG": str(find_config({}).absolute()),
+            "NOTIFY_CONSOLE_LISTEN": free_address(),
+            **shop.environ,
         }
         settings = load_settings(environ=environ)
         stack.enter_context(own_virtual_host(settings))
         announce(f"RabbitMQ: {len(provision.wanted(settings).queues)} quorum queues declared")
-        logs = directory / "log"
-        stack.enter_context(Supervisor(commands(), logs=logs, environ=environ, announce=announce))
+        logs, wanted = directory / "log", commands() | {"api": notify("api")}
+        if stay:
+            wanted["exporter"] = notify("exporter")
+        stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, announce=announce))
         wait_until_consumed(settings)
-        announce(f"processes: {', '.join(commands())}")
+        shop.wait_for_api()
+        announce(f"processes: {', '.join(wanted)}")
 
-        with closing(_Demo(settings, sandbox, screen)) as story:
-            return story.play()
+        with closing(_Demo(settings, sandbox, shop, screen)) as story:
+            adds_up = story.play()
+        if not stay:
+            screen.print(
+                "\nWith --stay it goes on running, and you can look around in the console."
+            )
+            return adds_up
+        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        stack.callback(signal.signal, signal.SIGTERM, before)
+        with suppress(KeyboardInterrupt):
+            screen.print(write_instructions(directory, environ, shop))
+            screen.print(f"Ask it why {MISTYPED} got no text, and send that to +491709999401.")
+            while True:
+                signal.pause()
+        return adds_up
 
 
 class _Demo:
     """The steps of the demo, on processes that run already."""
 
-    def __init__(self, settings: Settings, sandbox: Sandbox, screen: "_DemoScreen") -> None:
+    def __init__(
+        self, settings: Settings, sandbox: Sandbox, shop: SampleApplication, screen: "_DemoScreen"
+    ) -> None:
         self.settings = settings
         self.sandbox = sandbox
+        self.shop = shop
         self.screen = screen
         self.published: dict[str, Notification] = {}
         self._narrated = 0
         self.ledger = provision.ledger(self.settings)
         self.store = Store(self.settings.archive.url)
         self.store.create()
+        self.records = RecordStore(self.settings.archive.url)
 
     def close(self) -> None:
+        self.records.close()
         self.store.close()
         self.ledger.close()
 
@@ -110,11 +163,13 @@ class _Demo:
         self._script_gateways()
         self._plan_occurrence()
         self._publish()
+        self._publish_batch()
+        self._send_as_shop()
         self._show_until(lambda: bool(self.store.get(self._id_of(CLOSED))))
         self._replay()
         self._show_until(self._all_settled)
         account, times = self._account(), self._latencies()
-        self.screen.announce("all settled: stopping the processes")
+        self.screen.announce("all settled: each notification has its record")
         self.screen.finish(account, times, self._attempts())
         return bool(account["adds up"])
 
@@ -123,15 +178,28 @@ class _Demo:
         self.sandbox.script(CLOSED, Answer(status=404))
         refusal = Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 No such user")
         self.sandbox.script(BOUNCING, refusal, then=refusal)
+        wrong_number = Answer(status=400, body='{"error": "this number is not in service"}')
+        self.sandbox.script(MISTYPED, then=wrong_number)
         self.screen.announce("gateways: one answers 503 twice, one has closed, one mailbox is gone")
 
     def _plan_occurrence(self) -> None:
         at = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=5)
         reminder = {"channel": "sms", "recipient": "+4915155555555", "priority": "urgent"}
         values = {"at": at, "body": "⏰ It is time.", **reminder}
+        # This one is for the console to show; it does not fire during the demo.
+        report = {
+            "cron": "0 9 * * MON",
+            "zone": "Europe/Berlin",
+            "start": at + timedelta(hours=1),
+            "channel": "email",
+            "recipient": "team@example.com",
+            "subject": "The week in numbers",
+            "body": "The report is ready.",
+        }
         with Schedules(self.settings) as schedules:
             schedule = read_schedule(self.settings, schedules.templates, _SCHEDULE, values)
-            schedules.put([schedule])
+            weekly = read_schedule(self.settings, schedules.templates, "weekly-report", report)
+            schedules.put([schedule, weekly])
             planned = notification_of(schedule, at, schedules.templates)
         # How late it is counts from the instant for which it is planned.
         self.published[planned.id] = planned.evolve(created_at=at)
@@ -150,12 +218,41 @@ class _Demo:
     def _notifications(self) -> Iterator[Notification]:
         text = (files("notify.testing") / "demo.csv").read_text(encoding="utf-8")
         lines = text.replace("{sandbox}", self.sandbox.http_url).splitlines(keepends=True)
-        batch = f"demo-{int(time.time())}"
-        for row in csv_rows(lines, "demo.csv", batch):
+        for row in csv_rows(lines, "demo.csv", "demo"):
             if row.notification is None:
                 raise row.error("demo.csv")
             self.published[row.notification.id] = row.notification
             yield row.notification
+
+    def _publish_batch(self) -> None:
+        mails = [
+            Notification(
+                id=f"newsletter:{number}",
+                channel="email",
+                priority="bulk",
+                recipient=f"{name}@example.com",
+                subject="News from the shop",
+                body=f"Dear {name.title()}, we are open on Saturdays now.",
+            )
+            for number, name in enumerate(_READERS, 1)
+        ]
+        self.published |= {mail.id: mail for mail in mails}
+        batch = run_batch(self.settings, "newsletter", mails)
+        self.screen.announce(f"batch: {batch.sent} mails, in a queue where they hold up no other")
+
+    def _send_as_shop(self) -> None:
+        for order, number in enumerate(_CUSTOMERS, 1):
+            text = Notification(
+                id=f"shop:order-{order}",
+                channel="sms",
+                recipient=number,
+                body=f"Your order {order} is ready for collection.",
+                labels={"order": str(order)},
+            )
+            self.published[text.id] = text
+            if error := self.shop.send(text).error:
+                raise error
+        self.screen.announce(f"API: a shop has sent {len(_CUSTOMERS)} texts over HTTP")
 
     def _show_until(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + _SETTLE_SECONDS
@@ -171,11 +268,23 @@ class _Demo:
         for item in received[self._narrated :]:
             self._narrate(item)
         self._narrated = len(received)
-        self.screen.show(self.published, received, len(self._open_letters()))
+        sends = [item for item in received if item.recipient != CALLBACK_PATH]
+        self.screen.show(self.published, sends, len(self._open_letters()))
 
     def _narrate(self, item: Received) -> None:
-        """Announce what is out of the ordinary: a failure, a success after one, the schedule."""
-        if not item.accepted:
+        """Announce a callback, a failure, a success after one, and the schedule."""
+        if events := callback_events([item]):
+            id, state = events[0]["id"], events[0]["state"]
+            if state in (State.DELIVERED, State.UNDELIVERED):
+                receipt = self.records.receipts([id])[id][-1].receipt
+                meaning = f": {receipt.detail}" if receipt.detail else ""
+                if self.store.get(id):
+                    meaning += " after all, which closes its dead letter"
+                self.screen.announce(f"receipt: {id} is {receipt.state}{meaning}")
+            self.screen.announce(f"callback: the shop is told that {id} is {state}")
+        elif item.answered == "reset":
+            self.screen.announce(f"sms: the gateway hung up; nobody knows whether it has {item.id}")
+        elif not item.accepted:
             result = f"attempt {item.attempt_no} was answered {item.answered}"
             self.screen.announce(f"{item.channel}: {result}; {self._next_step(item)}")
         elif item.attempt_no > 1:
@@ -198,9 +307,23 @@ class _Demo:
         return f"the next in {record.step.seconds} s, waiting in RabbitMQ"
 
     def _all_settled(self) -> bool:
-        archived = {row.letter.id for row in self._open_letters()}
-        sent = {item.id for item in self.sandbox.received() if item.accepted}
-        return sent | archived == set(self.published)
+        """Whether each record has its last state, and the shop knows those of its texts."""
+        states = self._states()
+        told = {(each["id"], each["state"]) for each in callback_events(self.sandbox.received())}
+        for id, each in self.published.items():
+            if id.startswith("shop:"):
+                if (id, _CUSTOMERS[each.recipient]) not in told:
+                    return False
+            elif each.recipient == BOUNCING:
+                if id not in states:
+                    return False
+            elif states.get(id) != (State.DELIVERED if each.channel == "sms" else State.SENT):
+                return False
+        return True
+
+    def _states(self) -> dict[str, State]:
+        records = self.records.find(RecordFilter(limit=1000)).records
+        return {each.id: each.state for each in records if each.id in self.published}
 
     def _open_letters(self) -> Sequence[ArchivedLetter]:
         return self.store.find(Filter(state="open", limit=1000))
@@ -235,17 +358,31 @@ class _Demo:
 
     def _account(self) -> dict[str, Any]:
         """Count at the sandbox and in the archive, without any of the pipeline's own counters."""
-        deliveries = Counter(item.id for item in self.sandbox.received() if item.accepted)
-        published, sent = set(self.published), set(deliveries)
+        received = self.sandbox.received()
+        said = {each.id: each.status for each in self.sandbox.receipts()}
+        # The gateway has also taken the text on which it hung up, as its receipt shows.
+        sends = Counter(
+            item.id
+            for item in received
+            if item.recipient != CALLBACK_PATH and (item.accepted or item.answered == "reset")
+        )
+        published, sent = set(self.published), set(sends)
         archived = {row.letter.id for row in self._open_letters() if row.letter.id}
-        repeated = sum(1 for times in deliveries.values() if times > 1)
+        repeated = sum(1 for times in sends.values() if times > 1)
+        expected = {id: said.get(id, "sent") for id in sent} | dict.fromkeys(archived, "failed")
+        recorded = sum(1 for id, state in self._states().items() if state == expected.get(id))
+        receipts = Counter(said.values())
+        complete = published == sent | archived and recorded == len(published)
         return {
             "published": len(published),
             "sent": len(sent),
+            "texts delivered, by receipt": receipts["delivered"],
+            "texts undelivered, by receipt": receipts["undelivered"],
             "archived": len(archived),
+            "records that say the same": recorded,
             "sent more than once": repeated,
             "lost": len(published - sent - archived),
-            "adds up": published == sent | archived and not (sent & archived or repeated),
+            "adds up": complete and not (sent & archived or repeated),
         }
 
     def _latencies(self) -> list[dict[str, Any]]:
@@ -299,6 +436,10 @@ class _DemoScreen:
         line = Text.assemble((f"{at:5.1f} s  ", "dim"), (topic + colon, "bold"), rest)
         self._console.print(line)
 
+    def print(self, text: str) -> None:
+        """Text as it is, so that it can be pasted."""
+        self._console.print(Text(text), soft_wrap=True)
+
     def show(
         self, published: Mapping[str, Notification], received: Sequence[Received], archived: int
     ) -> None:
@@ -323,7 +464,7 @@ class _DemoScreen:
         latencies: Sequence[dict[str, Any]],
         backoff: Sequence[dict[str, Any]],
     ) -> None:
-        self._live.update(Text(""))
+        self._live.stop()
         if self._as_json:
             facts = {
                 "account": account,

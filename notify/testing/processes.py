@@ -5,7 +5,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, Self
 from urllib.parse import urlsplit, urlunsplit
@@ -14,8 +14,9 @@ from notify.broker import consumers
 from notify.broker.management import Management
 from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
-from notify.delivery.provision import declare_all
+from notify.delivery.provision import declare_all, shared_redis
 from notify.errors import Unavailable
+from notify.ledger.connection import translated
 from notify.testing.local import Servers
 from notify.testing.local.process import GuardedProcess
 from notify.testing.sandbox import Sandbox
@@ -154,15 +155,22 @@ def environment(servers: Servers, sandbox: Sandbox, data: Path, name: str) -> di
         # The sandbox is on this machine, where webhooks do not go unless they are told to.
         "NOTIFY_WEBHOOK_ALLOW": "127.0.0.0/8,::1/128",
     }
-    return dict(os.environ) | servers.environment() | own
+    # A terminal may have the addresses of another run, which this one must not use.
+    foreign = ("NOTIFY_RECEIPTS_", "NOTIFY_API_LISTEN", "NOTIFY_CONSOLE_LISTEN")
+    inherited = {key: value for key, value in os.environ.items() if not key.startswith(foreign)}
+    return inherited | servers.environment() | own
 
 
 @contextmanager
 def own_virtual_host(settings: Settings) -> Iterator[None]:
     """Declares everything in a virtual host that is empty at the start and gone at the end.
 
-    Only for a virtual host of our own: the servers may be in use for something else.
+    It also deletes the keys that an earlier run has left in Redis, such as suppressions. Only for
+    a virtual host and a prefix of our own: the servers may be in use for something else.
     """
+    with closing(shared_redis(settings)) as redis, translated(redis.client):
+        for key in redis.client.scan_iter(f"{settings.redis.prefix}:*", count=1000):
+            redis.client.unlink(key)
     api = Management(settings.broker)
     api.delete_virtual_host()
     declare_all(settings)

@@ -1,22 +1,56 @@
 """The demo, which is the first thing that README asks a newcomer to run."""
 
 import re
+import signal
 from pathlib import Path
 
 import pytest
+import requests
 from click.testing import CliRunner
 
 from notify.cli.drill import drill
+
+SCREENS = {
+    "/notifications/shop:order-2": "nobody has this number",
+    "/dead": "shop:order-4",
+    "/overview": "sms",
+    "/providers": "sandbox-sms",
+    "/batches": "newsletter",
+    "/schedules": "weekly-report",
+    "/suppressions": "sandbox-sms",
+    "/actions": "demo",
+}
 
 
 @pytest.mark.slow
 @pytest.mark.broker
 @pytest.mark.redis
 @pytest.mark.usefixtures("given_servers")
-def test_the_demo_tells_the_whole_story_and_adds_up(tmp_path: Path) -> None:
-    done = CliRunner().invoke(drill, ["demo", "--data", str(tmp_path)], catch_exceptions=False)
+def test_the_demo_tells_the_whole_story_adds_up_and_leaves_something_to_see(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pages = {}
+
+    def look_around() -> None:
+        (address,) = re.findall("NOTIFY_CONSOLE_LISTEN=(.*)", (tmp_path / "env").read_text())
+        for path in SCREENS:
+            pages[path] = requests.get(f"http://{address}{path}", timeout=60).text
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(signal, "pause", look_around)
+    arguments = ["demo", "--stay", "--data", str(tmp_path)]
+    done = CliRunner().invoke(drill, arguments, env={"COLUMNS": "120"}, catch_exceptions=False)
     assert done.exit_code == 0, done.output
-    for event in ("sms: attempt 3 was accepted", "replay: sent again", "schedule: fired"):
+    for event in (
+        "sms: attempt 3 was accepted",
+        "replay: sent again",
+        "schedule: fired",
+        "receipt: shop:order-2 is undelivered",
+        "receipt: shop:order-3 is delivered after all",
+        "callback: the shop is told that shop:order-1 is delivered",
+        "The console: http://127.0.0.1:",
+    ):
         assert event in done.output
-    for row in (r"archived\W+1 ", r"lost\W+0 ", r"adds up\W+yes"):
+    for row in (r"archived\W+2 ", r"lost\W+0 ", r"adds up\W+yes"):
         assert re.search(row, done.output), done.output
+    assert [path for path, text in SCREENS.items() if text not in pages[path]] == []

@@ -35,6 +35,7 @@ def test_nothing_is_lost_when_workers_are_killed(tmp_path: Path) -> None:
     account = facts["account"]
     assert (account["published"], account["lost"]) == (COUNT, 0)
     assert account["unknown"] <= account["in flight at the faults"]
+    assert account["records that agree"] == COUNT
     assert facts["recovery"]["worker-kill"]["faults"] >= 3
     saved = tmp_path / "accounts" / f"worker-kill-{facts['run']}.json"
     assert json.loads(saved.read_text()) == facts
@@ -53,6 +54,7 @@ def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None
     assert injected == {
         FaultKind.WORKER_KILL,
         FaultKind.ARCHIVER_KILL,
+        FaultKind.API_KILL,
         FaultKind.BROKER_RESTART,
         FaultKind.BROKER_KILL,
         FaultKind.REDIS_KILL,
@@ -88,6 +90,19 @@ def test_nothing_is_lost_when_gateways_fail_in_every_way(tmp_path: Path) -> None
     assert (account["published"], account["lost"]) == (COUNT, 0)
     assert account["unknown"] <= account["in flight at the faults"]
     assert min(account[f"sent by the spare, {name}"] for name in ("sms", "email")) > 0
+
+
+@pytest.mark.drill
+@pytest.mark.timeout(900)
+@pytest.mark.broker
+@pytest.mark.redis
+@pytest.mark.usefixtures("given_servers")
+def test_receipts_of_every_kind_end_right_while_api_and_archiver_are_killed(tmp_path: Path) -> None:
+    facts = run("receipts", tmp_path, "--count", "180", "--rate", "20", "--every", "3")
+    account = facts["account"]
+    assert (account["published"], account["sent once"], account["suppressions"]) == (180, 180, 24)
+    assert [n for row, n in account.items() if row.startswith("receipts, ")] == [12] * 15
+    assert facts["recovery"].keys() == {FaultKind.API_KILL, FaultKind.ARCHIVER_KILL}
 
 
 def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from notify.archive import Store
 from notify.cli.drill import drill
 from notify.errors import UsageError
-from notify.testing.drill.account import take_account
+from notify.testing.drill.account import RecordAccount, take_account
 from notify.testing.drill.plan import DRILLS, DrillPlan
 from notify.testing.drill.replay import ReplayReport, expected
 from notify.testing.drill.report import DrillResult
@@ -60,6 +60,7 @@ def test_what_is_wrong_is_said(changes: dict[str, Any], message: str) -> None:
 
 def test_urgent_ones_are_not_held_up() -> None:
     result = DrillResult(
+        records=RecordAccount(counts={}, wrong={}),
         plan=PLAN,
         broker="4.3.0",
         account=take_account(EVIDENCE),

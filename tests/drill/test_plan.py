@@ -43,6 +43,7 @@ def test_mixed_has_everything_and_while_publishing() -> None:
         FaultKind.BROKER_RESTART: 1,
         FaultKind.BROKER_KILL: 1,
         FaultKind.REDIS_KILL: 1,
+        FaultKind.API_KILL: 1,
     }
     assert all(0 < each.after < 60 for each in once)
     assert {each.kind for each in islice(plan().recurring(), 8)} == {

@@ -160,6 +160,8 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
         "sqlite3",
         "iproute2",
         *gateways,
+        "chromium",
+        "curl",
     ]
 
 

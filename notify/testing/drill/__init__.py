@@ -2,5 +2,6 @@
 
 ``run`` conducts a drill from a ``plan``. It starts a ``site``, publishes the ``traffic`` and
 injects the ``faults``. Then ``account`` judges what arrived, and ``report`` shows the result.
-``disk``, ``hosts`` and ``replay`` each serve one drill: full-disk, host-loss and outage-replay.
+``disk``, ``hosts``, ``replay`` and ``receipts`` each serve one drill: full-disk, host-loss,
+outage-replay and receipts.
 """

@@ -46,16 +46,23 @@ fourth rule, but it is not counted by the last.
 
 ``conflict``, ``delivery_limit`` and ``unknown_outcome`` stand in the account as they are in
 the archive; nothing is subtracted for them anywhere.
+
+Each notification must also have exactly one *record*, which agrees with the sandbox and its dead
+letter. A worker writes the record into Redis together with the outcome, so a Redis that is killed
+with its log unwritten loses both. Such records are counted, and are the only ones that may be
+missing. A lost host excuses none: there an outcome counts only when a replica has it.
 """
 
 from bisect import bisect_right
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from math import inf
 from typing import Final
 
 from notify.core.outcomes import Reason
+from notify.core.record import State
 from notify.testing.drill.plan import RECOVERY_LIMITS, Fault, FaultKind
 
 SETTLING: Final = 0.25
@@ -89,6 +96,8 @@ class OpenLetter:
     id: str | None
     reason: str
     at: float
+    unanswered: bool = False
+    """Whether one of its attempts had an unknown outcome."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -192,6 +201,47 @@ def take_account(evidence: Evidence) -> DrillAccount:
         wrongly_archived=wrongly_archived,
         needlessly_archived=_needlessly_archived(excused, evidence),
     )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordAccount:
+    """The verdict on the records: rows for the report, and ids by what is wrong."""
+
+    counts: Mapping[str, int]
+    wrong: Mapping[str, Collection[str]]
+
+
+def take_record_account(evidence: Evidence, records: Iterable[tuple[str, State]]) -> RecordAccount:
+    """Check the records of a drill without receipts, each given as its id and its state."""
+    states, wrong = defaultdict(list), defaultdict(list)
+    for id, state in records:
+        states[id].append(state)
+    accepted = _by_id(arrival for arrival in evidence.arrivals if arrival.accepted)
+    allowed = {id: {State.SENT} for id in accepted}
+    for letter in evidence.letters:
+        if letter.id is not None:
+            unknown = letter.unanswered or letter.reason == Reason.UNKNOWN_OUTCOME
+            allowed.setdefault(letter.id, set()).add(State.UNKNOWN if unknown else State.FAILED)
+    archived = {letter.id for letter in evidence.letters}
+    kills = [fault for fault in evidence.faults if fault.kind is FaultKind.REDIS_KILL]
+    before = evidence.longest_delay + SETTLING + LATE_LOG
+
+    right = lost = 0
+    for id in {*evidence.published, *states}:
+        if id not in states:
+            at = accepted[id][-1].at if id in accepted and id not in archived else inf
+            if any(kill.at - before <= at <= kill.struck for kill in kills):
+                lost += 1
+            else:
+                wrong["without a record"].append(id)
+        elif len(states[id]) > 1:
+            wrong["with several records"].append(id)
+        elif states[id][0] not in allowed.get(id, ()):
+            wrong["with a wrong state"].append(id)
+        else:
+            right += 1
+    counts = {"records that agree": right} | ({"records lost with Redis": lost} if kills else {})
+    return RecordAccount(counts=counts, wrong=dict(wrong))
 
 
 def recoveries(evidence: Evidence) -> list[float | None]:

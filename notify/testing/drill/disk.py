@@ -16,6 +16,7 @@ from typing import Any, Final
 
 # Generous: a dead letter with its attempts and its entries in the indexes.
 _PAGES_PER_LETTER: Final = 4
+_RECORDS_PER_PAGE: Final = 3
 _LEAST_PAGES: Final = 64
 # A row of so many bytes has a page of its own.
 _ROW: Final = 3900
@@ -25,11 +26,11 @@ _BUSY_TIMEOUT: Final = 10.0
 class SmallDisk:
     """The room for the archive at ``path``, which exists already."""
 
-    def __init__(self, path: Path, letters: int) -> None:
+    def __init__(self, path: Path, letters: int, records: int = 0) -> None:
         self._path = path
         with closing(self._connect()) as connection:
             connection.execute("CREATE TABLE IF NOT EXISTS ballast (filler BLOB)")
-            rows = _LEAST_PAGES + letters * _PAGES_PER_LETTER
+            rows = _LEAST_PAGES + letters * _PAGES_PER_LETTER + records // _RECORDS_PER_PAGE
             connection.execute("BEGIN IMMEDIATE")
             connection.executemany(
                 "INSERT INTO ballast VALUES (zeroblob(?))", ((_ROW,) for _ in range(rows))

@@ -4,11 +4,13 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Final, Self
 
+from notify.testing.application import SampleApplication
 from notify.testing.drill.disk import SmallDisk
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, FaultKind, PlannedFault
@@ -24,8 +26,9 @@ from notify.testing.drill.traffic import (
 from notify.testing.local import PrivateServers
 from notify.testing.local.ports import LOOPBACK
 from notify.testing.processes import Supervisor
-from notify.testing.sandbox import EVERYONE, Answer, Received, Sandbox
+from notify.testing.sandbox import ACCEPT, EVERYONE, Answer, Received, Sandbox
 
+API: Final = "api"
 ARCHIVER: Final = "archiver"
 BEATS: Final = ("beat-1", "beat-2")
 # The pause after a repair, so that the next fault finds something flowing.
@@ -49,12 +52,15 @@ class FaultInjector:
         workers: Sequence[str],
         servers: PrivateServers | None,
         disk: SmallDisk | None,
+        application: SampleApplication | None,
     ) -> None:
         self._processes = processes
         self._gateways = gateways
+        self._application = application
         self._victims: dict[FaultKind, Sequence[str]] = {
             FaultKind.WORKER_KILL: workers,
             FaultKind.ARCHIVER_KILL: (ARCHIVER,),
+            FaultKind.API_KILL: (API,),
             FaultKind.BEAT_KILL: BEATS,
         }
         # For each kind, how to break and how to repair.
@@ -80,6 +86,10 @@ class FaultInjector:
     def victim(self, planned: PlannedFault) -> str:
         """The process that a draw picks; empty where a fault kills none."""
         pool = self._victims.get(planned.kind, ())
+        if API in pool and self._application and not self._application.api_answers():
+            # If it were killed faster than it starts, nothing would ever be published.
+            self._application.wait_for_api()
+            time.sleep(_RECOVERY_SECONDS)
         return pool[int(planned.draw * len(pool))] if pool else ""
 
     def inject(self, planned: PlannedFault, victim: str) -> Fault:
@@ -146,6 +156,8 @@ class FaultThread:
 
     def _inject(self, planned: PlannedFault) -> None:
         victim = self._injector.victim(planned)
+        if self._stopping.is_set():  # Choosing can take a while.
+            return
         self._announce(f"{planned.kind}: {victim}" if victim else f"{planned.kind}")
         fault = self._injector.inject(planned, victim)
         self.faults.append(fault)
@@ -273,6 +285,9 @@ class DrillGateways:
         for item, delay in self._fated():
             if item.fate == "refused":
                 self.sandbox.script(item.address, then=refusal(item, delay))
+            elif item.case:
+                answer = RESET if item.case.cut else ACCEPT
+                self.sandbox.script(item.address, then=replace(answer, receipts=item.case.receipts))
             elif item.fate == "cut":
                 self.sandbox.script(item.address, then=RESET)
             elif item.fate == "fails first" and item.address not in failed_before:
@@ -280,7 +295,7 @@ class DrillGateways:
         self.recover()
 
     def _fated(self) -> Iterator[tuple[TrafficItem, float]]:
-        fated = (item for item in self._items if item.fate != "accepted")
+        fated = (item for item in self._items if item.fate != "accepted" or item.case)
         return zip(fated, self._delays, strict=False)
 
 

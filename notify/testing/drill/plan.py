@@ -15,6 +15,7 @@ class FaultKind(StrEnum):
 
     WORKER_KILL = "worker-kill"
     ARCHIVER_KILL = "archiver-kill"
+    API_KILL = "api-kill"
     BEAT_KILL = "beat-kill"
     BROKER_RESTART = "broker-restart"
     BROKER_KILL = "broker-kill"
@@ -103,6 +104,8 @@ class Drill:
     """Each notification is a schedule, and two beats fire them."""
     replayed: bool = False
     """Texts die while their provider is down, and are then replayed while urgent ones flow."""
+    receipts: bool = False
+    """All are texts that come through the HTTP API, and get receipts and callbacks."""
     max_p99: float = 1.0
     """Seconds within which 99 of 100 must arrive, of those that nothing should hold up."""
     count: int = 5000
@@ -119,6 +122,8 @@ class Drill:
 
     @property
     def channels(self) -> tuple[str, ...]:
+        if self.receipts:
+            return ("sms", "webhook")
         return ("webhook",) if self.noisy else ("sms",) if self.replayed else tuple(CHANNELS)
 
     @property
@@ -160,6 +165,9 @@ DRILLS: Final[Mapping[str, Drill]] = {
     "noisy-receiver": Drill(once={0.15: FaultKind.NOISY_RECEIVERS}, refused=0.0),
     "full-disk": Drill(recurring=(FaultKind.DISK_FULL,), every=15.0),
     "outage-replay": Drill(replayed=True, max_p99=2.0, count=50_000),
+    "receipts": Drill(
+        recurring=(FaultKind.ARCHIVER_KILL, FaultKind.API_KILL), every=5.0, receipts=True
+    ),
     # Both are due at the start: the cut comes as soon as the killed host is back.
     "host-loss": Drill(
         once={0.0: FaultKind.HOST_KILL, 0.001: FaultKind.HOST_CUT},
@@ -176,6 +184,7 @@ DRILLS: Final[Mapping[str, Drill]] = {
         every=3.0,
         once={
             0.15: FaultKind.BROKER_RESTART,
+            0.3: FaultKind.API_KILL,
             0.45: FaultKind.REDIS_KILL,
             0.65: FaultKind.BROKER_KILL,
         },
@@ -205,6 +214,11 @@ class DrillPlan:
     @property
     def drill(self) -> Drill:
         return DRILLS[self.name]
+
+    @property
+    def application(self) -> str:
+        """The name of the drill's API key, with which all its ids begin."""
+        return f"drill-{self.run}"
 
     @property
     def restarts_servers(self) -> bool:

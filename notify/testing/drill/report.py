@@ -21,6 +21,7 @@ from notify.testing.drill.account import (
     Arrival,
     DrillAccount,
     Evidence,
+    RecordAccount,
     host_recoveries,
     recoveries,
 )
@@ -39,6 +40,7 @@ class DrillResult:
     plan: DrillPlan
     broker: str
     account: DrillAccount
+    records: RecordAccount
     evidence: Evidence
     begun: float
     seconds: float
@@ -61,7 +63,16 @@ class DrillResult:
         )
         replayed = self.replay.problems if self.replay else ()
         hosts = (line for each in host_recoveries(self.evidence) for line in each.problems)
-        return (*self.account.problems, *unsettled, *unpublished, *late, *replayed, *hosts)
+        records = (f"{len(ids)} {what}" for what, ids in self.records.wrong.items())
+        return (
+            *self.account.problems,
+            *records,
+            *unsettled,
+            *unpublished,
+            *late,
+            *replayed,
+            *hosts,
+        )
 
     @property
     def passed(self) -> bool:
@@ -75,6 +86,7 @@ class DrillResult:
             "passed": self.passed,
             "problems": list(self.problems),
             "account": account_dict(self.account)
+            | dict(self.records.counts)
             | (self.replay.to_dict() if self.replay else {})
             | latencies_dict(self.latencies),
             "recovery": recovery_dict(self.evidence.faults, times),
@@ -103,7 +115,8 @@ class DrillResult:
             ],
             "publishes repeated": self.repeats,
             "ended by themselves": list(self.ended_by_themselves),
-            "wrong ids": wrong_ids(self.account),
+            "wrong ids": wrong_ids(self.account)
+            | {what: sorted(ids)[:_MAX_IDS] for what, ids in self.records.wrong.items()},
             "count": len(self.evidence.queues) if plan.drill.three_hosts else plan.count,
             "every": plan.every,
             "rate": plan.rate,

@@ -9,14 +9,26 @@ from pathlib import Path
 from typing import Final
 
 from notify.archive import Filter, Store
+from notify.archive.records import RecordFilter, RecordStore
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.outcomes import Reason
+from notify.core.record import State
+from notify.delivery import provision
 from notify.errors import ManagementUnavailable, NotifyError
-from notify.testing.drill.account import Arrival, Evidence, OpenLetter, take_account
+from notify.testing.application import CALLBACK_PATH, SampleApplication, callback_events
+from notify.testing.drill.account import (
+    Arrival,
+    Evidence,
+    OpenLetter,
+    RecordAccount,
+    take_account,
+    take_record_account,
+)
 from notify.testing.drill.faults import FaultThread, noisy_record
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import DrillPlan, Fault
+from notify.testing.drill.receipts import take_receipt_account
 from notify.testing.drill.replay import ReplayReport, replay
 from notify.testing.drill.report import DrillResult, DrillScreen, latencies, latencies_of_others
 from notify.testing.drill.site import RECORD, SPARE_RECORD, DrillSite, start_site, start_three_hosts
@@ -29,6 +41,7 @@ from notify.testing.drill.traffic import (
     traffic,
     urgent_traffic,
 )
+from notify.testing.processes import wait_until_consumed
 from notify.testing.sandbox import read_record
 
 _POLL_SECONDS: Final = 0.5
@@ -36,6 +49,7 @@ _OPEN: Final = Filter(state="open", limit=None)
 _UNKNOWN: Final = replace(_OPEN, reason=Reason.UNKNOWN_OUTCOME)
 # On three hosts, one notification in so many is scheduled.
 _SCHEDULED_EVERY: Final = 7
+_RECORDS_PER_PAGE: Final = 2000
 # Faults go on until this share of the notifications is sent or archived.
 _FAULTS_UNTIL: Final = 0.9
 # Seconds without any change after which a drill ends. Even a complete one waits, because the
@@ -89,6 +103,9 @@ class DrillProgress:
     sent: int = 0
     archived: int = 0
     arrivals: int = 0
+    receipts: int = 0
+    unrecorded: int = 0
+    """How many were sent, and have no record of that yet."""
     left: int | None = None
 
     @property
@@ -119,6 +136,7 @@ class QuietTimer:
         if progress.left != 0:
             return quiet >= _QUIET_IF_STUCK
         complete = progress.published == progress.count == progress.settled
+        complete &= not progress.unrecorded
         return quiet >= (_QUIET_IF_COMPLETE if complete else _QUIET_IF_EMPTY)
 
 
@@ -133,41 +151,54 @@ class _DrillRun:
         self._screen = screen
         self._api = Management(site.settings.broker)
         self._store = Store(site.settings.archive.url)
+        self._records = RecordStore(site.settings.archive.url)
+        self._states: dict[str, State] = {}
+        self._last_change = "0"
+        self._cases = {item.id: item.case for item in items if item.case}
         self._fault_threads = [
             FaultThread(faults, site.injector, screen.announce)
             for faults in (plan.recurring(), plan.once())
         ]
         self._hosts = site.injector if isinstance(site.injector, DrillHosts) else None
-        sources: list[tuple[type[TrafficPublisher], Settings, Sequence[TrafficItem]]]
-        if self._hosts is None:
-            kind = TrafficScheduler if plan.drill.scheduled else TrafficPublisher
-            sources = [(kind, site.settings, items)]
-        else:
-            # Each channel has an application that prefers another host, so every fault strikes one.
-            sources = []
-            for channel, own in zip(
-                plan.drill.channels, self._hosts.settings.values(), strict=True
-            ):
-                its = [item for item in items if item.channel == channel]
-                direct = [item for n, item in enumerate(its) if n % _SCHEDULED_EVERY]
-                sources.append((TrafficPublisher, own, direct))
-                sources.append((TrafficScheduler, own, its[::_SCHEDULED_EVERY]))
-        self._publishers = [
-            publisher(
+        self._publishers: list[TrafficPublisher] = []
+
+        def publish(
+            share: Sequence[TrafficItem],
+            kind: type[TrafficPublisher] = TrafficPublisher,
+            settings: Settings = site.settings,
+            application: SampleApplication | None = None,
+        ) -> None:
+            publisher = kind(
                 settings,
                 share,
                 http_url=site.gateways.sandbox.http_url,
                 rate=plan.publish_rate * len(share) / len(items),
                 noisy_urls={name: each.http_url for name, each in site.gateways.noisy.items()},
+                application=application,
             )
-            for publisher, settings, share in sources
-        ]
+            self._publishers.append(publisher)
+
+        if self._hosts is not None:
+            # Each channel has an application that prefers another host, so every fault strikes one.
+            hosts = self._hosts.settings.values()
+            for channel, own in zip(plan.drill.channels, hosts, strict=True):
+                its = [item for item in items if item.channel == channel]
+                publish([item for n, item in enumerate(its) if n % _SCHEDULED_EVERY], settings=own)
+                publish(its[::_SCHEDULED_EVERY], TrafficScheduler, own)
+        elif plan.drill.receipts:
+            publish(items, application=site.application)
+        elif site.application is not None:
+            publish(items[::2])
+            publish(items[1::2], application=site.application)
+        else:
+            publish(items, TrafficScheduler if plan.drill.scheduled else TrafficPublisher)
         self._replay: ReplayReport | None = None
         self._begun = time.time()
         self.settled = False
 
     def close(self) -> None:
         self._store.close()
+        self._records.close()
         self._api.close()
 
     def publish_with_faults(self) -> None:
@@ -199,6 +230,9 @@ class _DrillRun:
             for publisher in self._publishers:
                 publisher.finish()
         self._screen.announce("faults: enough; waiting until all is settled")
+        if plan.drill.receipts:
+            # Callbacks wait for the archiver in SQL, where no queue shows them.
+            wait_until_consumed(self._site.settings)
 
     def wait_until_settled(self) -> None:
         """Wait until nothing changes any more; ``settled`` says whether the queues are empty."""
@@ -248,10 +282,19 @@ class _DrillRun:
             refused={item.id for item in items if item.fate == "refused"},
             queues={item.id: item.worker for item in items},
             resending={c for c, own in channels.items() if own.send.unknown == "resend"},
-            spared={c for c, own in channels.items() if len(own.providers) > 1},
+            spared={
+                c
+                for c, own in channels.items()
+                if len(own.providers) > 1 and self._plan.drill.spare
+            },
             arrivals=arrivals,
             letters=[
-                OpenLetter(id=r.letter.id, reason=r.letter.reason, at=r.archived_at.timestamp())
+                OpenLetter(
+                    id=r.letter.id,
+                    reason=r.letter.reason,
+                    at=r.archived_at.timestamp(),
+                    unanswered=any(each.get("outcome") == "unknown" for each in r.letter.attempts),
+                )
                 for r in self._store.find(_OPEN)
             ],
             faults=faults,
@@ -284,6 +327,7 @@ class _DrillRun:
             plan=self._plan,
             broker=self._site.broker_version,
             account=take_account(evidence),
+            records=self._check_records(items, evidence),
             evidence=evidence,
             begun=self._begun,
             seconds=seconds,
@@ -294,6 +338,37 @@ class _DrillRun:
             replay=self._replay,
         )
 
+    def _check_records(self, items: Sequence[TrafficItem], evidence: Evidence) -> RecordAccount:
+        records, _ = self._changes("0")
+        if not self._plan.drill.receipts:
+            return take_record_account(evidence, records)
+        with closing(provision.suppressions(self._site.settings)) as suppressions:
+            suppressed = {item.id for item in items if suppressions.get("sms", item.address)}
+        sandbox = self._site.gateways.sandbox
+        return take_receipt_account(
+            self._cases,
+            posted=sandbox.receipts(),
+            stored={
+                id: [each.receipt for each in self._records.receipts([id]).get(id, ())]
+                for id in self._cases
+            },
+            states=dict(records),
+            callbacks=callback_events(sandbox.received()),
+            suppressed=suppressed,
+            open_letters={letter.id for letter in evidence.letters},
+        )
+
+    def _changes(self, after: str) -> tuple[list[tuple[str, State]], str]:
+        """Return id and state of the records that changed after a cursor, and the next cursor."""
+        wanted = RecordFilter(application=self._plan.application, limit=_RECORDS_PER_PAGE)
+        found: list[tuple[str, State]] = []
+        while True:
+            page = self._records.find(replace(wanted, changed_after=after))
+            found += [(each.id, each.state) for each in page.records]
+            after = page.next or after
+            if len(page.records) < _RECORDS_PER_PAGE:
+                return found, after
+
     def _poll(self) -> DrillProgress:
         """Show and return the progress; raise the error of a thread that failed."""
         errors = [each.error for each in self._publishers]
@@ -302,7 +377,11 @@ class _DrillRun:
             raise error
 
         received = self._site.gateways.received()
-        sent = {item.id for item in received if item.accepted}
+        # With receipts the gateway takes every text, also one on which it hangs up.
+        taken = (each for each in received if each.accepted or each.id in self._cases)
+        sent = {each.id for each in taken if each.recipient != CALLBACK_PATH}
+        changes, self._last_change = self._changes(self._last_change)
+        self._states.update(changes)
         # A notification with an unknown outcome may be sent and archived: count it once.
         unknown = {row.letter.id for row in self._store.find(_UNKNOWN)}
         progress = DrillProgress(
@@ -311,6 +390,8 @@ class _DrillRun:
             sent=len(sent),
             archived=self._store.count(_OPEN) - len(unknown & sent),
             arrivals=len(received),
+            receipts=len(self._site.gateways.sandbox.receipts()),
+            unrecorded=sum(self._states.get(id, State.WAITING) is State.WAITING for id in sent),
         )
         self._screen.show(
             progress.published if self._hosts else progress.count,
@@ -336,10 +417,11 @@ class _DrillRun:
             Arrival(
                 id=request.id or by_address.get(request.recipient, ""),
                 at=request.at,
-                accepted=request.accepted,
+                accepted=request.accepted or request.id in self._cases,
                 cut=request.answered == "reset",
                 spare=record == spare,
             )
             for record in records
             for request in read_record(record)
+            if request.recipient != CALLBACK_PATH
         ]

@@ -18,8 +18,9 @@ from notify.broker.management import Management
 from notify.config import WORKERS, Settings, load_settings
 from notify.delivery import provision
 from notify.errors import UsageError
+from notify.testing.application import SampleApplication, free_address
 from notify.testing.drill.disk import SmallDisk
-from notify.testing.drill.faults import ARCHIVER, BEATS, DrillGateways, FaultInjector
+from notify.testing.drill.faults import API, ARCHIVER, BEATS, DrillGateways, FaultInjector
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import Drill, DrillPlan, FaultKind
 from notify.testing.drill.traffic import TrafficItem
@@ -115,6 +116,7 @@ class DrillSite:
     processes: Supervisor | DrillHosts
     injector: FaultInjector | DrillHosts
     broker_version: str
+    application: SampleApplication | None = None
 
 
 @contextmanager
@@ -163,6 +165,16 @@ def start_site(
         environ["NOTIFY_CONFIG"] = str((directory / "config").absolute())
         if plan.archive:
             environ["NOTIFY_ARCHIVE_URL"] = plan.archive
+        application = None
+        if FaultKind.API_KILL in plan.drill.kinds:
+            application = SampleApplication(
+                plan.application,
+                directory / "config",
+                free_address(),
+                callbacks_to=gateways.sandbox if plan.drill.receipts else None,
+                receipts=plan.drill.receipts,
+            )
+            environ |= application.environ
         settings = load_settings(environ=environ)
         stack.enter_context(own_virtual_host(settings))
         version = ".".join(map(str, Management(settings.broker).version()))
@@ -172,12 +184,15 @@ def start_site(
         if FaultKind.DISK_FULL in plan.drill.kinds:
             with closing(Store(settings.archive.url)) as store:
                 store.create()
-            disk = SmallDisk(directory / "archive.sqlite3", round(plan.count * plan.drill.refused))
+            letters = round(plan.count * plan.drill.refused)
+            disk = SmallDisk(directory / "archive.sqlite3", letters, plan.count)
         logs, commands = directory / "log", _commands(plan, settings, disk)
         processes = stack.enter_context(
             Supervisor(commands, logs=logs, environ=environ, announce=announce)
         )
         wait_until_consumed(settings)
+        if application is not None:
+            application.wait_for_api()
         announce("processes: all queues have their consumer")
         injector = FaultInjector(
             processes=processes,
@@ -185,6 +200,7 @@ def start_site(
             workers=_workers(settings),
             servers=private,
             disk=disk,
+            application=application,
         )
         yield DrillSite(
             settings=settings,
@@ -194,6 +210,7 @@ def start_site(
             processes=processes,
             injector=injector,
             broker_version=version,
+            application=application,
         )
 
 
@@ -252,9 +269,11 @@ def _workers(settings: Settings) -> list[str]:
 def _commands(
     plan: DrillPlan, settings: Settings, disk: SmallDisk | None
 ) -> Mapping[str, list[str]]:
-    """The workers and the archiver; two beats where there is something to fire."""
+    """The workers and the archiver; the API and two beats where the drill uses them."""
     wanted = {name: notify("worker", name) for name in _workers(settings)}
     wanted[ARCHIVER] = notify(ARCHIVER)
+    if FaultKind.API_KILL in plan.drill.kinds:
+        wanted[API] = notify(API)
     if plan.drill.scheduled:
         wanted |= dict.fromkeys(BEATS, notify("beat"))
     if disk is not None:
@@ -284,6 +303,9 @@ def write_config(directory: Path, drill: Drill) -> None:
             values |= {"queues": {}, "providers": [_PROVIDERS[name]]}
         if drill.three_hosts:
             values = {"send": {"unknown": UNKNOWN[name]}, "providers": [_PROVIDERS[name]]}
+        if drill.receipts:
+            # The gateway hangs up on a quarter of the texts, and is meant to get the next ones.
+            provider["breaker"] = {"enabled": False}
         if drill.replayed:
             # An open breaker would keep the texts in their queue, and they are meant to die.
             provider["breaker"] = {"enabled": False}

@@ -5,18 +5,21 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from itertools import cycle, product
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 from notify.client import Client, Sent
 from notify.config import WORKERS, Settings
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
+from notify.core.record import State
 from notify.errors import Unavailable
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Schedules
+from notify.testing.application import SampleApplication
 from notify.testing.drill.plan import DrillPlan
 from notify.testing.sandbox import Answer
 
@@ -52,6 +55,35 @@ _TICK: Final = 0.2
 # Longer than any server is away in a drill.
 _PUBLISH_TIMEOUT: Final = 180.0
 _SCHEDULE_AHEAD: Final = timedelta(seconds=2)
+_API_CONNECTIONS: Final = 8
+
+
+class ReceiptCase(NamedTuple):
+    """The sandbox's receipts for a text, and how it must end. ``cut`` hangs up on its request."""
+
+    receipts: str
+    state: State
+    suppresses: bool = False
+    cut: bool = False
+
+
+RECEIPT_CASES: Final = (
+    ReceiptCase("delivered", State.DELIVERED),
+    ReceiptCase("undelivered", State.UNDELIVERED),
+    ReceiptCase("dead-number", State.UNDELIVERED, suppresses=True),
+    ReceiptCase("opt-out", State.DELIVERED, suppresses=True),
+    ReceiptCase("early", State.DELIVERED),
+    ReceiptCase("late", State.DELIVERED),
+    ReceiptCase("reordered", State.DELIVERED),
+    ReceiptCase("doubled", State.DELIVERED),
+    ReceiptCase("contradicting", State.DELIVERED),
+    ReceiptCase("forged", State.SENT),
+    ReceiptCase("none", State.SENT),
+    ReceiptCase("early", State.DELIVERED, cut=True),
+    ReceiptCase("late", State.DELIVERED, cut=True),
+    ReceiptCase("undelivered", State.UNDELIVERED, cut=True),
+    ReceiptCase("none", State.UNKNOWN, cut=True),
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -67,6 +99,7 @@ class TrafficItem:
     """The number of a shared webhook receiver; None gives the item a receiver of its own."""
     misbehaviour: Misbehaviour = ""
     """How its receiver misbehaves; such a receiver is a separate sandbox."""
+    case: ReceiptCase | None = None
 
     @property
     def worker(self) -> str:
@@ -107,6 +140,9 @@ def traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
             items.append(
                 replace(item, receiver=receiver, misbehaviour=misbehaving.get(receiver, ""))
             )
+    elif drill.receipts:
+        for number, (priority, case) in zip(numbers, cycle(product(PRIORITIES, RECEIPT_CASES))):
+            items.append(replace(_item(plan, number, "sms", priority, "accepted"), case=case))
     elif drill.replayed:
         for number, fate in zip(numbers, cycle(Counter(_DYING).elements())):
             items.append(_item(plan, number, "sms", "normal", fate))
@@ -133,7 +169,7 @@ def urgent_traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
 
 
 def _item(plan: DrillPlan, number: int, channel: str, priority: str, fate: Fate) -> TrafficItem:
-    id = f"drill-{plan.run}:{number}"
+    id = f"{plan.application}:{number}"
     return TrafficItem(id=id, number=number, channel=channel, priority=priority, fate=fate)
 
 
@@ -155,7 +191,8 @@ class TrafficPublisher:
     """Publishes items at a steady rate, in a thread.
 
     An item without a confirm is published again under the same id, as any caller would do.
-    ``noisy_urls`` are the servers of the misbehaving receivers.
+    ``noisy_urls`` are the servers of the misbehaving receivers. With an ``application`` the items
+    go through the HTTP API.
     """
 
     def __init__(
@@ -166,7 +203,9 @@ class TrafficPublisher:
         http_url: str,
         rate: float,
         noisy_urls: Mapping[str, str] | None = None,
+        application: SampleApplication | None = None,
     ) -> None:
+        self._application = application
         self._settings = settings
         self.items = items
         self._http_url = http_url
@@ -227,10 +266,14 @@ class TrafficPublisher:
             self._stopping.wait(_TICK)
 
     def _send(self, client: Client, items: Sequence[TrafficItem]) -> Iterable[Sent]:
-        return client.send_many(
+        notifications = (
             item.notification(self._noisy_urls.get(item.misbehaviour, self._http_url))
             for item in items
         )
+        if self._application is None:
+            return client.send_many(notifications)
+        with ThreadPoolExecutor(_API_CONNECTIONS) as pool:
+            return pool.map(self._application.send, notifications)
 
 
 class TrafficScheduler(TrafficPublisher):

@@ -190,7 +190,9 @@ class _GatewayHandler(BaseHTTPRequestHandler):
         if answer.delay and self.server.closing.wait(answer.delay):
             self.close_connection = True
             return
-        number = f"{item.channel}-{next(self.server.numbers):06}"
+        number = ""  # A scripted body has an id of its own, or none.
+        if answer.receipts or (answer.body is None and not answer.reset):
+            number = f"{item.channel}-{next(self.server.numbers):06}"
         if answer.receipts or item.accepted:
             self.server.receipts.send(answer.receipts or "delivered", receipt_url, item, number)
         if answer.reset:

@@ -1,0 +1,124 @@
+"""The application that ``notify up``, the demo and the drills play: it uses the HTTP API."""
+
+import json
+import secrets
+import time
+from base64 import b64encode
+from collections.abc import Iterable
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from typing import Any, Final
+
+from notify.client import Sent
+from notify.config.api_keys import KEYS_FILE, token_hash
+from notify.config.callbacks import CALLBACKS_FILE
+from notify.config.folders import private_file
+from notify.core.notification import PRIORITIES, Notification
+from notify.errors import NotifyError, Unavailable
+from notify.operations.api_keys import create_key
+from notify.testing.local.ports import LOOPBACK, choose, is_free
+from notify.testing.local.process import START_SECONDS
+from notify.testing.sandbox import Received, Sandbox
+
+CALLBACK_PATH: Final = "/hook/callbacks"
+"""Where at the sandbox the application gets its callbacks."""
+_FIELDS: Final = ("id", "channel", "recipient", "priority", "subject", "body", "labels")
+_TIMEOUT: Final = 30.0
+_POLL_SECONDS: Final = 0.2
+
+
+class SampleApplication:
+    """Adds its key to ``config``, a directory of our own, and sends to the API at ``address``.
+
+    With ``callbacks_to``, that sandbox is told what becomes of its notifications. With
+    ``receipts``, gateways are asked for them. Notify's processes need ``environ`` for all this.
+    A key and secrets from an earlier run stay valid.
+    """
+
+    def __init__(
+        self, name: str, config: Path, address: str, *, callbacks_to: Sandbox | None, receipts: bool
+    ) -> None:
+        self.url = f"http://{address}"
+        self._address = address
+        config = config.absolute()
+        self.environ = {"NOTIFY_CONFIG": str(config), "NOTIFY_API_LISTEN": address}
+        if receipts:
+            self.environ["NOTIFY_RECEIPTS_URL"] = f"{self.url}/receipts"
+            self.environ["NOTIFY_RECEIPTS_SECRET_FILE"] = _secret_file(config / ".receipts-secret")
+        if callbacks_to is not None:
+            secret = json.dumps(_secret_file(config / ".callback-secret"), ensure_ascii=False)
+            url = callbacks_to.http_url + CALLBACK_PATH
+            with (config / CALLBACKS_FILE).open("a", encoding="utf-8") as callbacks:
+                callbacks.write(f'\n[{name}]\nurl = "{url}"\nsecret_file = {secret}\n')
+            callbacks_to.script(CALLBACK_PATH)
+
+        kept, hashes = config / ".api-key", config / KEYS_FILE
+        self.key = kept.read_text() if kept.exists() else ""
+        if not hashes.exists() or token_hash(self.key) not in hashes.read_text(encoding="utf-8"):
+            _, self.key = create_key(
+                config,
+                name=name,
+                scopes=("send", "read", "suppress"),
+                priorities=PRIORITIES,
+                callback=name if callbacks_to else None,
+            )
+            with private_file(kept) as file:
+                file.write(self.key.encode())
+
+    def send(self, notification: Notification) -> Sent:
+        """Post a notification. An error is returned if it may be sent again, and else raised."""
+        fields = {name: value for name, value in notification.to_dict().items() if name in _FIELDS}
+        try:
+            answer = self._request("POST", "/v1/notifications", json.dumps(fields).encode())
+        except Unavailable as error:
+            return Sent(id=notification.id, error=error)
+        if "state" in answer:
+            return Sent(id=answer["id"])
+        if answer["retryable"]:
+            return Sent(id=notification.id, error=Unavailable(answer["detail"]))
+        raise NotifyError(f"the API has refused {notification.id}: {answer['detail']}")
+
+    def api_answers(self) -> bool:
+        """Whether the API answers at all, which it also does while its servers are away."""
+        try:
+            self._request("GET", "/v1/nothing")
+        except Unavailable:
+            return False
+        return True
+
+    def wait_for_api(self) -> None:
+        """Return when the API answers, or raise ``Unavailable``."""
+        deadline = time.monotonic() + START_SECONDS
+        while not self.api_answers():
+            if time.monotonic() > deadline:
+                raise Unavailable(f"the API does not answer at {self.url}; see the logs")
+            time.sleep(_POLL_SECONDS)
+
+    def _request(self, method: str, path: str, body: bytes | None = None) -> Any:
+        headers = {"Authorization": f"Bearer {self.key}", "Content-Type": "application/json"}
+        try:
+            with closing(HTTPConnection(self._address, timeout=_TIMEOUT)) as connection:
+                connection.request(method, path, body, headers)
+                return json.load(connection.getresponse())
+        except (OSError, HTTPException, ValueError) as error:
+            raise Unavailable(f"the API does not answer at {self.url}: {error}") from error
+
+
+def free_address(preferred: str = "") -> str:
+    """Return HOST:PORT on loopback, with the port of ``preferred`` if it has one that is free."""
+    port = preferred.rpartition(":")[2]
+    return f"{LOOPBACK}:{port if port.isdecimal() and is_free(int(port)) else choose(['p'])['p']}"
+
+
+def callback_events(received: Iterable[Received]) -> list[dict[str, Any]]:
+    """Return the ``data`` of each callback among a sandbox's requests."""
+    return [json.loads(each.body)["data"] for each in received if each.recipient == CALLBACK_PATH]
+
+
+def _secret_file(path: Path) -> str:
+    """Write a random secret to ``path`` unless it has one, and return the path."""
+    if not path.exists():
+        with private_file(path) as file:
+            file.write(b64encode(secrets.token_bytes(32)))
+    return str(path)

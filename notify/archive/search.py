@@ -136,6 +136,17 @@ class Search:
         query = query.limit(wanted.limit)
         return query.offset(min(wanted.offset, _MAX_OFFSET)) if wanted.offset else query
 
+    def after(self, connection: Connection) -> list[ColumnElement[bool]]:
+        """Return the condition for the filter's ``after``, if it has one. Raises ``NotFound``."""
+        seq = self._filter.after
+        if seq is None:
+            return []
+        last = select(DEAD_LETTERS.c.dead_at).where(DEAD_LETTERS.c.seq == seq)
+        dead_at = connection.scalar(last) if seq <= _MAX_OFFSET else None
+        if dead_at is None:
+            raise NotFound(f"there is no dead letter {seq}")
+        return [self.beyond(dead_at, seq)]
+
     def beyond(self, dead_at: int, seq: int) -> ColumnElement[bool]:
         """Return the condition for letters that follow this one in the filter's order."""
         if self._filter.oldest:

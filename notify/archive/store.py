@@ -29,7 +29,6 @@ from notify.archive.records import (
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import Filter, Search, count_by
 from notify.core.deadletter import DeadLetter, identity
-from notify.errors import NotFound
 
 _PAGE_SIZE: Final = 500
 _SEQ_LIMIT: Final = 2**63  # larger than any row number
@@ -111,13 +110,7 @@ class Store(Database):
         """Return one page of matching letters. Raises ``NotFound`` for an unknown ``after``."""
         with self.reading() as connection:
             search = Search(connection, wanted)
-            query = search.page(DEAD_LETTERS)
-            if wanted.after is not None:
-                last = select(DEAD_LETTERS.c.dead_at).where(DEAD_LETTERS.c.seq == wanted.after)
-                dead_at = connection.scalar(last) if wanted.after < _SEQ_LIMIT else None
-                if dead_at is None:
-                    raise NotFound(f"there is no dead letter {wanted.after}")
-                query = query.where(search.beyond(dead_at, wanted.after))
+            query = search.page(DEAD_LETTERS).where(*search.after(connection))
             return [from_row(row._asdict()) for row in connection.execute(query)]
 
     def stream(self, wanted: Filter) -> Iterator[ArchivedLetter]:

@@ -75,7 +75,7 @@ class ReplayPlan:
     """Letters that also wait in other replays, by replay."""
     loads: dict[str, ChannelLoad] = field(default_factory=dict)
     verdicts: dict[int, tuple[str, LeftOutReason | None, str]] = field(default_factory=dict)
-    """For letters selected by number: the id, why it is left out, and the explanation."""
+    """For letters selected by number or listed: the id, why it is left out, and the explanation."""
     edits: Mapping[str, Any] = field(default_factory=dict)
     seconds: float | None = None
     """The estimated duration at the rate and the configured limits; None if there are none."""
@@ -154,8 +154,11 @@ class Replays:
     publisher: Publisher
     suppression_list: SuppressionList
 
-    def plan(self, request: ReplayRequest) -> ReplayPlan:
-        """A dry run, in bounded memory. Raises ``UsageError`` and ``Unavailable``."""
+    def plan(self, request: ReplayRequest, *, listed: int = 0) -> ReplayPlan:
+        """A dry run, in bounded memory, with verdicts for the first ``listed`` letters of a filter.
+
+        Raises ``UsageError`` and ``Unavailable``.
+        """
         request.check(self.settings)
         plan = ReplayPlan(edits=request.edits.describe())
         rows = self._selected_letters(request)
@@ -165,7 +168,8 @@ class Replays:
                 waiting = self.batches.waiting_in([row.seq for row in page])
                 plan.others.update(name for names in waiting.values() for name in names)
                 for verdict in self._examine(page, request):
-                    plan.add(verdict, seen, named=not isinstance(request.wanted, Filter))
+                    named = plan.matching < listed or not isinstance(request.wanted, Filter)
+                    plan.add(verdict, seen, named=named)
         if request.edits.corrections and plan.matching:
             plan.edits = self._describe_edits(request)
         times = [*estimate(plan.loads, self.settings).values()]
@@ -258,7 +262,9 @@ class Replays:
     def _selected_letters(self, request: ReplayRequest) -> Iterator[ArchivedLetter]:
         """Streams the selected letters, oldest first."""
         wanted = request.selection
-        if isinstance(wanted, Filter):
+        if isinstance(wanted, Filter) and request.at_most and request.at_most <= _PAGE:
+            found = iter(self.archive.find(replace(wanted, oldest=True, limit=request.at_most)))
+        elif isinstance(wanted, Filter):
             found = self.archive.stream(replace(wanted, oldest=True))
         else:
             found = iter(self.batches.archived(wanted).values())

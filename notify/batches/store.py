@@ -114,16 +114,21 @@ class BatchStore(Database):
         with self.reading() as connection:
             return _find(connection, name)
 
-    def latest(self, limit: int, *, replays: bool = False) -> list[Batch]:
-        """Lists batches, or only ``replays``, newest first."""
+    def latest(
+        self, limit: int, *, replays: bool = False, before: datetime | None = None
+    ) -> list[Batch]:
+        """Lists batches, or only ``replays``, that were created ``before``; newest first."""
         query = select(BATCHES).order_by(BATCHES.c.created_at.desc(), BATCHES.c.name)
         if replays:
             query = query.where(BATCHES.c.source.startswith(_REPLAY, autoescape=True))
+        if before is not None:
+            query = query.where(BATCHES.c.created_at < micros(before))
         return self._batches(query.limit(limit))
 
-    def unfinished(self) -> list[Batch]:
-        """Lists the running and the interrupted batches, newest first."""
-        query = select(BATCHES).where(BATCHES.c.state == RUNNING)
+    def unfinished(self, *, paused: bool = False, limit: int | None = None) -> list[Batch]:
+        """Lists the running, the interrupted and perhaps the ``paused`` batches, newest first."""
+        states = (RUNNING, PAUSED) if paused else (RUNNING,)
+        query = select(BATCHES).where(BATCHES.c.state.in_(states)).limit(limit)
         return self._batches(query.order_by(BATCHES.c.created_at.desc(), BATCHES.c.name))
 
     def set_state(self, name: str, state: str, only: Collection[str]) -> bool:

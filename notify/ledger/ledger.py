@@ -9,7 +9,7 @@ import json
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime
 from hashlib import blake2b
 from typing import Any, Final, cast
 
@@ -553,6 +553,25 @@ class Ledger:
         with translated(self._redis.client):
             reasons = self._redis.client.mget([f"{self._prefix}:paused:{q}" for q in queues])
         return {q: str(reason) for q, reason in zip(queues, reasons, strict=True) if reason}
+
+    def note_backlog(self, messages: int, at: datetime) -> None:
+        """Notes how many messages wait. The highest number of each quarter hour is kept, in a key
+        for each day that expires after two more."""
+        second = int(at.timestamp())
+        key = f"{self._prefix}:backlog:{second // 86400}"
+        with translated(self._redis.client), self._redis.client.pipeline() as pipe:
+            pipe.zadd(key, {str(second - second % 900): messages}, gt=True)
+            pipe.expire(key, 2 * 86400)
+            pipe.execute()
+
+    def backlog(self, now: datetime) -> dict[datetime, int]:
+        """Returns the notes of yesterday and today, by the start of their quarter hour."""
+        today = int(now.timestamp()) // 86400
+        with translated(self._redis.client), self._redis.client.pipeline() as pipe:
+            for day in (today - 1, today):
+                pipe.zrange(f"{self._prefix}:backlog:{day}", 0, -1, withscores=True)
+            notes = [note for day in pipe.execute() for note in day]
+        return {datetime.fromtimestamp(int(at), UTC): int(messages) for at, messages in notes}
 
     def now(self) -> datetime:
         """The Redis server's clock."""

@@ -9,7 +9,7 @@ import signal
 import threading
 import time
 from collections.abc import Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -169,6 +169,11 @@ class Sampler:
             metrics.missing.labels(*labels).set(not queue.exists)
             if redis_up and (queue.oldest_at_most is not None or not queue.ready):
                 metrics.oldest.labels(*labels).set(queue.oldest_at_most or 0.0)
+        if redis_up:
+            waiting = (q.messages for q in queues if self._labels[q.name][1] in ("work", "delay"))
+            # Only the console's chart has a gap if Redis is too full for this.
+            with suppress(LedgerUnavailable):
+                self._ledger.note_backlog(sum(waiting), datetime.now(UTC))
         work = {work_queue(*pair): pair for pair in self._settings.queues()}
         return {work[queue.name]: queue.consumers for queue in queues if queue.name in work}
 

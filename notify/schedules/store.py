@@ -463,6 +463,22 @@ class Schedules:
             for chunk in chunks(map(self._name, keys)):
                 yield from (each for each in self.read(chunk) if each.score is not None)
 
+    def page(self, state: str, start: int, limit: int) -> tuple[list[Entry], dict[str, int]]:
+        """Reads ``limit`` entries of one state from the ``start``-th on, the soonest first, and
+        counts the entries of each state. The work does not grow with their number."""
+        scores = {STATES[score]: (score, score) for score in sorted(STATES)}
+        scores["active"] = (0, float("inf"))
+        with translated(self.redis), self.redis.pipeline() as pipe:
+            for low, high in scores.values():
+                pipe.zcount(self._due_key, low, high)
+            pipe.zcount(self._due_key, "-inf", f"({scores[state][0]}")
+            *numbers, below = pipe.execute()
+            counts = dict(zip(scores, numbers, strict=True))
+            end = min(start + limit, counts[state])
+            keys = self.redis.zrange(self._due_key, below + start, below + end - 1) if end else []
+        entries = self.read([self._name(key) for key in keys])
+        return [each for each in entries if each.score is not None], counts
+
     def counts(self) -> dict[str, int]:
         """Counts the ``stored`` schedules, and among them the ``paused`` and ``quarantined``."""
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:

@@ -1,0 +1,80 @@
+"""Lists and counts dead letters for a screen: with bounded work, and without their content."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final
+
+from sqlalchemy import func, select
+
+from notify.archive.database import Database
+from notify.archive.letters import instant
+from notify.archive.schema import DEAD_LETTERS
+from notify.archive.search import Filter, Search
+
+_DAY: Final = 86_400_000_000
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LetterSummary:
+    """What a list shows of a dead letter. ``recipient`` is not masked."""
+
+    seq: int
+    id: str | None
+    dead_at: datetime
+    channel: str | None
+    recipient: str | None
+    provider: str | None
+    reason: str
+    code: str | None
+    state: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LetterPage:
+    """A page of ``letters``, and the counts of ``counted`` letters from its first one on.
+
+    ``counts`` has the keys reason, provider, template and day; "" stands for no value.
+    """
+
+    letters: Sequence[LetterSummary]
+    counted: int
+    counts: Mapping[str, Counter[str]]
+
+
+def browse(archive: Database, wanted: Filter, *, count: int) -> LetterPage:
+    """Returns the filter's page, and counts at most ``count`` letters in the same pass.
+
+    Raises ``NotFound`` for an unknown ``after``.
+    """
+    columns = DEAD_LETTERS.c
+    facets = (columns.reason, columns.provider, columns.template, columns.dead_at // _DAY)
+    with archive.reading() as connection:
+        search = Search(connection, replace(wanted, limit=count))
+        query = search.page(columns.seq, *facets).where(*search.after(connection))
+        found = connection.execute(query).all()
+        seqs = [row.seq for row in found[: wanted.limit]]
+        shown = select(*(columns[name] for name in LetterSummary.__annotations__))
+        letters = {
+            row.seq: LetterSummary(**row._asdict() | {"dead_at": instant(row.dead_at)})
+            for row in connection.execute(shown.where(columns.seq.in_(seqs)))
+        }
+    counts = {name: Counter[str]() for name in ("reason", "provider", "template", "day")}
+    for (*values, day), number in Counter(row[1:] for row in found).items():
+        values.append(f"{instant(day * _DAY):%Y-%m-%d}")
+        for counter, value in zip(counts.values(), values, strict=True):
+            counter[value or ""] += number
+    page = [letters[seq] for seq in seqs if seq in letters]
+    return LetterPage(letters=page, counted=len(found), counts=counts)
+
+
+def freeze(archive: Database, wanted: Filter, at_most: int) -> tuple[Filter, int]:
+    """Counts the ``at_most`` oldest matches, and narrows the filter so that it ends with the last
+    of them. Letters that are archived later do not match it."""
+    with archive.reading() as connection:
+        search = Search(connection, replace(wanted, oldest=True, limit=at_most))
+        found = search.page(DEAD_LETTERS.c.seq, DEAD_LETTERS.c.dead_at).subquery()
+        query = select(func.count(), func.max(found.c.seq), func.max(found.c.dead_at) + 1)
+        number, last, until = connection.execute(query).one()
+    return replace(wanted, up_to=last or 0, until=instant(until)), number

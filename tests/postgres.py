@@ -55,13 +55,16 @@ def _run(command: list[str]) -> None:
 
 
 class PostgresServer:
-    """One server with a directory of its own under the system's one for temporary files."""
+    """One server in a temporary directory, or in one that is ``kept`` for the next time."""
 
-    def __init__(self) -> None:
-        self.directory = Path(tempfile.mkdtemp(prefix="notify-postgres-"))
+    def __init__(self, kept: Path | None = None) -> None:
+        self._kept = kept
+        self.directory = kept or Path(tempfile.mkdtemp(prefix="notify-postgres-"))
+        self.directory.mkdir(0o700, exist_ok=True)
         self.port = ports.choose(["postgres"])["postgres"]
         self._made = False
-        self._initialise()
+        if not self.data.exists():
+            self._initialise()
         self.start()
 
     def _initialise(self) -> None:
@@ -156,5 +159,6 @@ class PostgresServer:
 
     def close(self) -> None:
         self.stop()
-        shutil.rmtree(self.directory)
+        if not self._kept:
+            shutil.rmtree(self.directory)
         Path(f"{self.directory}.log").unlink()

@@ -78,3 +78,9 @@ def freeze(archive: Database, wanted: Filter, at_most: int) -> tuple[Filter, int
         query = select(func.count(), func.max(found.c.seq), func.max(found.c.dead_at) + 1)
         number, last, until = connection.execute(query).one()
     return replace(wanted, up_to=last or 0, until=instant(until)), number
+
+
+def last_number(archive: Database) -> int:
+    """Returns the number of the letter that was archived last, or 0."""
+    with archive.reading() as connection:
+        return connection.scalar(select(func.max(DEAD_LETTERS.c.seq))) or 0

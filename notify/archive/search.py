@@ -40,7 +40,6 @@ from notify.recipients import digest
 INDEXES: Final = {
     "id": ("id",),
     "recipient": ("recipient",),
-    "recipient_key": ("recipient_key",),
     "labels": ("labels",),
     **{name: (name,) for name in ("batch", "schedule", "template", "code")},
     "channel, reason": ("channel", "reason"),
@@ -48,7 +47,6 @@ INDEXES: Final = {
 }
 _EXACT_FIELDS: Final = (
     *("id", "batch", "schedule", "template", "code", "channel", "reason", "provider", "state"),
-    "recipient_key",
 )
 _MAX_OFFSET: Final = 2**63 - 1
 # Counting an index's entries stops here, which takes about a millisecond.
@@ -71,8 +69,8 @@ class Filter:
 
     An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
     must have all ``labels``. ``text`` is a case-insensitive substring of subject, body, data or
-    detail; it has no index, so every letter that matches the rest is read. ``recipient_key`` is a
-    recipient's digest. ``up_to`` is a letter's number, and leaves out those archived after it.
+    detail; it has no index, so every letter that matches the rest is read. ``up_to`` is a letter's
+    number, and leaves out those archived after it.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -83,7 +81,6 @@ class Filter:
     provider: str | None = None
     id: str | None = None
     recipient: str | None = None
-    recipient_key: str | None = None
     state: str | None = None
     code: str | None = None
     schedule: str | None = None

@@ -119,6 +119,10 @@ class ReplayProgress:
         return {name: n for name, n in self.results.items() if name not in (SENT, FAILED, "")}
 
 
+def new_replay_name() -> str:
+    return f"replay-{datetime.now(UTC):%Y%m%d-%H%M%S}-{token_hex(2)}"
+
+
 @contextmanager
 def open_replays(settings: Settings, *, create: bool = True) -> Iterator["Replays"]:
     """Connects to the archive now, and to other servers on demand. Raises ``StoreUnavailable``.
@@ -189,7 +193,7 @@ class Replays:
     def begin(self, request: ReplayRequest) -> str:
         """Stores a replay with its letters, and returns its name. Sends nothing yet."""
         request.check(self.settings)
-        name = request.name or f"replay-{datetime.now(UTC):%Y%m%d-%H%M%S}-{token_hex(2)}"
+        name = request.name or new_replay_name()
         check_name(name)
         existing = self.batches.find(name)
         if existing is not None:

@@ -200,10 +200,9 @@ class ReplayRequest:
         if isinstance(self.wanted, Filter):
             # Stored fingerprints include this former field of the filter.
             values["wanted"]["begin"] = None
-            # They lack these later ones.
-            for name in ("recipient_key", "up_to"):
-                if values["wanted"][name] is None:
-                    del values["wanted"][name]
+            # They lack this later one.
+            if self.wanted.up_to is None:
+                del values["wanted"]["up_to"]
         text = json.dumps(values, sort_keys=True, default=str)
         return hashlib.sha256(text.encode()).hexdigest()
 
@@ -258,7 +257,7 @@ class ReplayRequest:
                 continue
             if name == "recipient":
                 value = mask(value)
-            elif name in ("text", "recipient_key"):
+            elif name == "text":
                 value = "…"
             elif name == "labels":
                 value = [f"{label}={text}" for label, text in value]

@@ -29,7 +29,7 @@ from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
 from notify.errors import ConfigError, InvalidInput, NotFound
 from notify.limits import Mode, ProviderAccount
-from notify.operations.providers import find_provider, provider_health, switch_provider
+from notify.operations.providers import find_provider, provider_health
 from notify.providers import build_provider
 
 _COLUMNS: Final = (
@@ -63,10 +63,10 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     @by_option
     @pass_context
     def switch(context: Context, /, channel: str, provider: str, span: str | None) -> None:
+        find_provider(context.settings, provider, channel)
         account = ProviderAccount(channel=channel, provider=provider)
         with context.limits() as limits:
-            lasting = seconds("--for", span)
-            switch_provider(context.settings, limits, account, mode, by=context.by, seconds=lasting)
+            limits.set_mode(account, mode, by=context.by, until_seconds=seconds("--for", span))
         echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
 
 

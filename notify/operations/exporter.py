@@ -22,7 +22,7 @@ from notify.delivery import provision
 from notify.errors import LedgerUnavailable, ManagementUnavailable
 from notify.ledger import Ledger
 from notify.operations.heartbeat import HeartbeatMonitor, Queue
-from notify.operations.queues import queue_reports
+from notify.operations.queues import backlog, queue_reports
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.metrics import ExporterMetrics
 from notify.telemetry.reloading import Reloader
@@ -170,10 +170,9 @@ class Sampler:
             if redis_up and (queue.oldest_at_most is not None or not queue.ready):
                 metrics.oldest.labels(*labels).set(queue.oldest_at_most or 0.0)
         if redis_up:
-            waiting = (q.messages for q in queues if self._labels[q.name][1] in ("work", "delay"))
             # Only the console's chart has a gap if Redis is too full for this.
             with suppress(LedgerUnavailable):
-                self._ledger.note_backlog(sum(waiting), datetime.now(UTC))
+                self._ledger.note_backlog(backlog(queues), datetime.now(UTC))
         work = {work_queue(*pair): pair for pair in self._settings.queues()}
         return {work[queue.name]: queue.consumers for queue in queues if queue.name in work}
 

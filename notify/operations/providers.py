@@ -1,11 +1,11 @@
-"""The health of the providers, and switching them off and on."""
+"""The configured providers, and how each is doing."""
 
 from typing import Any
 
 from notify.config import AnyProvider, Settings
 from notify.core.times import utc
 from notify.errors import NotFound, UsageError
-from notify.limits import Limits, Mode, ProviderAccount, ProviderState
+from notify.limits import Limits, ProviderState
 
 
 def provider_health(settings: Settings, limits: Limits) -> list[dict[str, Any]]:
@@ -15,23 +15,6 @@ def provider_health(settings: Settings, limits: Limits) -> list[dict[str, Any]]:
         states = limits.states(channel, [each.name for each in configured.providers])
         rows += [_health_row(channel, each, states[each.name]) for each in configured.providers]
     return rows
-
-
-def switch_provider(
-    settings: Settings,
-    limits: Limits,
-    account: ProviderAccount,
-    mode: Mode,
-    *,
-    by: str,
-    seconds: float | None,
-) -> None:
-    """Sets a provider's mode for all workers, for so many ``seconds`` or until it is changed.
-
-    Raises ``NotFound``, ``InvalidInput`` and ``LedgerUnavailable``.
-    """
-    find_provider(settings, account.provider, account.channel)
-    limits.set_mode(account, mode, by=by, until_seconds=seconds)
 
 
 def find_provider(settings: Settings, name: str, channel: str | None) -> tuple[str, AnyProvider]:

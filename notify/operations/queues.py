@@ -53,6 +53,15 @@ class QueueOverview:
     queues: list[QueueReport]
     alarms: list[str]
 
+    @property
+    def waiting(self) -> int:
+        return backlog(self.queues)
+
+
+def backlog(queues: list[QueueReport]) -> int:
+    """Counts the notifications that are queued, being sent, or waiting for a retry."""
+    return sum(each.messages for each in queues if each.name not in topology.ARCHIVER_QUEUES)
+
 
 def read_queues(settings: Settings) -> QueueOverview:
     """Looks at all queues. Without Redis it lacks ages and pauses, and has an alarm instead.

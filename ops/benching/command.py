@@ -62,6 +62,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--rounds", type=_positive, help="of each scenario (usually 3)")
     parser.add_argument("--queued", type=_positive, help="normal ones in scenario priority")
     parser.add_argument("--minutes", type=float, help="of scenario soak")
+    parser.add_argument("--archives", type=Path, metavar="DIR", help="keeps those of console")
     parser.add_argument("--json", type=Path, metavar="FILE", help="keeps the results")
     parser.add_argument("--plots", type=Path, metavar="DIR", help="draws them")
     parser.add_argument("--report", type=Path, metavar="FILE", help="results that were kept")
@@ -77,6 +78,7 @@ def _positive(text: str) -> int:
 def _sizes(given: argparse.Namespace) -> Sizes:
     changes: dict[str, Any] = {
         "rounds": given.rounds,
+        "archives": given.archives,
         "queued": given.queued,
         "soak_minutes": given.minutes,
     }

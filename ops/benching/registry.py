@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from benching.scenarios import (
+    console,
     delivering,
     emailing,
     prioritising,
@@ -42,4 +43,5 @@ SCENARIOS: Final = (
     Scenario(name="idle", title="An idle worker", run=steady.idle),
     Scenario(name="schedules", title="Schedules", run=stores.schedules),
     Scenario(name="archive", title="Archive", run=stores.archive),
+    Scenario(name="console", title="Pages with a large archive", run=console.run),
 )

@@ -1,6 +1,7 @@
 """How much is done in each form: the short one for function, the usual one, the full one."""
 
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any, Final, Self
 
 
@@ -30,6 +31,9 @@ class Sizes:
     soak_minutes: float
     idle_seconds: float
     letters: int
+    # In the archives behind the console, and where these are kept for the next run.
+    records: int
+    archives: Path | None = None
     schedules: int
     due: int
     # How far ahead schedules are put that all are due at once.
@@ -57,6 +61,7 @@ SHORT: Final = Sizes(
     soak_minutes=0.03,
     idle_seconds=1.0,
     letters=300,
+    records=2_000,
     schedules=100,
     due=20,
     ahead=8,
@@ -78,6 +83,7 @@ USUAL: Final = Sizes(
     soak_minutes=0.5,
     idle_seconds=30.0,
     letters=20_000,
+    records=200_000,
     schedules=10_000,
     due=2_000,
     ahead=20,
@@ -91,6 +97,7 @@ FULL: Final = USUAL.evolve(
     soak_minutes=60.0,
     idle_seconds=60.0,
     letters=150_000,
+    records=10_000_000,
     schedules=1_000_000,
     due=10_000,
 )

@@ -17,7 +17,7 @@ GROUPS = {
     "publishing": ("publish", "email", "retries"),
     "delivering": ("deliver", "record", "workers", "slow", "idle"),
     "queueing": ("priority", "scale", "soak"),
-    "storing": ("schedules", "archive"),
+    "storing": ("schedules", "archive", "console"),
 }
 # Where the same work of several is compared, and where it was counted.
 COMPARED = {"publish": "the queue", "deliver": "the gateway", "email": "smtp-sink"}

@@ -44,13 +44,20 @@ def examine(
     some seconds later. The second result counts, with a note for each check that has recovered.
     ``go_live`` adds the checks that must pass before real recipients are written to.
     """
-    first = list(_run_checks(directory, go_live))
+    return look_twice(lambda: _run_checks(directory, go_live), on_wait)
+
+
+def look_twice(
+    checks: Callable[[], Iterator[Finding]], on_wait: Callable[[str], None] = lambda _: None
+) -> list[Finding]:
+    """Runs the checks, and once more some seconds later if something is critical."""
+    first = list(checks())
     suspected = {each.check.name for each in first if each.severity is Severity.CRITICAL}
     if suspected <= _OF_FILES:
         return first
     on_wait(f"looking again in {SECOND_LOOK_AFTER:g} s at {', '.join(sorted(suspected))}")
     time.sleep(SECOND_LOOK_AFTER)
-    second = list(_run_checks(directory, go_live))
+    second = list(checks())
     now = {each.check.name for each in second if each.severity is Severity.CRITICAL}
     recovered = (suspected - now) & {each.check.name for each in second}
     return second + [note(name, "was critical a moment ago") for name in sorted(recovered)]
@@ -77,6 +84,12 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     yield from unless_fine("config-new", unmerged, "no file of an upgrade waits to be compared")
     if go_live:
         yield from _check_settings_for_go_live(settings)
+    yield from check_servers(settings, go_live)
+    yield from host.check(settings)
+
+
+def check_servers(settings: Settings, go_live: bool = False) -> Iterator[Finding]:
+    """Checks what is the same from every host: servers, workers, providers and schedules."""
 
     def server(
         name: str,
@@ -108,7 +121,6 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield note("beat-leads", f"not looked at: {error}")
     except NotifyError as error:
         yield critical("beat-leads", str(error))
-    yield from host.check(settings)
 
 
 def _check_templates(directory: Path) -> list[Finding]:

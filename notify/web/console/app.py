@@ -10,17 +10,32 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.staticfiles import StaticFiles
 from starlette.exceptions import HTTPException
 
+from notify.archive.database import time_limit
 from notify.errors import (
     LedgerUnavailable,
     NotFound,
     NotifyError,
     PublishError,
+    QueryTimeout,
     StoreUnavailable,
     Unavailable,
     UsageError,
 )
 from notify.telemetry.logs import event, safe_traceback
-from notify.web.console import actions, find, login, notification, runbooks, suppressions
+from notify.web.console import (
+    actions,
+    batches,
+    dead,
+    find,
+    login,
+    notification,
+    overview,
+    providers,
+    replay,
+    runbooks,
+    schedules,
+    suppressions,
+)
 from notify.web.console.pages import render
 from notify.web.services import Services
 
@@ -33,6 +48,12 @@ SCREENS: Final[tuple[APIRouter, ...]] = (
     actions.router,
     runbooks.router,
     login.router,
+    overview.router,
+    dead.router,
+    replay.router,
+    providers.router,
+    batches.router,
+    schedules.router,
 )
 
 _HEADERS: Final = {
@@ -47,11 +68,13 @@ _HEADERS: Final = {
     "X-Content-Type-Options": "nosniff",
 }
 _MAX_FORM_BYTES: Final = 100_000
+_QUERY_SECONDS: Final = 5.0
 # The first class that fits an error decides its status and its title.
 _ERRORS: Final = (
     (NotFound, 404, "Not found"),
     (UsageError, 400, "That cannot be done"),
     (LedgerUnavailable, 503, "Redis does not answer"),
+    (QueryTimeout, 504, "That takes too long"),
     (StoreUnavailable, 503, "The archive does not answer"),
     (Unavailable, 503, "RabbitMQ does not answer"),
     (PublishError, 503, "RabbitMQ has not confirmed it"),
@@ -85,7 +108,8 @@ async def _protect(request: Request, handle: Callable[[Request], Awaitable[Respo
                 ours = headers.get("origin", "").partition("://")[2] == (headers.get("host") or "?")
             if not ours:
                 raise HTTPException(403, "This form did not come from a page of the console.")
-        response = await handle(request)
+        with time_limit(_QUERY_SECONDS):
+            response = await handle(request)
     except Exception as error:
         response = _error_page(request, error)
     response.headers.update(_HEADERS)

@@ -1,0 +1,217 @@
+"""Dead letters: their counts, their list, and each by its number. A filter is a URL."""
+
+import csv
+import io
+import shlex
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from itertools import islice
+from typing import Annotated, Any, Final, Literal
+
+from fastapi import APIRouter, Form, HTTPException, Query, Request, Response
+from fastapi.responses import StreamingResponse
+from pydantic import BaseModel, Field, model_validator
+
+from notify.archive import Filter, Store
+from notify.archive.browsing import browse
+from notify.client import normalise_recipient
+from notify.core.notification import CHANNELS
+from notify.core.outcomes import Reason
+from notify.core.recipients import channel_of
+from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout
+from notify.operations.dead_letters import (
+    CSV_COLUMNS,
+    csv_row,
+    format_history,
+    letter_history,
+    past_instant,
+)
+from notify.web.console.access import Support, User, Viewer
+from notify.web.console.pages import PAGE_SIZE, record_reveal, redirect, render, url
+from notify.web.services import ServicesDep
+
+router = APIRouter(prefix="/dead")
+
+MAX_COUNTED: Final = 10_000
+LetterNumber = Annotated[int, Field(ge=0, lt=2**63)]
+# A form sends its unused fields as "", so "has no value" needs a word.
+_NONE: Final = "(none)"
+_EXACT: Final = (
+    "state",
+    "reason",
+    "channel",
+    "provider",
+    "code",
+    "template",
+    "batch",
+    "schedule",
+    "id",
+)
+_EXPORTED_AT_ONCE: Final = 500
+
+
+class LetterQuery(BaseModel):
+    """The filters of ``notify dead list``, as the parameters of a URL.
+
+    ``recipient_of`` is the number of a letter, and stands for its recipient. A digest would not do:
+    that of a phone number is reversed by trying them all.
+    """
+
+    state: str = ""
+    reason: str = ""
+    channel: str = ""
+    provider: str = ""
+    code: str = ""
+    template: str = ""
+    batch: str = ""
+    schedule: str = ""
+    id: str = ""
+    label: list[str] = Field(default=[], max_length=20)
+    recipient_of: LetterNumber | None = None
+    since: str = ""
+    until: str = ""
+    text: str = ""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _without_unused_fields(cls, given: dict[str, Any]) -> dict[str, Any]:
+        used = {name: value for name, value in given.items() if value != ""}
+        return used | {"label": [*filter(None, given.get("label", ()))]}
+
+    @property
+    def filters(self) -> dict[str, Any]:
+        """The filters that are set, without what a subclass adds."""
+        return self.model_dump(include={*LetterQuery.model_fields}, exclude_defaults=True)
+
+    def to_filter(self, archive: Store, user: User) -> Filter:
+        """Raises ``InvalidInput``, whose message begins with the field."""
+        values = {name: value for name, value in self.filters.items() if name in _EXACT}
+        values = {name: "" if value == _NONE else value for name, value in values.items()}
+        for name in self.filters.keys() & {"since", "until"}:
+            try:
+                values[name] = past_instant(getattr(self, name))
+            except ValueError as error:
+                raise InvalidInput(f"{name}: {error}") from None
+        if not all("=" in each for each in self.label):
+            raise InvalidInput("label: must be NAME=VALUE")
+        values["labels"] = tuple(tuple(each.split("=", 1)) for each in self.label)
+        if self.text and not user.may("support"):
+            # Whoever can search the content can read it, by guessing.
+            raise HTTPException(403, "Searching the content needs the role support.")
+        if self.text and not self.since:
+            raise InvalidInput("since: is needed to search for a text; try 24h")
+        if self.recipient_of is not None:
+            found = archive.get(self.recipient_of)
+            if not found or not found[0].letter.recipient:
+                raise InvalidInput("recipient: that of this link is gone; type it again")
+            values["recipient"] = found[0].letter.recipient
+        return Filter(text=self.text or None, **values)
+
+    def options(self) -> str:
+        """The same filters as options of a command."""
+        words = []
+        for name, value in self.filters.items():
+            if name == "recipient_of":
+                name, value = "recipient", "RECIPIENT"
+            for each in value if isinstance(value, list) else [value]:
+                words += [f"--{name}", "" if each == _NONE else each]
+        return shlex.join(words)
+
+
+class _Listing(LetterQuery):
+    sort: Literal["newest", "oldest"] = "newest"
+    after: LetterNumber | None = None
+
+
+class _FilterForm(_Listing):
+    recipient: str = ""
+
+
+@router.get("")
+def list_letters(
+    request: Request, services: ServicesDep, user: Viewer, query: Annotated[_Listing, Query()]
+) -> Response:
+    archive = services.replays.archive
+    try:
+        wanted = query.to_filter(archive, user)
+        wanted = replace(wanted, limit=PAGE_SIZE, after=query.after, oldest=query.sort == "oldest")
+        # Only the first page has the counts.
+        page = browse(archive, wanted, count=1 + (PAGE_SIZE if query.after else MAX_COUNTED))
+    except InvalidInput as error:
+        errors = {str(error).partition(":")[0]: str(error)}
+        return _list_page(request, query, status=400, errors=errors)
+    except QueryTimeout as error:
+        errors = {"since": f"{error}: narrow the time range, or use the command below"}
+        return _list_page(request, query, status=504, errors=errors)
+    following = page.letters[-1].seq if page.letters and page.counted > PAGE_SIZE else None
+    return _list_page(request, query, page=page, next=following, recipient=wanted.recipient)
+
+
+def _list_page(request: Request, query: _Listing, **values: Any) -> Response:
+    values |= {"reasons": sorted(Reason), "channels": CHANNELS, "no_value": _NONE}
+    return render(request, "dead.html", query=query, max_counted=MAX_COUNTED, **values)
+
+
+@router.post("")
+def apply_filters(
+    request: Request, services: ServicesDep, user: Viewer, form: Annotated[_FilterForm, Form()]
+) -> Response:
+    """Turns the form into a URL, in which no recipient stands."""
+    if recipient := form.recipient.strip():
+        # An invalid recipient is kept as typed: the archive has those, too.
+        with suppress(InvalidNotification):
+            recipient = normalise_recipient(channel_of(recipient), recipient, services.settings)
+        found = browse(services.replays.archive, Filter(recipient=recipient), count=1).letters
+        if not found:
+            errors = {"recipient": "there is no dead letter to this recipient"}
+            return _list_page(request, form, status=404, errors=errors)
+        form.recipient_of = found[0].seq
+    return redirect(url("/dead", **form.model_dump(exclude={"recipient"}, exclude_defaults=True)))
+
+
+@router.get("/export.csv")
+def export_letters(
+    services: ServicesDep, user: Viewer, query: Annotated[LetterQuery, Query()]
+) -> Response:
+    """Streams what ``notify dead export --format csv`` writes: masked, and without content."""
+    archive = services.replays.archive
+    rows = (csv_row(each, reveal=False) for each in archive.stream(query.to_filter(archive, user)))
+
+    def chunks(chunk: list[list[str]]) -> Iterator[str]:
+        while chunk:
+            text = io.StringIO()
+            csv.writer(text).writerows(chunk)
+            yield text.getvalue()
+            chunk = [*islice(rows, _EXPORTED_AT_ONCE)]
+
+    # The first row is read now, while a failure can still be answered with a page.
+    first = [[*CSV_COLUMNS], *islice(rows, 1)]
+    headers = {"Content-Disposition": 'attachment; filename="dead-letters.csv"'}
+    return StreamingResponse(chunks(first), headers=headers, media_type="text/csv")
+
+
+@router.get("/{number}")
+def show_letter(
+    request: Request, services: ServicesDep, user: Viewer, number: LetterNumber
+) -> Response:
+    """Shows a letter by its number, which also one without an id has."""
+    return _letter_page(request, services, number, reveal=False)
+
+
+@router.post("/{number}")
+def reveal_letter(
+    request: Request, services: ServicesDep, user: Support, number: LetterNumber
+) -> Response:
+    return _letter_page(request, services, number, reveal=True)
+
+
+def _letter_page(request: Request, services: ServicesDep, number: int, *, reveal: bool) -> Response:
+    found = services.replays.archive.get(number)
+    if not found:
+        raise NotFound(f"there is no dead letter {number}")
+    if reveal:
+        record_reveal(request, f"dead show {number}")
+    letter = letter_history(found[0], services.replays, reveal)
+    history = format_history(letter)
+    return render(request, "letter.html", letter=letter, history=history, revealed=reveal)

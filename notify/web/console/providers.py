@@ -1,0 +1,67 @@
+"""Providers: how each is doing; taking one out of use for a while, and back into it."""
+
+from typing import Annotated, Final, Literal
+
+from fastapi import APIRouter, Form, Request, Response
+
+from notify.config.types import parse_duration
+from notify.limits import Mode, ProviderAccount
+from notify.operations.providers import find_provider, provider_health
+from notify.web.console.access import Operator, Viewer
+from notify.web.console.pages import record_action, redirect, render
+from notify.web.services import ServicesDep
+
+router = APIRouter(prefix="/providers")
+
+_MODES: Final[dict[str, Mode]] = {"disable": "disabled", "drain": "draining"}
+# Redis stores so many characters with a mode; the list of actions has the whole reason.
+_MAX_BY: Final = 64
+
+
+@router.get("")
+def list_providers(request: Request, services: ServicesDep, user: Viewer) -> Response:
+    providers = provider_health(services.settings, services.replays.limits)
+    return render(request, "providers.html", providers=providers)
+
+
+@router.get("/{channel}/{name}/pause")
+def ask_to_pause(
+    request: Request, services: ServicesDep, user: Operator, channel: str, name: str
+) -> Response:
+    find_provider(services.settings, name, channel)
+    others = [
+        each["provider"]
+        for each in provider_health(services.settings, services.replays.limits)
+        if each["channel"] == channel and each["provider"] != name and each["mode"] == "enabled"
+    ]
+    return render(request, "provider_pause.html", channel=channel, name=name, others=others)
+
+
+@router.post("/{channel}/{name}/pause")
+def pause(
+    request: Request,
+    services: ServicesDep,
+    user: Operator,
+    channel: str,
+    name: str,
+    command: Annotated[Literal["disable", "drain"], Form()],
+    span: Annotated[Literal["10m", "30m", "2h", "8h", "1d", "7d"], Form()],
+    why: Annotated[str, Form(pattern=r"\S", max_length=200)],
+) -> Response:
+    find_provider(services.settings, name, channel)
+    record_action(request, f"providers {command}", f"{channel} {name}", f"for {span}: {why}")
+    by = "".join(filter(str.isprintable, f"{user.name} ({why})"))[:_MAX_BY]
+    account, mode = ProviderAccount(channel=channel, provider=name), _MODES[command]
+    services.replays.limits.set_mode(account, mode, by=by, until_seconds=parse_duration(span))
+    return redirect("/providers", f"The provider {name} is {mode} for {span}.")
+
+
+@router.post("/{channel}/{name}/enable")
+def enable(
+    request: Request, services: ServicesDep, user: Operator, channel: str, name: str
+) -> Response:
+    find_provider(services.settings, name, channel)
+    record_action(request, "providers enable", f"{channel} {name}")
+    account = ProviderAccount(channel=channel, provider=name)
+    services.replays.limits.set_mode(account, "enabled", by=user.name[:_MAX_BY])
+    return redirect("/providers", f"The provider {name} is enabled.")

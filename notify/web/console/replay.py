@@ -1,0 +1,138 @@
+"""Replay: a dry run, a question, and then a batch.
+
+Nothing is stored between these pages. The dry run adds the number of the archive's last letter to
+the selection, so that later ones stay out. The question adds the name of the batch, so that a form
+that is sent twice begins one replay.
+"""
+
+import threading
+from dataclasses import replace
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Form, Query, Request, Response
+from pydantic import Field
+
+from notify.archive import Filter, Store
+from notify.archive.browsing import freeze, last_number
+from notify.batches.replay import Replays, new_replay_name
+from notify.batches.replay_rules import ReplayEdits, ReplayRequest
+from notify.errors import UsageError
+from notify.web.console.access import Operator, User
+from notify.web.console.dead import MAX_COUNTED, LetterNumber, LetterQuery
+from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
+from notify.web.services import ServicesDep
+
+router = APIRouter(prefix="/replay")
+
+# A larger replay is for the command line: fixing its letters takes longer than a page may.
+_MAX_LETTERS: Final = 50_000
+# A dry run examines so many letters, unless it is asked to be thorough.
+_EXAMINED: Final = 100
+# Above this, the operator has to type the number.
+_MANY: Final = 1000
+_beginning: Final = threading.Lock()
+
+
+class _Order(LetterQuery):
+    """What to replay: each ``letter`` by its number, or ``all`` that match the filters."""
+
+    letter: list[LetterNumber] = Field(default=[], max_length=PAGE_SIZE)
+    all: bool = False
+    up_to: LetterNumber | None = None
+    at_most: int = Field(default=_MAX_LETTERS, ge=1, le=_MAX_LETTERS)
+    rate: float = Field(default=0, ge=0, le=100_000)
+    with_provider: str = ""
+    unknown: bool = False
+    thorough: bool = False
+
+    def to_request(self, archive: Store, user: User) -> ReplayRequest:
+        """Raises ``UsageError``."""
+        if not (self.letter or self.filters or self.all):
+            raise UsageError("select some dead letters first, or replay all that match a filter")
+        return ReplayRequest(
+            wanted=tuple(self.letter) or replace(self.to_filter(archive, user), up_to=self.up_to),
+            actor=user.name,
+            edits=ReplayEdits(provider=self.with_provider),
+            unknown=self.unknown,
+            rate=self.rate,
+            at_most=self.at_most,
+        )
+
+    def pinned(self, wanted: Filter | tuple[int, ...], **changes: Any) -> list[tuple[str, Any]]:
+        """The fields for the next page's form, with the bounds that ``wanted`` has now."""
+        values = self.model_dump(include={*_Order.model_fields}, exclude_defaults=True) | changes
+        if isinstance(wanted, Filter):
+            values["since"] = wanted.since and wanted.since.isoformat()
+            values["until"] = wanted.until and wanted.until.isoformat()
+            values["up_to"] = wanted.up_to
+        return [
+            (name, each)
+            for name, value in values.items()
+            for each in (value if isinstance(value, list) else [value])
+        ]
+
+
+class _Answer(_Order):
+    name: str = Field(pattern=r"^replay-[0-9a-f-]{1,40}$")
+    why: str = Field(default="", max_length=200)
+    number: str = ""
+
+
+@router.get("")
+def dry_run(
+    request: Request, services: ServicesDep, user: Operator, order: Annotated[_Order, Query()]
+) -> Response:
+    if order.up_to is None:
+        order.up_to = last_number(services.replays.archive)
+    return render(request, "replay.html", **_plan(services.replays, order, user))
+
+
+@router.get("/question")
+def ask(
+    request: Request, services: ServicesDep, user: Operator, order: Annotated[_Order, Query()]
+) -> Response:
+    values = _plan(services.replays, order, user)
+    return render(request, "replay_question.html", name=new_replay_name(), why="", **values)
+
+
+@router.post("")
+def begin(
+    request: Request, services: ServicesDep, user: Operator, answer: Annotated[_Answer, Form()]
+) -> Response:
+    replays, name, why = services.replays, answer.name, answer.why.strip()
+    errors = {} if why else {"why": "say why you send them again"}
+    if answer.at_most > _MANY and answer.number.replace(",", "").strip() != str(answer.at_most):
+        errors["number"] = "type the number of letters"
+    if errors:
+        values = _plan(replays, answer, user) | {"name": name, "why": why}
+        return render(request, "replay_question.html", status=400, errors=errors, **values)
+    wanted = replace(answer.to_request(replays.archive, user), name=name)
+    with _beginning:
+        if replays.batches.find(name):
+            return redirect(url("/batches", name), "This replay was begun before.")
+        record_action(request, "dead replay", name, f"{answer.at_most} selected: {why}")
+        replays.begin(wanted)
+    request.app.state.runner.start(replays, replays.batches.get(name))
+    return redirect(url("/batches", name), "The replay has begun. You may leave this page.")
+
+
+def _plan(replays: Replays, order: _Order, user: User) -> dict[str, Any]:
+    """Counts the selected letters and examines the oldest; returns the values for both pages."""
+    wanted = order.to_request(replays.archive, user)
+    frozen, total = wanted.selection, 0
+    if isinstance(frozen, Filter):
+        frozen, total = freeze(replays.archive, frozen, order.at_most)
+    examined = min(order.at_most, MAX_COUNTED if order.thorough else _EXAMINED)
+    plan = replays.plan(replace(wanted, wanted=frozen, at_most=examined), listed=PAGE_SIZE)
+    total = max(total, plan.matching)
+    return {
+        "order": order,
+        "plan": plan,
+        "total": total,
+        "wanted": wanted.wanted,
+        "frozen": frozen,
+        "seconds": plan.seconds and plan.seconds * total / plan.matching,
+        "many": total > _MANY,
+        "max_letters": _MAX_LETTERS,
+        "max_examined": MAX_COUNTED,
+    }

@@ -1,0 +1,76 @@
+"""Schedules: when they fire and have fired; pausing, resuming and cancelling them."""
+
+from typing import Annotated, Final, Literal
+
+from fastapi import APIRouter, Query, Request, Response
+
+from notify.ledger.cancellations import ID, SCHEDULE
+from notify.operations.cancel import CancelRequest, cancel
+from notify.schedules.planning import preview
+from notify.web.console.access import Operator, Viewer
+from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
+from notify.web.services import ServicesDep
+
+router = APIRouter(prefix="/schedules")
+
+_NEXT_INSTANTS: Final = 5
+
+
+@router.get("")
+def list_schedules(
+    request: Request,
+    services: ServicesDep,
+    user: Viewer,
+    state: Literal["active", "paused", "quarantined", "ended"] = "active",
+    start: Annotated[int, Query(ge=0, lt=2**32)] = 0,
+    name: str = "",
+) -> Response:
+    if name.strip():
+        return redirect(url("/schedules", name.strip()))
+    entries, counts = services.schedules.page(state, start, PAGE_SIZE)
+    following = start + PAGE_SIZE if start + PAGE_SIZE < counts[state] else None
+    return render(
+        request, "schedules.html", entries=entries, counts=counts, state=state, next=following
+    )
+
+
+@router.get("/{name}")
+def show_schedule(request: Request, services: ServicesDep, user: Viewer, name: str) -> Response:
+    entry, instants = services.schedules.get(name), []
+    if entry.schedule and entry.state == "active":
+        instants = [*preview(entry.schedule, entry.position.watermark, _NEXT_INSTANTS)]
+    cancellation = services.replays.ledger.cancellations().get(f"{ID} {name}")
+    return render(
+        request, "schedule.html", entry=entry, instants=instants, cancellation=cancellation
+    )
+
+
+@router.post("/{name}/pause")
+def pause(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
+    record_action(request, "schedule pause", services.schedules.get(name).name)
+    services.schedules.pause(name)
+    return redirect(url("/schedules", name), "It is paused. What it misses is not made up for.")
+
+
+@router.post("/{name}/resume")
+def resume(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
+    # Resuming an active one, from a page that is out of date, would drop what is due.
+    if services.schedules.get(name).state != "active":
+        record_action(request, "schedule resume", name)
+        services.schedules.resume(name)
+    return redirect(url("/schedules", name), "It is active again.")
+
+
+@router.get("/{name}/cancel")
+def ask_to_cancel(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
+    return render(request, "schedule_cancel.html", entry=services.schedules.get(name))
+
+
+@router.post("/{name}/cancel")
+def cancel_schedule(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
+    schedule = services.schedules.get(name).schedule
+    kind = ID if schedule and schedule.origin == "once" else SCHEDULE
+    wanted = CancelRequest(kind=kind, value=name, by=user.name)
+    record_action(request, "cancel", name, "a schedule")
+    report = cancel(services.settings, wanted, dry_run=False)
+    return redirect(url("/schedules", name), " ".join(["It is cancelled.", *report.notes]))

@@ -1,0 +1,112 @@
+"""Each page of the console, and the API's lists, through HTTP with a large archive of each kind."""
+
+import time
+from collections.abc import Callable
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import requests
+
+from benching.children import Child, ending, python
+from benching.filling import CUSTOMER, ON_CALL, fill
+from benching.saying import say
+from benching.stage import Stage
+from benching.values import Aim, Broken, Figure, Findings, Run
+from notify import load_settings
+from notify.archive import Filter, Store
+from notify.operations.api_keys import create_key
+from notify.schedules.store import Schedules
+from notify.testing.local.ports import choose
+from tests.postgres import PostgresServer
+
+# Common values, rare ones, those that nobody has, and common ones that no row has together.
+_FILTERS: Final = (
+    *("all=true", "state=open", "reason=refused", "reason=poison", "reason=expired"),
+    *("state=open&reason=refused&provider=texts", "channel=email&provider=texts"),
+    *("template=invoice-0&code=21211", "template=(none)", "batch=file-0", "recipient_of=99"),
+    *("label=team=3", "label=team=3&channel=email", "since={day}&text=nowhere"),
+    "since={day}&text=parcel",
+)
+_PAGES: Final = (
+    *("/", "/notifications/shop:11", "/notifications/shop:10", "/dead/1"),
+    *(f"{page}?{each}" for page in ("/dead", "/replay") for each in _FILTERS),
+    *("/dead?after={middle}", "/dead?sort=oldest", "/replay/question?all=true", "/providers"),
+    *("/batches", "/batches/file-0", "/schedules", "/schedules?start={middle_schedule}"),
+    *("/schedules/later-1", "/suppressions", "/actions", "/actions?actor=nobody", "/overview"),
+)
+_SEARCHES: Final = (CUSTOMER, ON_CALL, "nobody@example.com", "shop:11", "SM11", "team=3", "a=b")
+_LISTS: Final = (
+    *("", "state=undelivered", "state=cancelled", "channel=email&state=delivered", "label.team=3"),
+    *("label.team=3&channel=email", "changed_after=0"),
+)
+
+
+def run(stage: Stage) -> Findings:
+    kept = stage.sizes.archives
+    folder = (kept or stage.folder).absolute() / f"{stage.sizes.records}-records"
+    folder.mkdir(parents=True, exist_ok=True)
+    ours = stage.ours(concurrency=1)
+    ours.declare()
+    with Schedules(load_settings(environ=ours.environ)) as schedules:
+        text = {"channel": "sms", "recipient": CUSTOMER, "body": "Hello"}
+        first = schedules.add_once("later-0", text | {"at": datetime.now(UTC) + timedelta(days=9)})
+        schedules.put(first.evolve(name=f"later-{n}") for n in range(stage.sizes.records // 100))
+    runs = {}
+    with closing(PostgresServer(folder / "postgresql")) as server:
+        urls = {
+            "SQLite": f"sqlite:///{folder}/archive.sqlite3",
+            "PostgreSQL": server.url("postgres"),
+        }
+        for name, url in urls.items():
+            say(f"  {name}, {stage.sizes.records:,} records")
+            runs[name] = _measure(stage, ours.environ | {"NOTIFY_ARCHIVE_URL": url})
+    aims = [Aim(of=name, most=200) for name in runs]
+    aims.append(Aim(of=f"PostgreSQL: API search {CUSTOMER}", most=50))
+    return Findings(runs=runs, aims=tuple(aims))
+
+
+def _measure(stage: Stage, environ: dict[str, str]) -> tuple[Run, ...]:
+    """Times each request once a round, after one that warms the caches."""
+    records = stage.sizes.records
+    with closing(Store(environ["NOTIFY_ARCHIVE_URL"])) as store:
+        fill(store, records)
+        day = store.find(Filter(limit=1))[0].letter.dead_at - timedelta(days=1)
+    places = {"day": f"{day:%FT%R}", "middle": records // 20, "middle_schedule": records // 200}
+    _, key = create_key(Path(environ["NOTIFY_CONFIG"]), name="shop", scopes=["read"])
+    api, console = (f"127.0.0.1:{port}" for port in choose(["api", "console"]).values())
+    environ |= {"NOTIFY_API_LISTEN": api, "NOTIFY_CONSOLE_LISTEN": console}
+    process = Child(python("notify", "api"), environ, stage.new_file("api.log"))
+    with ending([process]), requests.Session() as session:
+        process.until_said(console)
+        api, console = f"http://{api}/v1/notifications", f"http://{console}"
+        session.headers.update({"Origin": console, "Authorization": f"Bearer {key}"})
+        calls = {f"API list {each}": partial(session.get, f"{api}?{each}") for each in _LISTS}
+        for each in (CUSTOMER, ON_CALL):
+            body = {"channel": "sms", "recipient": each}
+            calls[f"API search {each}"] = partial(session.post, f"{api}/search", json=body)
+        calls |= {f"Find {e}": partial(session.post, console, {"text": e}) for e in _SEARCHES}
+        calls |= {each: partial(session.get, console + each.format(**places)) for each in _PAGES}
+        timed = [
+            [_timed(*each) for _ in range(1 + stage.sizes.rounds)][1:] for each in calls.items()
+        ]
+    return tuple(
+        Run(
+            figures=(
+                Figure(name="slowest", unit="ms", value=max(f.value for f in figures)),
+                *figures,
+            )
+        )
+        for figures in zip(*timed, strict=True)
+    )
+
+
+def _timed(name: str, call: Callable[[], requests.Response]) -> Figure:
+    begun = time.perf_counter()
+    answer = call()
+    # A query that is stopped at its time limit is a result, and a bad one.
+    if not answer.ok and "did not answer within" not in answer.text:
+        raise Broken(f"{name}: status {answer.status_code}: {answer.text[-600:]}")
+    return Figure(name=name, unit="ms", value=(time.perf_counter() - begun) * 1000)

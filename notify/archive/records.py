@@ -364,9 +364,11 @@ def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool
     That is so if it was accepted after the other's result, is no replay of it, and was granted an
     attempt. A dead letter without an attempt may be a mere copy, which the ledger never saw.
     """
+    # The publisher's clock may be ahead.
+    accepted = min(record.created_at, record.sent_at or record.changed_at)
     return (
         record.generation <= other.generation
-        and record.created_at > max(other.created_at, other.sent_at or other.changed_at)
+        and accepted > max(other.created_at, other.sent_at or other.changed_at)
         and (record.state not in DEAD_STATES or bool(record.attempts))
     )
 

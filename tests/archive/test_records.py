@@ -11,11 +11,14 @@ from typing import Any
 import pytest
 from sqlalchemy import inspect
 
-from notify.archive import Filter, Purge, RecordFilter, RecordStore, Store
+from notify.archive import Filter, Purge, RecordFilter, RecordStore, Store, retention
+from notify.archive.copying import copy_archive
+from notify.config import ArchiveSettings
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
 from notify.recipients import digest
+from tests.archive.conftest import on_sqlite
 from tests.archive.letters import ATTEMPT, NOW, dead, raw
 
 ADA, BOB = "+4915112345678", "+4915187654321"
@@ -106,6 +109,30 @@ def test_an_id_that_is_used_again_begins_anew(store: Store, records: RecordStore
     assert found(records) == [("n-1", "failed")]
 
 
+@on_sqlite
+@pytest.mark.parametrize("ahead", [DAY / 2, 9999 * DAY])
+def test_a_publishers_wrong_clock_does_not_hide_a_replay(
+    store: Store, records: RecordStore, ahead: timedelta
+) -> None:
+    store.add([dead(first_queued=NOW + ahead)])
+    records.add([sent(generation=2)])
+    assert [each.state for each in records.get("n-1")] == ["failed", "sent"]
+    assert records.get("n-1")[0].created_at < NOW + DAY
+
+
+@on_sqlite
+def test_a_copy_has_the_records_and_honours_their_cursors(
+    records: RecordStore, empty_postgresql: str
+) -> None:
+    records.add([sent("a", labels={"team": "ops"})])
+    cursor = records.find(RecordFilter(changed_after="0")).next
+    with closing(RecordStore(empty_postgresql)) as copy:
+        copy_archive(records, copy, lambda *_: None)
+        copy.add([sent("b")])
+        assert copy.find(RecordFilter(labels={"team": "ops"})).records == records.get("a")
+        assert found(copy, changed_after=cursor) == [("b", "sent")]
+
+
 def test_every_filter_pages_through_what_matches(records: RecordStore) -> None:
     ids = [f"shop:{n}" if n % 2 else f"shopping:{n}" for n in range(12)]
     records.add(
@@ -173,7 +200,7 @@ def test_records_go_by_age_and_those_of_letters_with_them(
 ) -> None:
     store.add([dead("dead"), dead("replayed")])
     records.add([sent("old"), sent("new", day=2), sent("replayed", generation=2)])
-    assert records.purge(NOW + DAY) == 1
+    retention.purge(store, ArchiveSettings(), NOW + 8 * DAY, lambda: False)
     assert dict(found(records)) == {"dead": "failed", "new": "sent", "replayed": "sent"}
     store.purge(Purge(filter=Filter(), open_before=None))
     assert records.purge(NOW + DAY) == 1

@@ -1,15 +1,18 @@
 """From a worker's result to ``notify find`` and ``notify status``."""
 
 import json
-from datetime import UTC, datetime
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 import redis
 
 from notify import Notification
+from notify.archive import RecordStore
 from notify.core.message import heartbeat
 from notify.testing.sandbox import Answer, Sandbox
+from tests.archive.test_records import sent
 from tests.deployment import Deployment
 from tests.waiting import eventually
 
@@ -66,3 +69,14 @@ def test_what_was_sent_refused_or_held_up_is_found(
     assert f"texts took it (its id: {provider_id})" in status
     for private in (ADA, "Psst"):
         assert private not in table + status + str(facts(deployment, "status", "ada"))
+
+
+def test_no_length_of_time_makes_sent_delivered(deployment: Deployment) -> None:
+    secret = deployment.directory / "receipts-secret"
+    secret.write_text("s" * 32, encoding="utf-8")
+    deployment.environ["NOTIFY_RECEIPTS_URL"] = "https://notify.example.com/receipts"
+    deployment.environ["NOTIFY_RECEIPTS_SECRET_FILE"] = str(secret)
+    with closing(RecordStore(deployment.settings.archive.url)) as records:
+        records.create()
+        records.add([sent(provider="texts", sent_at=datetime.now(UTC) - timedelta(days=3.5))])
+    assert facts(deployment, "status", "n-1")["headline"] == "sent, no receipt for 3 days"

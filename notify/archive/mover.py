@@ -19,9 +19,9 @@ log = logging.getLogger(__name__)
 
 # Records gather for so many seconds, so that a commit is worth its while.
 _INTERVAL: Final = 0.2
-# The pause while there is a backlog. SQLite has no queue of writers: those of dead letters and
-# receipts poll for the lock, and must find it free now and then.
-_YIELD: Final = 0.03
+# SQLite has no queue of writers: the others try for the lock ten times a second, and must find it
+# free even while records have a backlog.
+_BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 _OUTAGE_PAUSE: Final = 1.0
 
 
@@ -58,4 +58,4 @@ def move_records(
             pause = _OUTAGE_PAUSE
         else:
             on_moved(moved)
-            pause = _YIELD if moved == BATCH_SIZE else _INTERVAL
+            pause = _BACKLOG_PAUSE[archive.dialect] if moved == BATCH_SIZE else _INTERVAL

@@ -7,7 +7,8 @@ from contextlib import closing
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Self
 
-from notify.archive import Erasure, Mention, PrivacyStore
+from notify.archive import Erasure, Mention, PrivacyStore, RecordStore
+from notify.archive.database import chunks
 from notify.archive.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
@@ -181,12 +182,22 @@ class PersonalData:
         records = [asdict(record) for record in report.records]
         for record in records:
             del record["digest"]
+        theirs = {(each.id, each.generation) for each in report.notifications}
+        with closing(RecordStore(self._settings.archive.url)) as store:
+            receipts = [
+                asdict(each.receipt)
+                for ids in chunks({id for id, _ in theirs})
+                for id, found in store.receipts(ids).items()
+                for each in found
+                if (id, each.generation) in theirs
+            ]
         return report.facts | {
             "recipient": report.person.recipient,
             "dead_letters": [
                 export_facts(row, True) for row in self.archive.letters(report.person.keys)
             ],
             "records": [record_facts(each) for each in report.notifications],
+            "receipts": receipts,
             "ledger_records": records,
             "suppression": report.suppression and asdict(report.suppression),
         }

@@ -1,12 +1,15 @@
 """Erasing reaches what was sent, wherever its record is at that moment."""
 
 from contextlib import closing
+from datetime import UTC, datetime
 
 import pytest
 
 from notify.archive import RecordFilter, RecordStore, Store
+from notify.archive.copying import count_rows
 from notify.archive.mover import move_batch
 from notify.config import Settings
+from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.delivery import provision
 from notify.ledger import Ledger
 from notify.ledger.stream import RecordStream
@@ -34,13 +37,27 @@ def test_records_are_shown_and_erased(
         move_batch(stream, store)
         record_sent(ledger, sms("waits"))
         record_sent(ledger, sms("other", recipient=OTHER, labels={"about": NUMBER, "team": "a"}))
+        now = datetime.now(UTC)
+        records.add_receipts(
+            DeliveryReceipt(
+                id=id,
+                channel="sms",
+                provider="texts",
+                state=ReceiptState.DELIVERED,
+                at=now,
+                received_at=now,
+            )
+            for id in ("moved", "waits")
+        )
 
         report = data.find(parse_person(NUMBER))
+        assert [each["id"] for each in data.export(report)["receipts"]] == ["moved"]
         assert [each["id"] for each in data.export(report)["records"]] == ["dead", "moved", "waits"]
         assert data.erase(report, actor="ann").counts["notifications"] == 3
         move_batch(stream, store)
         store.add([dead("dead")])
 
+        assert count_rows(store)["receipts"] == 0
         (left,) = records.find(RecordFilter()).records
         assert (left.id, left.labels) == ("other", {"about": "[erased]", "team": "a"})
         assert records.find(RecordFilter(labels={"team": "a"})).records == [left]

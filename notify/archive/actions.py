@@ -35,17 +35,25 @@ def note_action(archive: Database, actor: str, action: str, subject: str, detail
 
 
 def list_actions(
-    archive: Database, *, limit: int, before: int | None = None, **containing: str
+    archive: Database,
+    *,
+    limit: int,
+    before: int | None = None,
+    actor: str = "",
+    action: str = "",
+    subject: str = "",
 ) -> tuple[list[ActionEntry], int | None]:
     """Return a page, newest first, and the ``before`` of the next one, in microseconds.
 
-    ``containing`` gives texts that fields must contain. Raises ``StoreUnavailable``.
+    Entries must contain the given texts; ``subject`` may also be in their detail. Raises
+    ``StoreUnavailable``.
     """
     entries = _all_entries()
     query = select(entries).order_by(entries.c.at.desc())
-    for name, text in containing.items():
+    about = entries.c.subject + " " + entries.c.detail
+    for column, text in ((entries.c.actor, actor), (entries.c.action, action), (about, subject)):
         if text:
-            query = query.where(entries.c[name].icontains(clean(text), autoescape=True))
+            query = query.where(column.icontains(clean(text), autoescape=True))
     if before is not None:
         query = query.where(entries.c.at < before)
     with archive.reading() as connection:
@@ -62,7 +70,7 @@ def _all_entries() -> Subquery:
     actions, reveals, batches, erasures = ACTIONS.c, REVEALS.c, BATCHES.c, ERASURES.c
     shown = cast(reveals.letters, Text) + " shown"
     erased = cast(erasures.letters, Text) + " dead letters"
-    kind = case((batches.source.startswith('{"replay"'), REPLAY_ACTION), else_="send file")
+    kind = case((batches.source.startswith('{"replay"'), REPLAY_ACTION), else_="batch")
     in_console = exists().where(actions.subject == batches.name, actions.action == REPLAY_ACTION)
     parts: list[Any] = [
         select(actions.at, actions.actor, actions.action, actions.subject, actions.detail),

@@ -7,6 +7,7 @@ from contextlib import closing, contextmanager
 from typing import Any
 from uuid import uuid4
 
+import httpx
 import pytest
 from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
 
@@ -47,6 +48,13 @@ def site(
             process = deployment.api(console=True)
             yield deployment
             assert "is broken" not in process.text(), process.text()
+
+
+@pytest.fixture
+def http(site: Deployment) -> Iterator[httpx.Client]:
+    headers = {"Origin": site.console_url}
+    with httpx.Client(base_url=site.console_url, headers=headers, timeout=30) as client:
+        yield client
 
 
 def without_console(site: Deployment) -> str:

@@ -2,7 +2,6 @@
 
 import io
 import re
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -31,13 +30,6 @@ ROUTES = [
     if isinstance(route, APIRoute) and route.path not in ("/login", "/logout")
     for method in route.methods or ()
 ]
-
-
-@pytest.fixture
-def http(site: Deployment) -> Iterator[httpx.Client]:
-    headers = {"Origin": site.console_url}
-    with httpx.Client(base_url=site.console_url, headers=headers, timeout=30) as client:
-        yield client
 
 
 def call(http: httpx.Client, method: str, path: str, group: str = "") -> httpx.Response:

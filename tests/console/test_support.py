@@ -4,23 +4,26 @@ import json
 import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 import httpx
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from notify.config import load_settings
+from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, TemporaryFailure
 from notify.delivery import provision
 from notify.recipients import digest
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import Answer
+from tests.archive.letters import dead
 from tests.console.browser import HOSTILE, check_page
-from tests.console.conftest import configure
+from tests.console.conftest import configure, watched_page
 from tests.deployment import PROVIDERS, ROOT, Deployment, sms
 from tests.waiting import eventually
 
@@ -58,9 +61,11 @@ def delivering(site: Deployment) -> None:
     site.archiver()
 
 
-def dead(site: Deployment, id: str, to: str, answer: Answer = NO_SUCH_NUMBER, **more: Any) -> str:
+def refused(
+    site: Deployment, id: str, to: str, answer: Answer = NO_SUCH_NUMBER, **more: Any
+) -> str:
     """Lets a text fail once, and returns the path of its dead letter."""
-    site.sandbox.script(to, answer, Answer())
+    site.sandbox.script(to, answer)
     site.send(sms(recipient=to, id=id, **more))
     (row,) = eventually(lambda: site.store.get(id), f"{id} in the archive")
     return f"/notifications/{id}/letters/{row.seq}"
@@ -90,7 +95,7 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     site: Deployment, page: Page, request: pytest.FixtureRequest
 ) -> None:
     wrong, right, body = "+491701110001", "+491701110010", "Your parcel is here"
-    dead(site, "parcel-4711", wrong, body=body, labels={"order": "4711"}, callback="shop")
+    refused(site, "parcel-4711", wrong, body=body, labels={"order": "4711"}, callback="shop")
     password = site.cli("console-user", "set", "ann", "--role", "support").stdout.strip()
     configure(site, 'login = "users"')
     request.addfinalizer(lambda: configure(site, ""))
@@ -127,14 +132,14 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     check_page(page, "delivered")
     assert sent_to(site, right) == 1
 
-    page.goto("/actions?actor=ann")
+    page.goto("/actions?actor=ann&subject=parcel-4711")
     says(page, "dead replay", "parcel-4711, to +49***10 instead of +49***01")
     expect(page.locator("tbody tr")).to_have_count(1)
     check_page(page, "actions")
     for trace in (*urls, site.processes[0].text()):
         assert not re.search(f"11100(01|10)|111-0001|{digest('sms', wrong)[:12]}", trace)
 
-    assert (refused := page.goto("/providers/sms/texts/pause")) and refused.status == 403
+    assert (answer := page.goto("/providers/sms/texts/pause")) and answer.status == 403
     says(page, "needs the role operator, and yours is support")
     check_page(page, "refused")
     page.get_by_role("button", name="Log out").click()
@@ -145,7 +150,7 @@ def test_it_works_by_keyboard_and_without_script_and_asks_before_a_second_copy(
     site: Deployment, plain_page: Page
 ) -> None:
     page, number = plain_page, "+491701110002"
-    dead(site, "doubtful", number, Answer(reset="after"))
+    refused(site, "doubtful", number, Answer(reset="after"))
 
     def enter(name: str) -> None:
         for _ in range(20):
@@ -170,20 +175,21 @@ def test_it_works_by_keyboard_and_without_script_and_asks_before_a_second_copy(
     assert sent_to(site, number) == 2
 
 
-def test_a_form_that_is_sent_three_times_sends_one_text(site: Deployment) -> None:
-    url = site.console_url + dead(site, "thrice", "+491701110003") + "/send"
+def test_a_form_that_is_sent_three_times_sends_one_text(
+    site: Deployment, http: httpx.Client
+) -> None:
+    url = refused(site, "thrice", "+491701110003") + "/send"
     form = {"recipient": "+491701110030"}
-    client = httpx.Client(headers={"Origin": site.console_url}, timeout=30)
-    with client, ThreadPoolExecutor() as pool:
-        answers = list(pool.map(lambda _: client.post(url, data=form), range(2)))
+    with ThreadPoolExecutor() as pool:
+        answers = list(pool.map(lambda _: http.post(url, data=form), range(2)))
         site.until_sent("thrice")
-        answers.append(client.post(url, data=form))
+        answers.append(http.post(url, data=form))
     assert [each.status_code for each in answers] == [303] * 3
     assert sent_to(site, form["recipient"]) == 1
 
 
 def test_hostile_text_stays_text_and_a_reveal_is_recorded(site: Deployment, page: Page) -> None:
-    dead(site, "hostile", "+491701110004", body=f"Hi {HOSTILE}", labels={"note": HOSTILE})
+    refused(site, "hostile", "+491701110004", body=f"Hi {HOSTILE}", labels={"note": HOSTILE})
     search(page, f"note={HOSTILE}")
     expect(page.get_by_role("searchbox")).to_have_value(f"note={HOSTILE}")
     press(page, "Text to")
@@ -271,29 +277,69 @@ def test_a_scheduled_one_is_found_by_its_id_and_cancelled(site: Deployment, page
     assert "tomorrow: cancelled" in site.cli("status", "tomorrow").stdout
 
 
-def test_an_update_waits_for_focus_and_for_the_pause_button(site: Deployment, page: Page) -> None:
-    site.sandbox.script("+491701110006", Answer(status=503))
-    site.send(sms(recipient="+491701110006", id="waits"))
-    site.until_settled("waits")
-    page.clock.install()
-    page.goto("/notifications/waits")
-    page.get_by_text("Cancel it").focus()
-    page.clock.run_for(3000)
-    expect(page.get_by_role("status")).to_have_text("Not updated while you work here")
-    expect(page.get_by_text("Cancel it")).to_be_focused()
-    page.get_by_role("button", name="Pause updates").click()
-    assert site.cli("cancel", "waits", "--yes").returncode == 0
-    page.clock.run_for(9000)
-    says(page, "Updates are paused", "It is tried again automatically")
-    page.get_by_role("button", name="Resume updates").click()
-    page.clock.run_for(3000)
-    expect(page.locator("blockquote")).to_contain_text("was cancelled")
+def test_an_update_waits_for_focus_and_for_the_pause_button(
+    site: Deployment, browser: Browser
+) -> None:
+    number = "+491701110006"
+    site.sandbox.script(number, Answer(receipts="none"))
+    site.send(sms(recipient=number, id="silent"))
+    eventually(lambda: "silent" in site.cli("find", number).stdout, "the record")
+    site.cli("suppression", "add", "sms", number)
+    with watched_page(browser, site.console_url) as page:
+        page.clock.install(time=0)
+        page.clock.pause_at(3600)
+        page.goto("/notifications/silent")
+        (link := page.get_by_text("Lift the suppression")).focus()
+        site.cli("suppression", "remove", "sms", number)
+        page.clock.run_for(3000)
+        expect(page.get_by_role("status")).to_have_text("Not updated while you work here")
+        page.get_by_role("button", name="Pause updates").click()
+        page.clock.run_for(9000)
+        says(page, "Updates are paused", "is suppressed", "has not told us whether it arrived")
+        page.get_by_role("button", name="Resume updates").click()
+        page.clock.run_for(3000)
+        expect(link).to_have_count(0)
+
+
+def test_what_stands_in_the_way_of_a_change_is_said(site: Deployment, http: httpx.Client) -> None:
+    number, past = "+491701110007", datetime.now(UTC) - timedelta(hours=1)
+    late = sms(recipient=number, id="late", created_at=past, expires_at=past + timedelta(minutes=1))
+    site.publish_raw(Envelope(notification=late, first_queued=past))
+    (row,) = eventually(lambda: site.store.get("late"), "its dead letter")
+    path, form = f"/notifications/late/letters/{row.seq}", {"late": "true"}
+    assert "It has expired" in http.post(path, data={"recipient": ""}).text
+    site.cli("suppression", "add", "sms", number)
+    assert "lift the suppression first" in http.post(path, data=form).text
+    site.cli("suppression", "remove", "sms", number)
+    site.sandbox.script(number, Answer(status=500))
+    http.post(f"{path}/send", data=form)
+    eventually(lambda: "confirmed" in http.get("/notifications/late").text, "its receipt")
+    assert "It cannot be sent again" in http.post(path, data=form).text
+    assert "too late to cancel" in http.post("/notifications/late/cancel").text
+
+
+def test_every_reason_has_a_page_even_in_a_strangers_letter(
+    site: Deployment, http: httpx.Client
+) -> None:
+    odd = {"generation": 1, "at": 7, "outcome": [], "code": HOSTILE, "answer": "\ud800" + HOSTILE}
+    for number, reason in enumerate([*Reason, "of_a_later_version"]):
+        known = dead(f"odd-{reason}")
+        broken = replace(known, notification=None, channel=None, recipient=None)
+        site.store.add(
+            [replace(known if number % 2 else broken, reason=reason, attempts=(odd, {}))]
+        )
+        answer = http.get(f"/notifications/odd-{reason}")
+        assert answer.status_code == 200 and "<img src=x" not in answer.text, reason
 
 
 @pytest.mark.parametrize(
     ("variable", "nowhere", "answer"),
     [
-        ("NOTIFY_BROKER_URLS", "amqp://guest:guest@127.0.0.1:1/", "again was interrupted"),
+        (
+            "NOTIFY_BROKER_URLS",
+            "amqp://guest:guest@127.0.0.1:1/",
+            "Sending it again was interrupted",
+        ),
         ("NOTIFY_REDIS_URL", "redis://127.0.0.1:1", "Redis does not answer"),
         ("NOTIFY_ARCHIVE_URL", "postgresql://127.0.0.1:1/notify", "archive does not answer"),
     ],
@@ -307,8 +353,8 @@ def test_a_server_that_is_away_is_named_and_the_text_is_sent_once_afterwards(
     nowhere: str,
     answer: str,
 ) -> None:
-    number = f"+4917011101{len(nowhere) + len(answer)}"
-    send = dead(site, variable, number) + "/send"
+    number = f"+4917011101{len(answer)}"
+    send = refused(site, variable, number) + "/send"
     monkeypatch.setitem(site.environ, variable, nowhere)
     for name in ("API", "CONSOLE"):
         monkeypatch.setitem(site.environ, f"NOTIFY_{name}_LISTEN", f"{tmp_path}/{name}")

@@ -59,7 +59,7 @@ def results(
     try:
         page = find(text, replays.records, settings, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
-        errors["text"] = str(error)
+        errors["text"] = str(error).replace("recipient:", "This")
     try:
         # What is scheduled or in a queue has no record yet.
         if ID_PATTERN.fullmatch(text) and look_up(text, replays, services.schedules).state:

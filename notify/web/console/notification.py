@@ -28,7 +28,6 @@ from notify.ledger.cancellations import ID
 from notify.operations.cancel import CancelRequest, cancel
 from notify.operations.find import how_long_kept
 from notify.operations.status import Story, look_up
-from notify.providers.explanations import explain
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
 from notify.web.services import Services, ServicesDep
@@ -87,7 +86,6 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),
         interrupted=_interrupted_replay(services, story),
         cancellable=story.state in _CANCELLABLE,
-        explain=explain,
     )
 
 
@@ -126,7 +124,7 @@ def ask_to_send_again(
             field, problem = _PROBLEMS.get(left_out, ("", f"It cannot be sent again: {note}"))
             errors[field] = problem
     except InvalidNotification as error:
-        errors["recipient"] = str(error)
+        errors["recipient"] = f"The {error.field} {error.problem}"
     values: dict[str, Any] = {"id": id, "row": row, "form": form, "errors": errors}
     status = 400 if errors else 200
     return render(request, "send_again.html", status=status, ready=not errors, **values)
@@ -211,5 +209,5 @@ def _publish(services: Services, id: str, name: str) -> Response:
     message = ""
     with suppress(BrokerUnavailable, PublishError):
         sent = services.replays.resume(name, Options(patience=0)).sent
-        message = "It is on its way again." if sent else "It was not sent again: see why below."
+        message = "You have sent it again." if sent else "It was not sent again: see why below."
     return redirect(url("/notifications", id), message)

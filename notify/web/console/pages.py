@@ -12,6 +12,7 @@ from pydantic import Field
 from notify.archive.actions import note_action
 from notify.archive.letters import micros
 from notify.core.times import utc
+from notify.providers.explanations import explain
 from notify.telemetry.logs import legible, mask
 
 PAGE_SIZE: Final = 50
@@ -129,7 +130,7 @@ _TEMPLATES: Final = Environment(
     lstrip_blocks=True,
     auto_reload=False,
 )
-_TEMPLATES.globals.update(url=url, with_query=with_query)
+_TEMPLATES.globals.update(explain=explain, url=url, with_query=with_query)
 _TEMPLATES.filters.update(
     ago=ago,
     day_and_time=lambda time: f"{time.astimezone(UTC):%-d %B %Y at %H:%M} UTC",

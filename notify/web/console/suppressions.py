@@ -79,7 +79,7 @@ def add(
         problem = error.problem
     if problem:
         form: dict[str, Any] = {"recipient": recipient, "reason": reason}
-        errors = {"recipient": f"This {problem}"}
+        errors = {"recipient": f"The recipient {problem}"}
         return render(request, "suppression_add.html", status=400, errors=errors, **form)
     record_action(request, "suppression add", f"{channel} {mask(recipient)}", reason)
     stored = services.replays.suppression_list

@@ -17,7 +17,7 @@ _MAX_TEXT: Final = 500
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ActionEntry:
-    """``action`` has the words of the command, like "provider pause"."""
+    """``action`` has the words of the command, like "batch pause"."""
 
     at: datetime
     actor: str

@@ -129,6 +129,8 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     press(page, "Yes, send it")
     expect(page.locator("blockquote")).to_contain_text("as our provider has confirmed")
     says(page, "Text to +49***10", "Sent again by ann", "Receipt: delivered", "Callback to shop")
+    events = ["Accepted", "refused", "Given up", "Callback", "Sent again", "Taken", "Receipt"]
+    expect(page.locator(".timeline b")).to_contain_text(events)
     check_page(page, "delivered")
     assert sent_to(site, right) == 1
 

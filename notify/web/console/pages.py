@@ -62,7 +62,7 @@ def set_cookie(
 
 
 def record_action(request: Request, action: str, subject: str, detail: str = "") -> None:
-    """Records what the user is about to do, in the words of its command, like "provider pause".
+    """Records what the user is about to do, in the words of its command, like "batch pause".
 
     Call it before the change: it raises ``StoreUnavailable``, and so nothing is done off the
     record. ``subject`` and ``detail`` must hold no personal data.

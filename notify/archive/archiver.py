@@ -17,13 +17,12 @@ from concurrent.futures import Future, wait
 from contextlib import closing, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from notify.archive.callbacks import CallbackRelay
 from notify.archive.consumer import ArchiveConsumer, QueueMissing, Reader, connect, read_dead_letter
 from notify.archive.jobs import Job, Jobs, repeating
-from notify.archive.mover import move_records
+from notify.archive.mover import moving
 from notify.archive.records import RecordStore
 from notify.archive.retention import purging
 from notify.archive.settling import ReceiptArchive, read_receipt
@@ -110,7 +109,7 @@ def run_archiver(settings: Settings) -> None:
         receipts = ReceiptArchive(records, ledger, suppressions, metrics)
         relay = CallbackRelay(records, publisher, metrics)
         jobs: dict[str, Job] = {
-            "records": partial(move_records, stream, store, stop, metrics.records_moved.inc),
+            "records": moving(stream, store, stop, metrics.records_moved.inc),
             "receipts": lambda on_alive: Archiver(
                 settings.broker, receipts, stop=stop, queue=_RECEIPTS, on_alive=on_alive
             ).run(),

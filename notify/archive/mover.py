@@ -10,8 +10,8 @@ from collections.abc import Callable
 from typing import Final
 
 from notify.archive.database import Database
+from notify.archive.jobs import Job, repeating
 from notify.archive.records import lock_records, save_records
-from notify.errors import Unavailable
 from notify.ledger.stream import BATCH_SIZE, RecordStream
 from notify.telemetry.logs import recurring
 
@@ -22,7 +22,6 @@ _INTERVAL: Final = 0.2
 # SQLite has no queue of writers: the others try for the lock ten times a second, and must find it
 # free even while records have a backlog.
 _BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
-_OUTAGE_PAUSE: Final = 1.0
 
 
 def move_batch(stream: RecordStream, archive: Database) -> int:
@@ -40,22 +39,14 @@ def move_batch(stream: RecordStream, archive: Database) -> int:
     return stream.remove(entries, dropped=unreadable)
 
 
-def move_records(
-    stream: RecordStream,
-    archive: Database,
-    stop: threading.Event,
-    on_moved: Callable[[int], None],
-    on_alive: Callable[[], None],
-) -> None:
-    """Keep moving through outages of Redis and of the archive, until ``stop`` is set."""
-    pause = 0.0
-    while not stop.wait(pause):
-        on_alive()
-        try:
-            moved = move_batch(stream, archive)
-        except Unavailable as error:
-            log.error("records are not moved", extra=recurring(problem=str(error)))
-            pause = _OUTAGE_PAUSE
-        else:
-            on_moved(moved)
-            pause = _BACKLOG_PAUSE[archive.dialect] if moved == BATCH_SIZE else _INTERVAL
+def moving(
+    stream: RecordStream, archive: Database, stop: threading.Event, on_moved: Callable[[int], None]
+) -> Job:
+    """Return the job, which keeps moving through outages of Redis and of the archive."""
+
+    def step() -> bool:
+        moved = move_batch(stream, archive)
+        on_moved(moved)
+        return moved == BATCH_SIZE and not stop.wait(_BACKLOG_PAUSE[archive.dialect])
+
+    return repeating(step, _INTERVAL, stop)

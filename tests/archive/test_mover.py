@@ -59,7 +59,7 @@ def test_after_a_kill_two_archivers_without_rabbitmq_leave_each_record_once(
 
 def test_dead_letters_are_archived_without_redis(deployment: Deployment) -> None:
     deployment.environ["NOTIFY_REDIS_URL"] = "redis://127.0.0.1:1"
-    deployment.until_logged(deployment.archiver(), "records are not moved")
+    deployment.until_logged(deployment.archiver(), '"job":"records"')
     deployment.publish_raw(Envelope(notification=sms("lost")), DEAD)
     with closing(RecordStore(deployment.settings.archive.url)) as records:
         assert eventually(lambda: records.get("lost"), "its record")[0].state == "failed"

@@ -93,6 +93,13 @@ DEAD_LETTERS: Final = Table(
     sqlite_autoincrement=True,
 )
 
+# Has all that letters are counted by, so that a search for several common values reads no row.
+FACETS: Final = Index(
+    "dead_letters_facets",
+    *DEAD_LETTERS.c["dead_at", "seq", "state", "channel", "reason", "provider"],
+    *DEAD_LETTERS.c["template", "code", "batch", "schedule"],
+)
+
 # Each label repeats its letter's ``dead_at``, so that a list by label needs no sorting.
 LABELS: Final = Table(
     "dead_labels",

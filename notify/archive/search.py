@@ -213,6 +213,10 @@ class Search:
             }
             self._labels = tuple(sorted(labels, key=labels.__getitem__))
             sizes["labels"] = min(labels.values())
+        covered = not (wanted.labels or wanted.text) and wanted.recipient is wanted.id is None
+        if covered and min(sizes.values()) == _MAX_COUNTED:
+            # All values are common. Scanning ``FACETS`` is quicker than looking up their rows.
+            return ""
         # In a tie, the index that is usually more selective wins.
         return min(found, key=sizes.__getitem__)
 

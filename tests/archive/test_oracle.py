@@ -9,6 +9,7 @@ from typing import Any, Final
 import pytest
 
 from notify.archive import ArchivedLetter, Filter, Store
+from notify.archive.browsing import browse, freeze
 from notify.archive.search import COUNTABLE, INDEXES, LABEL, SPANS
 from notify.core.deadletter import DeadLetter
 from notify.recipients import canonical
@@ -101,7 +102,11 @@ def _hour(row: ArchivedLetter) -> str:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_as_who_looks_at_every_letter(store: Store, seed: int) -> None:
+def test_as_who_looks_at_every_letter(
+    store: Store, seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if seed:  # Most values count as common, as in a large archive.
+        monkeypatch.setattr("notify.archive.search._MAX_COUNTED", 10)
     rng = random.Random(seed)
     store.add([_letter(number, rng) for number in range(_LETTERS)])
     for seq in rng.sample(range(1, _LETTERS + 1), 30):
@@ -122,6 +127,11 @@ def test_as_who_looks_at_every_letter(store: Store, seed: int) -> None:
             assert found == [row.seq for row in everything if _fits(row, wider)], wider
         assert store.count(wanted) == len(expected), criteria
         _check_pages(store, criteria, oldest, expected)
+        page = browse(store, wanted, count=_LETTERS)
+        assert [each.seq for each in page.letters] == expected[:50], criteria
+        assert page.counts == {name: Counter(map(_value(name), fitting)) for name in page.counts}
+        frozen, number = freeze(store, wanted, _LETTERS)
+        assert store.count(frozen) == number == len(expected), criteria
         field = rng.choice([*COUNTABLE, *SPANS, f"{LABEL}batch", f"{LABEL}n"])
         counted = Counter(map(_value(field), fitting))
         assert store.counts_by(field, wanted) == counted, (criteria, field)

@@ -206,3 +206,14 @@ def test_an_error_in_the_file_of_users_is_named_and_lets_nobody_in(
     assert "in-the-clear" not in problems
     assert answer.status_code == 503
     assert "carol" not in answer.text
+
+
+def test_a_viewer_cannot_guess_at_content_and_is_offered_no_change(
+    site: Deployment, http: httpx.Client
+) -> None:
+    configure(site, PROXY)
+    assert call(http, "GET", "/dead?since=1d&text=a", "supports").status_code == 200
+    for path in ("/dead", "/dead/export.csv", "/replay"):
+        assert call(http, "GET", f"{path}?since=1d&text=a", "viewers").status_code == 403
+    assert "/pause" in call(http, "GET", "/providers", "operators").text
+    assert "/pause" not in call(http, "GET", "/providers", "viewers").text

@@ -6,7 +6,7 @@ from alembic import op
 from notify.archive.letters import from_row
 from notify.archive.migrations.versions.v1_first_release import TABLES as EARLIER_TABLES
 from notify.archive.records import record_of_letter, save_records
-from notify.archive.schema import META, METADATA
+from notify.archive.schema import FACETS, META, METADATA
 
 revision = "2"
 down_revision = "1"
@@ -17,6 +17,7 @@ TABLES = [table for table in METADATA.sorted_tables if table not in EARLIER_TABL
 def upgrade() -> None:
     connection = op.get_bind()
     METADATA.create_all(connection, TABLES)
+    FACETS.create(connection, checkfirst=True)
     connection.execute(sa.insert(META).values(name="changes", value=0))
     # The letters that are there get their records, so that a search finds them.
     letters = sa.Table("dead_letters", sa.MetaData(), autoload_with=connection)

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from sqlalchemy import Subquery, Text, case, cast, exists, insert, literal, select, union_all
+from sqlalchemy import Select, Text, case, cast, exists, insert, literal, select, true, union_all
 
 from notify.archive.database import Database
 from notify.archive.letters import clean, instant, micros
@@ -48,31 +48,37 @@ def list_actions(
     Entries must contain the given texts; ``subject`` may also be in their detail. Raises
     ``StoreUnavailable``.
     """
-    entries = _all_entries()
-    query = select(entries).order_by(entries.c.at.desc())
-    about = entries.c.subject + " " + entries.c.detail
-    for column, text in ((entries.c.actor, actor), (entries.c.action, action), (about, subject)):
-        if text:
-            query = query.where(column.icontains(clean(text), autoescape=True))
-    if before is not None:
-        query = query.where(entries.c.at < before)
+
+    def newest(limit: int | None, since: int = 0) -> Select[Any]:
+        """Each table gives only its own newest, so that none is read to its end."""
+        parts = []
+        for source in _sources():
+            at, who, what, name, detail = source.selected_columns
+            source = source.where(at >= since, true() if before is None else at < before)
+            for column, text in ((who, actor), (what, action), (name + " " + detail, subject)):
+                if text:
+                    source = source.where(column.icontains(clean(text), autoescape=True))
+            parts.append(source.order_by(at.desc()).limit(limit).subquery().select())
+        entries = union_all(*parts).subquery()
+        return select(entries).order_by(entries.c.at.desc()).limit(limit)
+
     with archive.reading() as connection:
-        rows = connection.execute(query.limit(limit + 1)).all()
+        rows = connection.execute(newest(limit + 1)).all()
         last = rows[limit - 1].at if len(rows) > limit else None
         # A page takes all entries of its last microsecond, or the next one would skip some.
         tied = last is not None and rows[limit].at == last
-        rows = connection.execute(query.where(entries.c.at >= last)).all() if tied else rows[:limit]
+        rows = connection.execute(newest(None, rows[limit].at)).all() if tied else rows[:limit]
     return [ActionEntry(**row._asdict() | {"at": instant(row.at)}) for row in rows], last
 
 
-def _all_entries() -> Subquery:
+def _sources() -> list[Any]:
     """The four tables that name an actor, with the columns of ``actions``."""
     actions, reveals, batches, erasures = ACTIONS.c, REVEALS.c, BATCHES.c, ERASURES.c
     shown = cast(reveals.letters, Text) + " shown"
     erased = cast(erasures.letters, Text) + " dead letters"
     kind = case((batches.source.startswith('{"replay"'), REPLAY_ACTION), else_="batch")
     in_console = exists().where(actions.subject == batches.name, actions.action == REPLAY_ACTION)
-    parts: list[Any] = [
+    return [
         select(actions.at, actions.actor, actions.action, actions.subject, actions.detail),
         select(reveals.at, reveals.actor, literal("reveal"), reveals.what, shown),
         select(erasures.at, erasures.actor, literal("privacy erase"), literal("a person"), erased),
@@ -80,4 +86,3 @@ def _all_entries() -> Subquery:
             ~in_console
         ),
     ]
-    return union_all(*parts).subquery()

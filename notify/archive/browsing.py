@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
 
-from sqlalchemy import func, select
+from sqlalchemy import Connection, func, select
 
 from notify.archive.database import Database
 from notify.archive.letters import instant
@@ -14,6 +14,9 @@ from notify.archive.schema import DEAD_LETTERS
 from notify.archive.search import Filter, Search
 
 _DAY: Final = 86_400_000_000
+_IN_INDEX_ORDER: Final = """
+SELECT set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true)
+"""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -51,10 +54,10 @@ def browse(archive: Database, wanted: Filter, *, count: int) -> LetterPage:
     columns = DEAD_LETTERS.c
     facets = (columns.reason, columns.provider, columns.template, columns.dead_at // _DAY)
     with archive.reading() as connection:
-        search = Search(connection, replace(wanted, limit=count))
+        search = _search(connection, replace(wanted, limit=count))
         query = search.page(columns.seq, *facets).where(*search.after(connection))
-        found = connection.execute(query).all()
-        seqs = [row.seq for row in found[: wanted.limit]]
+        found = [tuple(row) for rows in connection.execute(query).partitions(200) for row in rows]
+        seqs = [row[0] for row in found[: wanted.limit]]
         shown = select(*(columns[name] for name in LetterSummary.__annotations__))
         letters = {
             row.seq: LetterSummary(**row._asdict() | {"dead_at": instant(row.dead_at)})
@@ -70,17 +73,26 @@ def browse(archive: Database, wanted: Filter, *, count: int) -> LetterPage:
 
 
 def freeze(archive: Database, wanted: Filter, at_most: int) -> tuple[Filter, int]:
-    """Counts the ``at_most`` oldest matches, and narrows the filter so that it ends with the last
-    of them. Letters that are archived later do not match it."""
+    """Counts the ``at_most`` oldest matches, and narrows the filter to their time and their
+    numbers, so that letters that are archived later do not match it."""
     with archive.reading() as connection:
-        search = Search(connection, replace(wanted, oldest=True, limit=at_most))
+        search = _search(connection, replace(wanted, oldest=True, limit=at_most))
         found = search.page(DEAD_LETTERS.c.seq, DEAD_LETTERS.c.dead_at).subquery()
-        query = select(func.count(), func.max(found.c.seq), func.max(found.c.dead_at) + 1)
-        number, last, until = connection.execute(query).one()
-    return replace(wanted, up_to=last or 0, until=instant(until)), number
+        times = func.min(found.c.dead_at), func.max(found.c.dead_at) + 1
+        query = select(func.count(), func.max(found.c.seq), *times)
+        number, last, since, until = (each or 0 for each in connection.execute(query).one())
+    return replace(wanted, up_to=last, since=instant(since), until=instant(until)), number
 
 
 def last_number(archive: Database) -> int:
     """Returns the number of the letter that was archived last, or 0."""
     with archive.reading() as connection:
         return connection.scalar(select(func.max(DEAD_LETTERS.c.seq))) or 0
+
+
+def _search(connection: Connection, wanted: Filter) -> Search:
+    """PostgreSQL takes no hints, but ``FACETS`` is the only index that needs no sorting."""
+    search = Search(connection, wanted)
+    if search.covered and connection.dialect.name == "postgresql":
+        connection.exec_driver_sql(_IN_INDEX_ORDER)
+    return search

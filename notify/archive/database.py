@@ -30,6 +30,7 @@ from sqlalchemy import (
     select,
 )
 from sqlalchemy.dialects import postgresql
+from sqlalchemy.dialects.sqlite.base import SQLiteCompiler
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from notify.archive import migrations
@@ -276,10 +277,18 @@ def _begin_on_postgresql(connection: Connection) -> None:
     connection.exec_driver_sql(_WRITE_SETTINGS if writes else _READ_SETTINGS)
 
 
+class _CompilerWithHints(SQLiteCompiler):
+    """Writes a query's ``with_hint``, such as INDEXED BY, which SQLAlchemy drops for SQLite."""
+
+    def get_from_hint_text(self, table: Any, text: str | None) -> str | None:
+        return text
+
+
 def _sqlite_engine(url: URL) -> Engine:
     if url.get_backend_name() != "sqlite":
         raise StoreUnavailable("the archive must be SQLite or PostgreSQL")
     engine = create_engine(url, hide_parameters=True, pool_pre_ping=True)
+    engine.dialect.statement_compiler = _CompilerWithHints
     if url.database and url.database != ":memory:":
         path = Path(url.database)
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -2,7 +2,8 @@
 
 SQLite does not know how often a value occurs, so we choose the most selective index for it and
 write the other conditions so that no index fits them. PostgreSQL gets the same queries: it has
-statistics, but relies on them too much when a query has a small limit.
+statistics, but relies on them too much when a query has a small limit. Where several values are
+all common, no index is selective; we then scan ``FACETS``, which is quicker than reading the rows.
 """
 
 from collections import Counter
@@ -30,7 +31,7 @@ from sqlalchemy.sql.compiler import SQLCompiler
 from sqlalchemy.sql.functions import FunctionElement
 
 from notify.archive.letters import clean, label_pair, micros
-from notify.archive.schema import DEAD_LETTERS, LABELS
+from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
 from notify.core.notification import CHANNELS
 from notify.errors import NotFound
 from notify.recipients import digest
@@ -98,18 +99,27 @@ class Filter:
 
 
 class Search:
-    """Builds the queries for a filter. ``index`` is the one that drives them; "" if none helps."""
+    """Builds the queries for a filter. ``index`` is the one that drives them; "" if none helps.
+
+    ``covered`` says that the conditions are checked in ``FACETS``.
+    """
 
     def __init__(self, connection: Connection, wanted: Filter) -> None:
         self._filter = wanted
         self._labels = wanted.labels
-        self.index = self._choose_index(connection)
+        self.index, common = self._choose_index(connection)
+        self.covered = common and not wanted.text and wanted.recipient is wanted.id is None
+        if self.covered and self.index != "labels":
+            self.index = ""
         letters = DEAD_LETTERS.c
         self._source: FromClause = DEAD_LETTERS
         self._dead_at: ColumnElement[int] = letters.dead_at
         self._seq: ColumnElement[int] = letters.seq
         if self.index == "labels":
-            self._source = LABELS.join(DEAD_LETTERS, LABELS.c.dead_seq == letters.seq)
+            same = LABELS.c.dead_seq == letters.seq
+            if self.covered:
+                same &= LABELS.c.dead_at == letters.dead_at
+            self._source = LABELS.join(DEAD_LETTERS, same)
             self._dead_at, self._seq = LABELS.c.dead_at, LABELS.c.dead_seq
         self._conditions = self._build_conditions()
 
@@ -121,6 +131,8 @@ class Search:
     def letters(self, *columns: Any) -> Select[Any]:
         """Select these columns of all matching letters."""
         query = select(*columns).select_from(self._source)
+        if self.covered:
+            query = query.with_hint(DEAD_LETTERS, f"INDEXED BY {FACETS.name}", "sqlite")
         return query.where(*self._conditions, *self.within(self._dead_at))
 
     def page(self, *columns: Any) -> Select[Any]:
@@ -163,7 +175,7 @@ class Search:
 
         def column(name: str, field: str) -> ColumnElement[Any]:
             """Wrap the column so that no index fits it, unless its index is the chosen one."""
-            indexed = field in index_fields and getattr(wanted, field)
+            indexed = (self.covered or field in index_fields) and getattr(wanted, field)
             return letters[name] if indexed else func.coalesce(letters[name], "")
 
         found = [
@@ -189,16 +201,18 @@ class Search:
             found.append(_Position(letters.words, literal(text, Text)) > 0)
         return found
 
-    def _choose_index(self, connection: Connection) -> str:
-        """Return the most selective index, and sort the labels so that the rarest is first."""
+    def _choose_index(self, connection: Connection) -> tuple[str, bool]:
+        """Return the most selective index, and whether even that leaves many letters to check
+        against other conditions. Sort the labels so that the rarest is first."""
         wanted = self._filter
         found = [
             name
             for name, fields in INDEXES.items()
             if any(getattr(wanted, field) for field in fields)
         ]
-        if "id" in found or len(found) + len(wanted.labels[1:]) < 2:
-            return next(iter(found), "")
+        empty = [name for name in _EXACT_FIELDS if getattr(wanted, name) == ""]
+        if "id" in found or not found or len([*found, *empty, *wanted.labels[1:]]) < 2:
+            return next(iter(found), ""), False
 
         def size(query: Select[Any]) -> int:
             subset = query.limit(_MAX_COUNTED).subquery()
@@ -213,12 +227,8 @@ class Search:
             }
             self._labels = tuple(sorted(labels, key=labels.__getitem__))
             sizes["labels"] = min(labels.values())
-        covered = not (wanted.labels or wanted.text) and wanted.recipient is wanted.id is None
-        if covered and min(sizes.values()) == _MAX_COUNTED:
-            # All values are common. Scanning ``FACETS`` is quicker than looking up their rows.
-            return ""
         # In a tie, the index that is usually more selective wins.
-        return min(found, key=sizes.__getitem__)
+        return min(found, key=sizes.__getitem__), min(sizes.values()) == _MAX_COUNTED
 
     def _entries(self, index: str) -> Select[Any]:
         """Select the entries that a search through this index would read."""

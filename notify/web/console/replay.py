@@ -25,7 +25,7 @@ from notify.web.services import ServicesDep
 router = APIRouter(prefix="/replay")
 
 # A larger replay is for the command line: fixing its letters takes longer than a page may.
-_MAX_LETTERS: Final = 50_000
+_MAX_LETTERS: Final = 25_000
 # A dry run examines so many letters, unless it is asked to be thorough.
 _EXAMINED: Final = 100
 # Above this, the operator has to type the number.

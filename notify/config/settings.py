@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr, model_validator
 
+from notify.config.alertmanager import AlertReceiver, ReceiverName
 from notify.config.api_keys import ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import (
@@ -252,6 +253,8 @@ class Settings(Strict):
     api: ApiSettings = ApiSettings()
     console: ConsoleSettings = ConsoleSettings()
     receipts: ReceiptSettings = ReceiptSettings()
+    alertmanager: dict[ReceiverName, AlertReceiver] = Field(default_factory=dict)
+    """A table [alertmanager.NAME] for each receiver of Prometheus's Alertmanager."""
     application: ApplicationSettings = ApplicationSettings()
     channels: dict[ChannelName, ChannelSettings] = Field(default_factory=dict)
     callbacks: dict[str, CallbackSettings] = Field(default_factory=dict)

@@ -133,6 +133,18 @@ class Admissions:
             commands.append(scripts.SETTLE_ID.command(self._keys(each.id), arguments))
         self._execute(commands)
 
+    def keep_first(self, name: str, value: str, seconds: float, *, prolong: bool = False) -> str:
+        """Keeps a value for some seconds unless the name has one, and returns the one that it has.
+
+        With ``prolong``, the seconds of an earlier value begin anew.
+        """
+        key, milliseconds = f"{self._prefix}:{name}", int(seconds * 1000)
+        write: Command[Any] = Command("SET", key, value, "NX", "PX", milliseconds)
+        read: Command[str | None] = Command(
+            "GETEX", key, *(("PX", milliseconds) if prolong else ())
+        )
+        return read.reply or value if self._execute([write, read]) else value
+
     def _keys(self, id: str) -> tuple[str, str]:
         """Returns the keys of the ledger's record and of the note."""
         return f"{self._prefix}:n:{id}", admission_key(self._prefix, id)

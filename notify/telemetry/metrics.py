@@ -223,6 +223,18 @@ class WebMetrics(ProcessMetrics):
             "provider",
             "state",
         )
+        self.key_expiry = self._gauge(
+            "notify_api_key_expiry_timestamp_seconds",
+            "When the first of an application's keys expires",
+            "application",
+        )
+
+    def show_keys(self, settings: Settings) -> None:
+        """Shows when the API's keys expire, and forgets those that are gone."""
+        ends = [(key.expires, key.name) for key in settings.api_keys.values() if key.expires]
+        self.key_expiry.clear()
+        for expires, application in sorted(ends, reverse=True):
+            self.key_expiry.labels(application).set(expires.timestamp())
 
 
 class ArchiverMetrics(ProcessMetrics):

@@ -2,6 +2,7 @@
 
 ``server`` runs two applications, each on a socket of its own: ``api`` for programs and ``console``
 for people. Their handlers work with ``services``, and call the same code as the commands do.
+``sockets`` opens the sockets, and ``monitoring`` counts and logs the requests.
 
 Called by ``cli``.
 

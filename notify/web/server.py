@@ -20,6 +20,7 @@ from starlette.types import ASGIApp
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from notify.config import Settings
+from notify.config.api_keys import KEYS_FILE
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, tell_stopping
@@ -54,9 +55,7 @@ def run_api(settings: Settings) -> None:
         with open_services(_listening_at(addresses, settings)) as services:
 
             def adopt(old: Settings, new: Settings) -> Settings:
-                new = new.model_copy(update={name: getattr(old, name) for name in _NEED_RESTART})
-                if new.problems:  # A channel whose file is wrong now stays as it was.
-                    new = new.model_copy(update={"channels": old.channels | new.channels})
+                new = _adoptable(old, new)
                 services.adopt(_listening_at(addresses, new))
                 adopt_log(old, new)
                 return _listening_at({"api": old.api.listen, "console": old.console.listen}, new)
@@ -82,6 +81,18 @@ def run_api(settings: Settings) -> None:
                 for future in running:
                     future.result()
     log.info("stopped", extra=event(what="api"))
+
+
+def _adoptable(old: Settings, new: Settings) -> Settings:
+    """Returns ``new``, but with ``old`` for what needs a restart, and for what is broken now."""
+    kept = {name: getattr(old, name) for name in _NEED_RESTART}
+    if new.problems:
+        kept["channels"] = old.channels | new.channels
+        kept["callbacks"] = {**old.callbacks, **new.callbacks}
+    # Keys are never merged: a mistake elsewhere must not keep a revoked one alive.
+    if not new.api_keys and any(f"{KEYS_FILE}: " in problem for problem in new.problems):
+        kept["api_keys"] = old.api_keys
+    return new.model_copy(update=kept)
 
 
 def _listening_at(addresses: Mapping[str, str | None], settings: Settings) -> Settings:

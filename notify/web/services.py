@@ -59,12 +59,14 @@ class Services:
         self.replays = replace(self.replays, settings=settings)
         self.templates = self.schedules.templates = Templates(settings.templates)
         self.settings = self.schedules.settings = settings
+        self.metrics.show_keys(settings)
 
 
 @contextmanager
 def open_services(settings: Settings) -> Iterator[Services]:
     """Needs no server to answer: each connection is made when it is first used."""
     metrics, closed = WebMetrics(), threading.Event()
+    metrics.show_keys(settings)
     publisher = Publisher(settings.broker, metrics)
     with ExitStack() as stack:
         replays = stack.enter_context(open_replays(settings, create=False))

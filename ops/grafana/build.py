@@ -296,6 +296,48 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
         ),
     ),
     (
+        "HTTP API and console",
+        (
+            Panel(
+                title="Requests per second",
+                good="None from 500 on. Many with 401 or 422 are an application's mistake.",
+                queries=[(rate("notify_http_requests_total", "app, status"), "{{app}} {{status}}")],
+            ),
+            Panel(
+                title="The API answers within, p95",
+                good="Below 100 ms; a batch below a second.",
+                queries=[
+                    (
+                        quantile("0.95", "notify_http_request_seconds", "route", 'app="api"'),
+                        "{{route}}",
+                    )
+                ],
+                unit="s",
+            ),
+            Panel(
+                title="Requests with receipts per second",
+                good="All are taken. A wrong signature means that a provider's key has changed.",
+                queries=[
+                    (
+                        rate("notify_receipt_requests_total", "provider, result"),
+                        "{{provider}} {{result}}",
+                    )
+                ],
+            ),
+            Panel(
+                title="API keys expire in",
+                good="More than two weeks. Keys that never expire have no line.",
+                queries=[
+                    (
+                        "min by (application) (notify_api_key_expiry_timestamp_seconds) - time()",
+                        "{{application}}",
+                    )
+                ],
+                unit="s",
+            ),
+        ),
+    ),
+    (
         "Processes",
         (
             Panel(

@@ -49,6 +49,9 @@ inhibit_rules:
     target_matchers: [alertname=~"Notify(LedgerLostKeys|RedisMemory)"]
   - source_matchers: [cause="NotifyArchiveAway"]
     target_matchers: [alertname=~"Notify(ArchiverLate|ArchiverStopped|RecordsWait)"]
+  - source_matchers:
+      - cause=~"Notify(RedisDown|BrokerDown|BrokerAlarm|QueueMissing|PublishingFails|ArchiveAway)"
+    target_matchers: [alertname=~"Notify(ApiErrors|ApiSlow)"]
 
   # A queue that stands still explains its own symptoms, and not those of another queue.
   - source_matchers: [cause="NotifyQueueMissing"]
@@ -71,9 +74,11 @@ inhibit_rules:
     target_matchers: [alertname="NotifyProcessDown", process=~"worker.*"]
   - source_matchers: [cause="NotifyNoLeader"]
     target_matchers: [alertname="NotifyProcessDown", process="beat"]
+  - source_matchers: [cause="NotifyApiDown"]
+    target_matchers: [alertname="NotifyProcessDown", process="api"]
 
   # The exporter publishes the heartbeats. If a site's only host is gone, this is the one page.
   - source_matchers: [cause="NotifyExporterBlind"]
-    target_matchers: [alertname=~"Notify(HeartbeatSilent|ProcessDown|NoLeader)"]
+    target_matchers: [alertname=~"Notify(HeartbeatSilent|ProcessDown|NoLeader|ApiDown)"]
   - source_matchers: [cause="NotifyNothingScraped"]
     target_matchers: [alertname=~"Notify(ExporterBlind|NoLeader)"]

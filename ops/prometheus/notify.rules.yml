@@ -455,6 +455,62 @@ groups:
             Schedules fire by the beat's clock and leases end by Redis's. One of both is wrong.
           runbook_url: "{{ $externalURL }}/user/notify/clock-skew.md"
 
+  - name: notify-api
+    rules:
+      # While one host's API answers, the others are left to NotifyProcessDown.
+      - alert: NotifyApiDown
+        expr: max(up{job="notify",process="api"}) == 0
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: "no HTTP API answers"
+          description: >-
+            Applications cannot send by HTTP, providers cannot post their receipts, and the console
+            is away. What was accepted before is still delivered.
+          runbook_url: "{{ $externalURL }}/user/notify/api-down.md"
+
+      # One in twenty, and more than five. By route, so that many lookups do not hide that every
+      # send fails. The short window ends it soon after the last failure.
+      - alert: NotifyApiErrors
+        expr: >-
+          sum by (method, route) (increase(notify_http_requests_total{app="api",route!="/health",status=~"5.."}[10m])) > 5
+          > sum by (method, route) (increase(notify_http_requests_total{app="api"}[10m])) / 20
+          and sum by (method, route) (increase(notify_http_requests_total{app="api",status=~"5.."}[2m])) > 0
+        for: 6m
+        labels: {severity: page}
+        annotations:
+          summary: "the API fails {{ $labels.method }} {{ $labels.route }}"
+          description: >-
+            Within ten minutes the API answered {{ $value | printf "%.0f" }} such requests with a
+            status from 500 on. What their senders do not send again may never go out.
+          runbook_url: "{{ $externalURL }}/user/notify/api-errors.md"
+
+      # An answer takes milliseconds, and that to a full batch less than a second.
+      - alert: NotifyApiSlow
+        expr: >-
+          sum by (route) (increase(notify_http_request_seconds_count{app="api"}[10m]))
+          - sum by (route) (increase(notify_http_request_seconds_bucket{app="api",le="1.0"}[10m])) > 5
+          > sum by (route) (increase(notify_http_request_seconds_count{app="api"}[10m])) / 20
+        for: 6m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the API takes more than a second for {{ $labels.route }}"
+          description: >-
+            More than one in twenty such requests were slow, {{ $value | printf "%.0f" }} within ten
+            minutes. Applications wait, and some providers give up on a receipt sooner.
+          runbook_url: "{{ $externalURL }}/user/notify/api-errors.md"
+
+      # Two weeks are enough to get a new key into an application. The doctor warns as early.
+      - alert: NotifyApiKeyExpires
+        expr: min by (application) (notify_api_key_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: ticket}
+        annotations:
+          summary: "an API key of {{ $labels.application }} expires within two weeks, or has expired"
+          description: >-
+            From then on the API refuses every request with that key. The alert ends when the key
+            is revoked.
+          runbook_url: "{{ $externalURL }}/user/notify/api-key-expires.md"
+
   - name: notify-processes
     rules:
       # If no other process does its work, the alert about that work comes first and mutes this one.

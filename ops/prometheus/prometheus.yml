@@ -29,6 +29,9 @@ scrape_configs:
         labels: {process: beat}
       - targets: ["127.0.0.1:9468"]
         labels: {process: exporter}
+      # Leave this out for a host that runs no API.
+      - targets: ["127.0.0.1:9475"]
+        labels: {process: api}
       # Workers for single channels, where a site splits: 9469 for sms-urgent, then sms-normal,
       # email-urgent, email-normal, webhook-urgent and webhook-normal.
       # - targets: ["127.0.0.1:9469"]

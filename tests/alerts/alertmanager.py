@@ -41,6 +41,12 @@ class Alertmanager:
 
         eventually(reached, f"pages {sent}, muted {muted}; at first {self.pages(*matchers)}", 60)
 
+    def until_posted(self, count: int) -> None:
+        """Waits until it has made so many requests to webhooks."""
+        line = f'alertmanager_notification_requests_total{{integration="webhook"}} {count}\n'
+        url = f"http://{self.address}/metrics"
+        eventually(lambda: line in requests.get(url, timeout=30).text, line)
+
     def ready(self) -> bool:
         with suppress(requests.RequestException):
             return requests.get(self._alerts, timeout=30).ok
@@ -48,10 +54,12 @@ class Alertmanager:
 
 
 @contextmanager
-def running_alertmanager(directory: Path, receivers: str) -> Iterator[Alertmanager]:
-    """It posts to /page and /ticket below the URL ``receivers``."""
+def running_alertmanager(
+    directory: Path, receivers: str, config: str = ""
+) -> Iterator[Alertmanager]:
+    """It posts to /page and /ticket below the URL ``receivers``, or as its own ``config`` says."""
     directory.mkdir()
-    config = RULES.with_name("alertmanager.yml").read_text(encoding="utf-8")
+    config = config or RULES.with_name("alertmanager.yml").read_text(encoding="utf-8")
     config = re.sub(r"(group_wait|group_interval): \w+", r"\1: 1s", config)
     (directory / "config.yml").write_text(config.replace("http://127.0.0.1:5001", receivers))
     manager = Alertmanager(f"127.0.0.1:{choose(['alertmanager'])['alertmanager']}")

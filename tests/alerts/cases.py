@@ -43,6 +43,9 @@ URGENT_PAGE = {"channel": "sms", "priority": "urgent", "severity": "page"}
 NORMAL_PAGE = URGENT_PAGE | {"priority": "normal"}
 LEADING = 'notify_beat_leading{instance="'
 TARGET = 'job="notify",instance="h:9464",process="worker-sms-urgent"'
+API_UP = 'up{job="notify",instance="h:9475",process="api"}'
+SENDING = 'app="api",route="/v1/notifications"'
+API_FAILURES = f'notify_http_requests_total{{{SENDING},method="POST",status="503"}}'
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -207,6 +210,37 @@ _PAIRS: dict[str, Pair] = {
         beside={'notify_build_info{version="1",config="aa",instance="a"}': "1x60"},
         labels=_ticket(),
         at="60m",
+    ),
+    "NotifyApiDown": Pair(
+        series=API_UP,
+        fires="1x10 0x9",
+        silent="1x20",
+        beside={API_UP.replace("h:", "other:"): "0x20"},
+        labels=_page(),
+    ),
+    "NotifyApiErrors": Pair(
+        series=API_FAILURES,
+        fires="0+10x20",
+        silent="0+2x20",
+        beside={
+            API_FAILURES.replace("503", "202"): "0+100x20",
+            API_FAILURES.replace("503", "422"): "0+50x20",
+            API_FAILURES.replace("/v1/notifications", "/health"): "0+50x20",
+        },
+        labels=_page(method="POST", route="/v1/notifications"),
+    ),
+    "NotifyApiSlow": Pair(
+        series=f'notify_http_request_seconds_bucket{{{SENDING},le="1.0"}}',
+        fires="0+90x20",
+        silent="0+98x20",
+        beside={f"notify_http_request_seconds_count{{{SENDING}}}": "0+100x20"},
+        labels=_ticket(route="/v1/notifications"),
+    ),
+    "NotifyApiKeyExpires": Pair(
+        series='notify_api_key_expiry_timestamp_seconds{application="shop"}',
+        fires=f"{13 * 86400}x20",
+        silent=f"{15 * 86400}x20",
+        labels=_ticket(application="shop"),
     ),
     "NotifyExporterBlind": Pair(
         series="notify_exporter_last_look_timestamp_seconds",

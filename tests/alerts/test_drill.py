@@ -10,7 +10,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -57,6 +57,7 @@ OFFSETS = {
     "worker-sms-normal": 6,
     "worker-webhook-urgent": 9,
     "worker-webhook-normal": 10,
+    "api": 11,
 }
 QUICK = """
 look_every = "0.5s"
@@ -192,6 +193,7 @@ def stage(tmp_path: Path) -> Iterator[Stage]:
 
 
 def test_each_alert_is_seen_firing(stage: Stage) -> None:
+    stage.deployment.environ["NOTIFY_API_LISTEN"] = urlsplit(stage.deployment.api_url).netloc
     for name in OFFSETS:
         stage.start(name)
     healthy(stage)
@@ -204,9 +206,11 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     stage.see(the_archiver_stops)
     the_beat_comes_back(stage, planned)
     stage.witness.until("NotifyQueueGrows", "NotifyVersionsDiffer", seconds=150)
+    stage.see(an_application_sends)
     redis_is_in_trouble(stage)
     rabbitmq_is_in_trouble(stage)
-    stage.see(nobody_leads, nobody_looks)
+    stage.witness.until("NotifyApiErrors", "NotifyApiSlow", seconds=60)
+    stage.see(the_api_is_killed, nobody_leads, nobody_looks)
     stage.blind.until("NotifyNothingScraped")
     seen = stage.witness.seen | stage.blind.seen
     assert seen.keys() == alerts_of(RULES.read_text()).keys()
@@ -411,6 +415,33 @@ def rabbitmq_is_in_trouble(stage: Stage) -> None:
         stage.witness.until("NotifyBrokerAlarm", "NotifyPublishingFails", seconds=60)
     stage.servers.stop_broker(kill=True)
     stage.witness.until("NotifyBrokerDown")
+
+
+def an_application_sends(stage: Stage) -> list[str]:
+    """Its key expires tomorrow. It goes on sending while the servers are in trouble."""
+    deployment = stage.deployment
+    made = deployment.run("api-key", "create", "shop", "--scope", "send", "--expires", "1d")
+    stage.processes["api"].popen.send_signal(signal.SIGHUP)
+    headers = {"Authorization": f"Bearer {made.stdout.strip()}"}
+    text = {"channel": "sms", "recipient": "+491701234567", "body": "Hello"}
+
+    def send() -> None:
+        while not stage.over.wait(0.25):
+            with suppress(requests.RequestException):
+                requests.post(
+                    f"{deployment.api_url}/v1/notifications",
+                    json=text,
+                    headers=headers,
+                    timeout=0.1,
+                )
+
+    threading.Thread(target=send, daemon=True).start()
+    return ["NotifyApiKeyExpires"]
+
+
+def the_api_is_killed(stage: Stage) -> list[str]:
+    stage.kill("api")
+    return ["NotifyApiDown"]
 
 
 def nobody_leads(stage: Stage) -> list[str]:

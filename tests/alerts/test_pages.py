@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.alerts.alertmanager import running_alertmanager
-from tests.alerts.cases import BULK, HEARTBEAT, SMS, TARGET, WORK
+from tests.alerts.cases import API_FAILURES, API_UP, BULK, HEARTBEAT, SMS, TARGET, WORK
 from tests.alerts.promtool import RULES, alerts_of, promtool
 
 MINUTES = 25
@@ -34,7 +34,10 @@ PAUSED = UNCONSUMED | {
     f"{HEARTBEAT}{{{BULK}}}": "0+60x4 240x11 1020+60x8",
 }
 HELD = {f"notify_held{{{SMS}}}": RAISED}
-UNPUBLISHED = HELD | {'notify_publishes_total{outcome="unconfirmed"}': "0x4 9+9x9 90x10"}
+UNPUBLISHED = HELD | {
+    'notify_publishes_total{outcome="unconfirmed"}': "0x4 9+9x9 90x10",
+    API_FAILURES: "0x4 9+9x9 90x10",
+}
 UNSEEN = {"notify_beat_leading": GONE, LOOKED: "0+60x4 stale _x9 900+60x10"}
 OUTAGES = {
     "NotifyWorkerPaused": PAUSED | {'notify_breaker_open{channel="sms",provider="a"}': RAISED},
@@ -43,7 +46,8 @@ OUTAGES = {
     "NotifyBrokerAlarm": STALLED | UNPUBLISHED | {"notify_broker_alarm": RAISED},
     "NotifyQueueMissing": UNCONSUMED | UNPUBLISHED | {f"notify_queue_missing{{{WORK}}}": RAISED},
     "NotifyNoConsumer": UNCONSUMED | {UP: DOWN},
-    "NotifyExporterBlind": UNSEEN | {UP: DOWN},
+    "NotifyExporterBlind": UNSEEN | {UP: DOWN, API_UP: DOWN},
+    "NotifyApiDown": {API_UP: DOWN},
     "NotifyNothingScraped": UNSEEN | {UP: GONE},
 }
 

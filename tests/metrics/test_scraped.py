@@ -11,7 +11,13 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from notify.config import PROCESSES
-from notify.telemetry.metrics import ArchiverMetrics, BeatMetrics, ExporterMetrics, WorkerMetrics
+from notify.telemetry.metrics import (
+    ArchiverMetrics,
+    BeatMetrics,
+    ExporterMetrics,
+    WebMetrics,
+    WorkerMetrics,
+)
 from tests.alerts.promtool import RULES
 from tests.deployment import Deployment
 from tests.metrics.scrapes import names, until_shown
@@ -55,10 +61,11 @@ def test_the_processes_show_all_that_is_asked_for(deploy: Callable[..., Deployme
     first = first_of(len(PROCESSES))
     deployment = deploy(metrics=first)
     processes = [("sms", "urgent"), ("archiver",), ("beat",), ("exporter",)]
+    deployment.api()
     deployment.worker(*processes[0])
     for process in processes[1:]:
         deployment.start(*process)
-    shown = [until_shown(port_of(first, *process)) for process in processes]
+    shown = [until_shown(port_of(first, *process)) for process in [*processes, ("api",)]]
     found = set().union(*map(names, shown))
     assert asked_for() - found == set()
     for text in shown:
@@ -72,7 +79,7 @@ def test_expressions_were_found() -> None:
 
 def declared() -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
-    for kind in (WorkerMetrics, ArchiverMetrics, BeatMetrics, ExporterMetrics):
+    for kind in (WorkerMetrics, ArchiverMetrics, BeatMetrics, ExporterMetrics, WebMetrics):
         registry: CollectorRegistry = kind().registry
         for name, collector in registry._names_to_collectors.items():
             found.setdefault(name, set()).update(getattr(collector, "_labelnames", ()))
@@ -132,4 +139,5 @@ def test_nothing_is_counted_by_what_is_not_known_before() -> None:
     assert labels <= {
         *("channel", "priority", "provider", "outcome", "reason", "done", "why", "state"),
         *("queue", "role", "node", "kind", "version", "config", "rule"),
+        *("app", "method", "route", "status", "application", "result"),
     }

@@ -9,7 +9,13 @@ import pytest
 from notify.core.outcomes import Reason
 from notify.operations.doctor.checks import ALL_CHECKS, Check
 from notify.providers.explanations import EXPLANATIONS, explain
-from notify.telemetry.metrics import ArchiverMetrics, BeatMetrics, ExporterMetrics, WorkerMetrics
+from notify.telemetry.metrics import (
+    ArchiverMetrics,
+    BeatMetrics,
+    ExporterMetrics,
+    WebMetrics,
+    WorkerMetrics,
+)
 from tests.alerts.promtool import RULES, alerts_of
 from tests.runbooks.reading import ALL, INDEX, RUNBOOKS, links
 
@@ -81,7 +87,7 @@ def test_each_runbook_has_its_parts_in_order(runbook: Path) -> None:
 @cache
 def metrics() -> frozenset[str]:
     """Every name under which Prometheus may see one."""
-    kinds = (ArchiverMetrics, BeatMetrics, ExporterMetrics, WorkerMetrics)
+    kinds = (ArchiverMetrics, BeatMetrics, ExporterMetrics, WebMetrics, WorkerMetrics)
     return frozenset(name for kind in kinds for name in kind().registry._names_to_collectors)
 
 

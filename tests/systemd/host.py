@@ -27,6 +27,7 @@ UNITS: Final = (
     "notify-exporter",
     "notify-archiver",
     "notify-beat",
+    "notify-api",
     "notify-worker@urgent",
     "notify-worker@normal",
 )

@@ -204,7 +204,7 @@ def test_the_way_back_always_leads_to_a_version_that_worked(
     ("arguments", "said"),
     [
         (["--fast"], "unknown: --fast"),
-        (["--without", "worker"], "--without: some of exporter,archiver,beat, not worker"),
+        (["--without", "worker"], "--without: some of exporter,archiver,beat,api, not worker"),
         (["--rabbitmq", "nearby"], "--rabbitmq: local or elsewhere, not nearby"),
         (["--python", "/bin/false"], "/bin/false is not Python 3.11 or later"),
     ],

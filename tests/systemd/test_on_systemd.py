@@ -48,6 +48,7 @@ def test_every_unit_says_what_it_does(host: Host) -> None:
     assert told.pop("notify-beat").startswith("leading")
     assert told.pop("notify-archiver") == "archiving from notify.dead"
     assert told.pop("notify-exporter") == "looking at RabbitMQ and Redis"
+    assert told.pop("notify-api") == "api at 127.0.0.1:8460"
     assert set(told.values()) == {"consuming"}
 
 

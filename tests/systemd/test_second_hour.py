@@ -12,6 +12,29 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow, pytest.mark.timeout(900)]
 
 CONNECTING = Path(__file__).parents[2] / "ops/runbooks/connect-an-application.md"
+RECEIPTS = """
+NOTIFY_RECEIPTS_URL=http://127.0.0.1:8460/receipts
+NOTIFY_RECEIPTS_SECRET_FILE=receipts-secret
+"""
+SEND = """
+def send(id):
+    text = dict(id=id, channel="sms", recipient="+491701234583", body="Hello")
+    headers = dict(Authorization="Bearer {key}")
+    url = "http://127.0.0.1:8460/v1/notifications"
+    return requests.post(url, json=text, headers=headers, timeout=90).status_code
+"""
+LOG_IN = """
+url, page = "http://127.0.0.1:8461", "/notifications/web:first"
+assert "/login" in requests.get(url + page).url
+form = dict(name="ada", password="{password}", next=page)
+print(requests.Session().post(url + "/login", form, headers=dict(Origin=url)).text)
+"""
+DURING_A_RESTART = """
+import itertools, subprocess
+with subprocess.Popen(["systemctl", "restart", "notify-api"]) as restart:
+    for n in itertools.takewhile(lambda _: restart.poll() is None, itertools.count()):
+        print(send(f"n{n}"))
+"""
 
 
 def notify(host: Host, arguments: str) -> str:
@@ -124,6 +147,58 @@ def test_an_application_is_connected_and_its_password_rotated_by_the_runbook(hos
     host.follow(re.findall(r"(?m)^ {4}(.+)", text.partition("## Rotate")[2]))
     host.wait_delivered("shop-2")
     assert not host.machine.ask("rabbitmqctl", "authenticate_user", "--", "notify-publisher", old)
+
+
+def requesting(host: Host, program: str) -> str:
+    """Runs Python with the library requests; returns what it prints."""
+    return host.run("/opt/notify/current/bin/python", "-c", f"import requests\n{program}").strip()
+
+
+def test_a_text_goes_through_the_api_which_refuses_no_connection_in_a_restart(host: Host) -> None:
+    host.shell(
+        "cd /etc/notify && head -c 32 /dev/urandom | base64 |"
+        " install -m 640 -g notify /dev/stdin secrets/receipts-secret"
+    )
+    host.run("tee", "--append", "/etc/default/notify", stdin=RECEIPTS)
+    host.run("systemctl", "restart", "notify-api", "notify-worker@urgent")
+    create = "notify api-key create web --scope send --priority urgent 2>/dev/null"
+    key = host.as_ada(f"sudo su - -c '{create}'").strip()
+    send = SEND.format(key=key)
+    host.run("systemctl", "reload", "notify-api")
+    eventually(lambda: requesting(host, f"{send}print(send('first'))") == "202", "the key works")
+    until_printed(host, "find +491701234583", r"web:first.*delivered|delivered.*web:first")
+
+    before = host.pid("notify-api")
+    statuses = requesting(host, send + DURING_A_RESTART).split()
+    assert set(statuses) == {"202"}
+    assert host.pid("notify-api") != before
+    host.wait_delivered(*(f"web:n{n}" for n in range(len(statuses))))
+
+
+def test_the_console_is_off_until_its_socket_is_enabled_and_is_not_public_without_a_login(
+    host: Host,
+) -> None:
+    listening = "ss -Hltn 'sport = :8460 or sport = :8461'"
+    assert ":8461" not in host.shell(listening)
+    # The machine has a network of its own.
+    drop_in = "/run/systemd/system/notify-console.socket.d/public.conf"
+    host.machine.write(drop_in, "[Socket]\nListenStream=\nListenStream=0.0.0.0:8461\n")
+    host.run("systemctl", "enable", "notify-console.socket")
+    assert not host.machine.ask("systemctl", "restart", "notify-api")
+    eventually(lambda: "console.login: must be" in host.journal("notify-api"), "the reason")
+    eventually(lambda: not host.shell(listening), "no request can start it again")
+
+    main = "/etc/notify/notify.toml"
+    before = host.machine.read(main)
+    host.machine.write(main, f'{before}\n[console]\nlogin = "users"\n')
+    try:
+        password = host.shell("notify console-user set ada --role support 2>/dev/null").strip()
+        host.shell(f"rm {drop_in} && systemctl daemon-reload && systemctl restart notify-api")
+        assert "delivered" in requesting(host, LOG_IN.format(password=password)).lower()
+    finally:
+        host.machine.write(main, before)
+        host.shell("systemctl disable --now notify-console.socket && systemctl restart notify-api")
+    assert ":8461" not in host.shell(listening)
 
 
 def test_the_doctor_names_a_dead_gateway(host: Host) -> None:

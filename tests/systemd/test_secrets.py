@@ -1,6 +1,7 @@
 """Secrets by their name: as systemd's credentials in a unit, as files on a command line."""
 
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -82,6 +83,18 @@ password_file = "redis-password"
 [archive]
 url = "postgresql://notify@127.0.0.1/notify"
 password_file = "archive-password"
+[receipts]
+secret_file = "receipts-secret"
+[alertmanager.oncall]
+to = [{ channel = "webhook", recipient_file = "chat-url" }]
+"""
+TWILIO = """
+[[providers]]
+name = "twilio"
+type = "profile"
+profile = "twilio"
+values = { account_sid = "AC1", from = "+15005550006" }
+secrets = { auth_token_file = "twilio-token" }
 """
 SIGNED = """
 secrets.secret_file = "hook-key"
@@ -98,17 +111,26 @@ SECRETS = {
     "mail-password": "three",
     "mail-key": "nWGxne/9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A=",
     "publisher-password": "four",
+    "receipts-secret": "6" * 32,
+    "twilio-token": "seven",
+    "shop-key": "8" * 32,
+    "chat-url": "https://chat.example/nine",
 }
+WORKER = {"redis-password", "receipts-secret"}
 
 
 @pytest.mark.parametrize(
     ("unit", "given"),
     [
-        ("webhook-urgent", {"redis-password", "hook-key"}),
-        ("email-normal", {"redis-password", "mail-password", "mail-key"}),
-        ("email-normal.2", {"redis-password", "mail-password", "mail-key"}),
-        ("sms-urgent", {"redis-password"}),
-        ("normal.2", {"redis-password", "hook-key", "mail-password", "mail-key"}),
+        ("webhook-urgent", {*WORKER, "hook-key", "shop-key"}),
+        ("email-normal", {*WORKER, "mail-password", "mail-key"}),
+        ("email-normal.2", {*WORKER, "mail-password", "mail-key"}),
+        ("sms-urgent", {*WORKER, "twilio-token"}),
+        (
+            "normal.2",
+            {*WORKER, "hook-key", "shop-key", "twilio-token", "mail-password", "mail-key"},
+        ),
+        ("api", {*WORKER, "archive-password", "twilio-token", "chat-url"}),
         ("archiver", {"redis-password", "archive-password"}),
     ],
 )
@@ -119,6 +141,8 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
         "notify.toml": MAIN,
         "channels/webhook.toml": WEBHOOK.replace("plain", "standard-webhooks") + SIGNED,
         "channels/email.toml": EMAIL + MAILS,
+        "channels/sms.toml": TWILIO,
+        "callbacks.toml": '[shop]\nurl = "https://shop.example/"\nsecret_file = "shop-key"',
     }
     stored.mkdir(parents=True)
     write(stored, files)
@@ -135,3 +159,10 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
     assert found.keys() == SECRETS.keys()
     assert {name for name, text in found.items() if text == SECRETS[name]} == given
     load_settings(stored, {"CREDENTIALS_DIRECTORY": str(handed)})
+
+
+def test_the_api_gets_the_key_of_each_shipped_profile_whose_receipts_are_signed() -> None:
+    (known,) = re.findall(r"local keys='(.*)'", (ROOT / "ops/select-secrets").read_text())
+    profiles = "".join(path.read_text() for path in ROOT.glob("notify/providers/profiles/*.toml"))
+    signing = re.findall(r'(?m)^secret = "(\w+)"', profiles)
+    assert {*signing, "receipts_secret"} == set(known.split("|"))

@@ -51,4 +51,4 @@ def test_every_unit_starts_a_command_that_exists(unit: Path) -> None:
 
 def test_there_is_a_unit_for_each_process() -> None:
     names = {unit.stem.removeprefix("notify-").rstrip("@") for unit in UNITS}
-    assert names == {"worker", "archiver", "beat", "exporter", "replay", "schedules"}
+    assert names == {"worker", "archiver", "beat", "exporter", "api", "replay", "schedules"}

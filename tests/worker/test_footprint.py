@@ -16,6 +16,8 @@ from tests.waiting import eventually
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 MOST_PROCESSES, MOST_MB = 6, 350
+# The API, with the console, comes on top of that.
+MOST_API_MB = 110
 READY = '"event":"ready"'
 UNITS = {
     "worker urgent": READY,
@@ -39,6 +41,7 @@ def test_a_small_host_is_enough(deploy: Callable[..., Deployment]) -> None:
     deployment.fork = False
     for unit, text in UNITS.items():
         deployment.until_logged(deployment.start(*unit.split()), text, 60)
+    api = deployment.api(console=True).popen.pid
     exporter = port_of(first, "exporter")
     until_shown(exporter)
 
@@ -51,5 +54,6 @@ def test_a_small_host_is_enough(deploy: Callable[..., Deployment]) -> None:
     eventually(beaten, "a heartbeat through every queue", 60)
     processes = family(process.popen.pid for process in deployment.processes)
     assert len(processes) <= MOST_PROCESSES
-    taken = [round(megabytes(pid)) for pid in processes]
+    taken = [round(megabytes(pid)) for pid in processes if pid != api]
     assert sum(taken) <= MOST_MB, taken
+    assert megabytes(api) <= MOST_API_MB

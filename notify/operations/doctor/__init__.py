@@ -1,7 +1,7 @@
 """``notify doctor``: checks everything that Notify depends on, and changes nothing.
 
-``checks`` lists the checks. Those of the configuration are here; each server, the providers and
-this machine have a module of their own.
+``checks`` lists the checks. Those of the configuration are here; each server, the providers, the
+API and this machine have a module of their own.
 """
 
 import time
@@ -14,7 +14,7 @@ from notify.config import Settings, load_settings, settings_directory
 from notify.config.secrets import secret_files
 from notify.config.types import is_loopback
 from notify.errors import ConfigError, NotifyError, Unavailable
-from notify.operations.doctor import archive, host, providers, rabbitmq, redis_server
+from notify.operations.doctor import api, archive, host, providers, rabbitmq, redis_server
 from notify.operations.doctor.checks import (
     Finding,
     Severity,
@@ -85,6 +85,7 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     if go_live:
         yield from _check_settings_for_go_live(settings)
     yield from check_servers(settings, go_live)
+    yield from api.check(settings)
     yield from host.check(settings)
 
 

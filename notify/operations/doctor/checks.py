@@ -339,5 +339,18 @@ ALL_CHECKS: Final = (
         "what Redis has lost is fired no more, until somebody brings it back from the copy",
     ),
     Check("schedules-quarantined", "schedule-quarantined", "what is in quarantine is not fired"),
+    # The HTTP API and the console.
+    Check(
+        "api-answers",
+        "api-down",
+        "applications cannot send through this host, and providers cannot post receipts to it",
+        causes=("config-valid", "rabbitmq-answers", "units"),
+    ),
+    Check("api-keys", "api-key-expires", "every request with an expired key is refused"),
+    Check(
+        "api-exposed",
+        "go-live",
+        "strangers can read keys, passwords and recipients, or act as an operator",
+    ),
 )
 _BY_NAME: Final = {check.name: check for check in ALL_CHECKS}

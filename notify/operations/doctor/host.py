@@ -50,7 +50,7 @@ def check(settings: Settings) -> Iterator[Finding]:
     path = sqlite_path(settings)
     if path is not None and path.parent.is_dir():
         yield from check_disk(path.parent)
-    others = ("archiver", "beat", "exporter")
+    others = ("archiver", "beat", "exporter", "api")
     names = ["notify.target", *(f"notify-{name}.service" for name in others)]
     names += _worker_units(settings)
     yield from check_units(_unit_states(names), names)
@@ -154,10 +154,15 @@ def _worker_units(settings: Settings) -> list[str]:
 
 
 def _unit_states(names: list[str]) -> list[UnitState] | None:
+    shown = show_units(names, _UNIT_KEYS)
+    return None if shown is None else read_units(shown)
+
+
+def show_units(names: list[str], properties: str) -> str | None:
     """Asks systemctl; returns None if there is no systemd, or it does not answer."""
     if not _SYSTEMD.is_dir():
         return None
-    command = ["systemctl", "show", "--property", _UNIT_KEYS, "--", *names]
+    command = ["systemctl", "show", "--property", properties, "--", *names]
     try:
         done = subprocess.run(
             command,
@@ -169,7 +174,7 @@ def _unit_states(names: list[str]) -> list[UnitState] | None:
         )
     except (OSError, subprocess.SubprocessError):
         return None
-    return read_units(done.stdout)
+    return done.stdout
 
 
 def read_units(text: str) -> list[UnitState]:

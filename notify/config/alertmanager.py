@@ -1,0 +1,52 @@
+"""``[alertmanager.NAME]`` in ``notify.toml``: who gets the alerts that Alertmanager posts."""
+
+from typing import Annotated, Literal, Self
+
+from pydantic import Field, model_validator
+
+from notify.config.types import Duration, SecretFile, Strict
+from notify.core.recipients import RECIPIENT_CHECKS, read_recipient
+
+ReceiverName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,31}$")]
+
+
+class AlertRecipient(Strict):
+    """One person or chat."""
+
+    channel: Literal["sms", "email", "webhook"]
+    """sms, email, or webhook for a chat."""
+    recipient: str | None = Field(default=None, repr=False)
+    """A phone number with its country code, an address or a URL."""
+    recipient_file: SecretFile | None = None
+    """In place of recipient, for a URL that holds a token."""
+
+    @model_validator(mode="after")
+    def _check_recipient(self) -> Self:
+        if (self.recipient is None) == (self.recipient_file is None):
+            raise ValueError("needs either recipient or recipient_file")
+        # Of the services only the API gets that file's content, so it is checked when it is used.
+        if self.recipient is not None:
+            problem = RECIPIENT_CHECKS[self.channel](read_recipient(self.channel, self.recipient))
+            if problem:
+                raise ValueError(f"recipient: {problem}")
+        return self
+
+    @property
+    def address(self) -> str:
+        return (
+            self.recipient_file.get_secret_value() if self.recipient_file else self.recipient or ""
+        )
+
+
+class AlertReceiver(Strict):
+    """What is done with the alerts that are posted to /v1/alertmanager/NAME."""
+
+    to: tuple[AlertRecipient, ...] = Field(min_length=1, max_length=100)
+    """Each of them gets one notification for each group of alerts."""
+    priority: Literal["urgent", "normal"] | None = None
+    """Without this key urgent, if the API key may use that."""
+    template: str | None = None
+    """A template in place of the built-in texts, on the channels that it has."""
+    duplicate_window: Duration = Field(default=180.0, ge=1, le=86400)
+    """For so long the same alerts count as a retry, or as the copy of another Alertmanager; later
+    they are a reminder. It must be shorter than Alertmanager's repeat_interval."""

@@ -1,0 +1,83 @@
+"""Checks of ``notify api`` on this host: whether it answers, where it listens, and its keys."""
+
+import re
+import socket
+from collections.abc import Iterator, Mapping
+from contextlib import closing
+from datetime import UTC, datetime, timedelta
+from http.client import HTTPConnection, HTTPException
+from typing import Final
+
+from notify.config import Settings
+from notify.config.api_keys import ApiKey
+from notify.config.types import is_loopback
+from notify.config.web import socket_address
+from notify.operations.doctor.checks import Finding, critical, fine, note, unless_fine, warning
+from notify.operations.doctor.host import show_units
+
+_TIMEOUT: Final = 5.0
+# As in the alert NotifyApiKeyExpires.
+_EXPIRY_NOTICE: Final = timedelta(days=14)
+
+
+def check(settings: Settings) -> Iterator[Finding]:
+    held = {}
+    for name in ("api", "console"):
+        shown = show_units([f"notify-{name}.socket"], "ActiveState,Listen") or ""
+        if "ActiveState=active" in shown and (listen := re.search(r"Listen=(\S+)", shown)):
+            held[name] = listen[1]
+
+    address = held.get("api", settings.api.listen)
+    try:
+        status = _ask_health(address)
+    except (OSError, HTTPException, ValueError):
+        # Without keys nobody may miss it, and without its unit another host may run it.
+        finding = critical if "api" in held else warning if settings.api_keys else note
+        yield finding("api-answers", f"no API answers at {address}")
+    else:
+        finding = fine if status == 200 else critical
+        yield finding("api-answers", f"{address} answers /health with {status}")
+    exposed = check_addresses(settings, held)
+    yield from unless_fine("api-exposed", exposed, "only this host can connect")
+    expiring = check_keys(settings.api_keys, datetime.now(UTC))
+    yield from unless_fine("api-keys", expiring, "no key expires within two weeks")
+
+
+def _ask_health(listen: str) -> int:
+    """Returns the status of ``GET /health``."""
+    address = socket_address(listen)
+    with closing(HTTPConnection("localhost")) as connection:
+        if isinstance(address, str):
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.settimeout(_TIMEOUT)
+            connection.sock.connect(address)
+        else:
+            connection.sock = socket.create_connection(address, _TIMEOUT)
+        connection.request("GET", "/health")
+        with connection.getresponse() as response:
+            return response.status
+
+
+def check_addresses(settings: Settings, held: Mapping[str, str]) -> Iterator[Finding]:
+    """``held`` has the addresses of the sockets that systemd holds, for "api" and "console"."""
+    for name, section in (("api", settings.api), ("console", settings.console)):
+        listen = held.get(name, section.listen)
+        if "listen" in section.model_fields_set and listen != section.listen:
+            yield warning(
+                "api-exposed", f"{name}.listen: is not used; notify-{name}.socket has {listen}"
+            )
+        if listen and not listen.startswith("/") and not is_loopback(listen.rpartition(":")[0]):
+            advice = "listen on this host alone, behind a proxy"
+            yield warning(
+                "api-exposed", f"{name}: other hosts reach {listen} without TLS; {advice}"
+            )
+    listen = held.get("console", settings.console.listen)
+    if held and listen and not listen.startswith("/") and settings.console.login == "none":
+        yield warning("api-exposed", 'console.login: is "none"; each account here is an operator')
+
+
+def check_keys(keys: Mapping[str, ApiKey], now: datetime) -> Iterator[Finding]:
+    for id, key in keys.items():
+        if key.expired(now + _EXPIRY_NOTICE):
+            tense = "expired" if key.expired(now) else "expires"
+            yield warning("api-keys", f"key {id} of {key.name}: {tense} on {key.expires:%Y-%m-%d}")

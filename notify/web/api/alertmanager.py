@@ -1,0 +1,133 @@
+"""``POST /v1/alertmanager/NAME``: one notification for each group of alerts and recipient.
+
+Alertmanager's message has no id, and a retry looks just like a reminder: only time tells them
+apart. So Redis keeps the first message about a set of alerts for the receiver's
+``duplicate_window``, and equal ones get its texts and ids. While Redis is away, those within one
+period of that length get the same ids if their texts are equal: a page may come twice, and is never
+dropped.
+"""
+
+import hashlib
+import json
+import logging
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from fastapi import APIRouter, Response
+
+from notify.config.alertmanager import AlertReceiver, AlertRecipient
+from notify.config.api_keys import ApiKey
+from notify.errors import ConfigError, InvalidNotification, NotifyError
+from notify.telemetry.logs import recurring
+from notify.web.api.accepting import Submission, accept, submit
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
+from notify.web.api.alert_texts import AlertGroup, built_in_content
+from notify.web.api.models import BatchAnswer, BatchItem, NewNotification
+from notify.web.api.problems import ProblemError, documented, problem_of
+from notify.web.services import Services, ServicesDep
+
+log = logging.getLogger(__name__)
+router = APIRouter(prefix="/v1/alertmanager", tags=["alertmanager"], route_class=KeyedRoute)
+
+
+@router.post(
+    "/{name}",
+    status_code=202,
+    response_description="It was accepted for all recipients.",
+    response_model_exclude_none=True,
+    responses=documented([*BODY_PROBLEMS, "not-found"])
+    | {
+        207: {"model": BatchAnswer, "description": "Some recipients cannot be written to."},
+        422: {"model": BatchAnswer, "description": "No recipient can be written to."},
+        503: {"model": BatchAnswer, "description": "Post it again; nobody gets it twice."},
+    },
+)
+def receive_alerts(
+    name: str, group: AlertGroup, key: SendKey, services: ServicesDep, response: Response
+) -> BatchAnswer:
+    """Sends a group of alerts to the recipients of `[alertmanager.NAME]` in the configuration."""
+    receiver = services.settings.alertmanager.get(name)
+    if receiver is None:
+        raise ProblemError("not-found", "notify.toml has no table [alertmanager.NAME] of this name")
+    note, window = f"alerts:{key.name}:{name}:{group.fingerprint()}", receiver.duplicate_window
+    first = json.dumps([time.time() // window, group.variables()])
+    if not key.test:
+        first = services.admissions.keep_first(note, first, window)
+    period, variables = json.loads(first)
+
+    submissions: dict[int, Submission] = {}
+    results: dict[int, BatchItem] = {}
+    for number, to in enumerate(receiver.to):
+        try:
+            submissions[number] = _submit_page(
+                services, key, name, receiver, to, variables, f"{note}:{period}"
+            )
+        except NotifyError as error:
+            results[number] = BatchItem(problem=problem_of(error))
+    try:
+        accept(services, key, list(submissions.values()))
+    except ProblemError as error:  # Alertmanager would not retry after the 429 of a key's rate.
+        for submission in submissions.values():
+            submission.error = error
+    for number, submission in submissions.items():
+        try:
+            results[number] = BatchItem(**dict(submission.result()))
+        except NotifyError as error:
+            results[number] = BatchItem(id=error.id, problem=problem_of(error))
+
+    problems = {number: each.problem for number, each in results.items() if each.problem}
+    for number, problem in problems.items():
+        fields = recurring(key=f"alertmanager.{name}.to.{number}", problem=problem.detail)
+        log.error("alert not accepted", extra=fields)
+    accepted = len(results) - len(problems)
+    # Alertmanager retries after 5xx. After 4xx it starts over at each group_interval, which would
+    # page the other recipients again and again.
+    if any(each.retryable for number, each in problems.items() if number in submissions):
+        services.admissions.keep_first(note, first, window, prolong=True)
+        response.status_code = 503
+    elif problems:
+        response.status_code = 207 if accepted else 422
+    ordered = [results[number] for number in sorted(results)]
+    return BatchAnswer(accepted=accepted, refused=len(problems), results=ordered)
+
+
+def _submit_page(
+    services: Services,
+    key: ApiKey,
+    name: str,
+    receiver: AlertReceiver,
+    to: AlertRecipient,
+    variables: Mapping[str, Any],
+    occasion: str,
+) -> Submission:
+    """Makes one recipient's notification. If the template fails, it has the built-in text."""
+
+    def submit_with(content: Mapping[str, Any], version: str = "") -> Submission:
+        # The id covers the content, so that a page is never refused as a conflict.
+        identity = json.dumps([occasion, to.channel, to.address, content, version])
+        fields = {
+            "id": f"alert-{hashlib.sha256(identity.encode()).hexdigest()[:32]}",
+            "channel": to.channel,
+            "recipient": to.address,
+            "priority": receiver.priority or ("urgent" if "urgent" in key.priorities else None),
+            "labels": {"alertmanager": name},
+        }
+        return submit(services, key, NewNotification.model_validate({**fields, **content}))
+
+    try:
+        template = services.templates.get(receiver.template) if receiver.template else None
+        if template and to.channel in template.channels:
+            # A template refuses what it does not declare.
+            declared = template.variables
+            given = {each: value for each, value in variables.items() if each in declared}
+            if "alerts" in given:
+                wanted = declared["alerts"].fields
+                given["alerts"] = [{f: alert.get(f) for f in wanted} for alert in given["alerts"]]
+            return submit_with(
+                {"template": receiver.template, "variables": given}, template.version
+            )
+    except (ConfigError, InvalidNotification) as error:
+        fields = recurring(key=f"alertmanager.{name}.template", problem=str(error))
+        log.warning("alert gets the built-in text", extra=fields)
+    return submit_with(built_in_content(to.channel, variables, services.settings.texts))

@@ -32,9 +32,10 @@ def callback() -> None:
 @pass_context
 @click.pass_context
 def test(command: click.Context, context: Context, /, name: str, state: str) -> None:
-    """Post a signed example to the application NAME of callbacks.toml, and show its answer.
+    """Post a signed example to an application.
 
-    The example has the label test=true, and the id of no real notification. It bypasses the queues.
+    NAME is that of its table in callbacks.toml. The example has the label test=true, and the id of
+    no real notification. It bypasses the queues.
     """
     settings, now = context.settings, datetime.now(UTC)
     if name not in settings.callbacks:

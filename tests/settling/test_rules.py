@@ -20,6 +20,8 @@ from notify.core.receipts import decode_receipt, encode_receipt
 from notify.core.record import State
 from notify.core.settlement import generation_of, settle, suppresses
 from notify.errors import InvalidNotification, MessageError
+from notify.schedules.schedule import notification, read_schedule
+from notify.templates import Templates
 from tests.archive.letters import NOW, sms
 from tests.archive.test_records import sent
 from tests.settling.values import receipt
@@ -154,6 +156,14 @@ def test_a_wrong_callback_is_named_and_stops_nothing(
     assert f"callbacks.toml: {problem}" in found
     webhook = sms(channel="webhook", recipient="https://example.com/", callback="shop")
     assert prepare(webhook, settings, NOW) == webhook
+
+
+def test_a_schedule_passes_its_callback_on(tmp_path: Path) -> None:
+    settings, templates = configured(tmp_path, SHOP), Templates(tmp_path)
+    values = {"channel": "webhook", "recipient": "https://example.com/", "body": "Hello"}
+    values |= {"every": "1h", "callback": "shop"}
+    schedule = read_schedule(settings, templates, "hourly", values)
+    assert notification(schedule, NOW, templates).callback == "shop"
 
 
 def test_no_publisher_gets_the_signature_of_a_callback(tmp_path: Path) -> None:

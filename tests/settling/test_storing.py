@@ -6,13 +6,14 @@ from contextlib import closing
 from datetime import timedelta
 from functools import partial
 from itertools import permutations
+from pathlib import Path
 from unittest.mock import patch
 from uuid import uuid4
 
 import pytest
 
 from notify.archive import RecordStore, Store
-from notify.archive.copying import count_rows
+from notify.archive.copying import copy_archive, count_rows
 from notify.archive.settling import ReceiptArchive
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger import Ledger, SharedRedis
@@ -80,6 +81,17 @@ def test_the_receipt_of_an_older_generation_leaves_the_newer_alone(records: Reco
     records.add_receipts([receipt("undelivered", generation=1)])
     assert states(records) == ["undelivered", "sent"]
     assert records.callbacks("n-1") == reported
+
+
+def test_a_copy_of_the_archive_has_what_waits(records: RecordStore, tmp_path: Path) -> None:
+    with closing(RecordStore(f"sqlite:///{tmp_path}/source")) as source:
+        source.create()
+        source.add([sent("other", callback="shop")])
+        source.add_receipts([receipt()])
+        copy_archive(source, records, lambda *_: None)
+    records.add([sent(callback="shop")])
+    assert states(records) == ["delivered"]
+    assert count_rows(records)["callbacks"] == 3
 
 
 def test_an_id_that_is_used_again_gets_its_own_receipts(records: RecordStore) -> None:

@@ -110,7 +110,7 @@ class Client:
         for result in self._publisher.publish_many(messages(), window=window):
             error = result.error
             yield Sent(
-                id=result.key, error=None if error is None else _copy_with_id(result.key, error)
+                id=result.key, error=None if error is None else copy_with_id(result.key, error)
             )
             yield from invalid
             invalid.clear()
@@ -147,7 +147,7 @@ class InternalClient(Client):
         return Outgoing(key=notification.id, exchange=exchange, message=message)
 
 
-def _copy_with_id(id: str, error: NotifyError) -> NotifyError:
+def copy_with_id(id: str, error: NotifyError) -> NotifyError:
     """Copies the error and sets its id: the publisher may report one object for many messages."""
     copy = type(error).__new__(type(error), *error.args)
     vars(copy).update(vars(error), id=id)

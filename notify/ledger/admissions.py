@@ -100,14 +100,17 @@ class Admissions:
     def available(self) -> bool:
         return not self._probing.locked()
 
-    def take_tokens(self, name: str, count: int, *, rate: float, burst: float) -> float:
+    def take_tokens(
+        self, name: str, counts: Sequence[int], *, rate: float, burst: float
+    ) -> list[float]:
         """Takes tokens from an application's bucket, which gains ``rate`` a second.
 
-        Returns 0, or the seconds until there will be enough.
+        Returns for each count 0, or the seconds until there will be enough.
         """
         keys = [f"{self._prefix}:api-rate:{name}"]
-        command = scripts.TAKE_TOKENS.command(keys, (count, 1000 / rate, burst), int)
-        return command.reply / 1000 if self._execute([command]) else 0.0
+        commands = [scripts.TAKE_TOKENS.command(keys, (n, 1000 / rate, burst), int) for n in counts]
+        answered = self._execute(commands)
+        return [command.reply / 1000 if answered else 0.0 for command in commands]
 
     def reserve(self, admissions: Sequence[Admission]) -> list[IdUse]:
         """Returns what is known of each id, and reserves the new ones for their content."""

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from benching.scenarios import (
+    api,
     console,
     delivering,
     emailing,
@@ -31,6 +32,7 @@ class Scenario:
 
 SCENARIOS: Final = (
     Scenario(name="publish", title="Publishing, each confirmed", run=publishing.run),
+    Scenario(name="api", title="The HTTP API with 32 connections", run=api.run),
     Scenario(name="deliver", title="Delivering to an instant gateway", run=delivering.run),
     Scenario(name="record", title="What the record costs a worker", run=recording.run),
     Scenario(name="workers", title="More workers with a share each", run=workers.run),

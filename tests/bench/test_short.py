@@ -14,7 +14,7 @@ from benching.registry import SCENARIOS
 ROOT = Path(__file__).parents[2]
 # A few that share servers, so that several processes can run them side by side.
 GROUPS = {
-    "publishing": ("publish", "email", "retries"),
+    "publishing": ("publish", "api", "email", "retries"),
     "delivering": ("deliver", "record", "workers", "slow", "idle"),
     "queueing": ("priority", "scale", "soak"),
     "storing": ("schedules", "archive", "console"),

@@ -11,7 +11,8 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from notify.client import normalise_recipient, prepare
+from notify.broker.publisher import publish_outcome
+from notify.client import copy_with_id, normalise_recipient, prepare
 from notify.config.api_keys import ApiKey
 from notify.config.limits import parse_rate
 from notify.config.types import describe_error
@@ -70,8 +71,7 @@ class Submission:
         """Returns the answer, or raises the error with the notification's id."""
         # What was accepted before stays accepted, even if its repeat could not be published.
         if self.error is not None and self.use != IdUse.ACCEPTED:
-            self.error.id = self.notification.id
-            raise self.error
+            raise copy_with_id(self.notification.id, self.error)
         state = State.SCHEDULED if self.admission.send_at else State.QUEUED
         return AcceptedNotification(
             id=self.notification.id,
@@ -143,11 +143,14 @@ def _send_at(request: NewNotification) -> datetime | None:
         raise InvalidNotification(field, describe_error(item)) from None
 
 
-def accept(services: Services, key: ApiKey, submissions: Sequence[Submission]) -> None:
+def accept(
+    services: Services, key: ApiKey, submissions: Sequence[Submission], *, separately: bool = False
+) -> None:
     """Publishes or schedules the submissions; afterwards each has its ``result``.
 
     A repeat is published again, and the worker drops it: no note in Redis can lose a notification.
-    Raises ``ProblemError`` if the key's rate does not allow them all.
+    Raises ``ProblemError`` if the key's rate does not allow them all, unless they came
+    ``separately``: then only those beyond the rate are refused.
     """
     if key.test:
         _schedule(services, [each for each in submissions if each.admission.send_at], dry_run=True)
@@ -155,8 +158,14 @@ def accept(services: Services, key: ApiKey, submissions: Sequence[Submission]) -
     admissions = services.admissions
     if key.rate and submissions:
         rate, burst = parse_rate(key.rate), float(key.rate.partition("/")[0])
-        if wait := admissions.take_tokens(key.name, len(submissions), rate=rate, burst=burst):
-            raise ProblemError("too-fast", f"The key may send {key.rate}", retry_after=wait)
+        counts = [1] * len(submissions) if separately else [len(submissions)]
+        waits = admissions.take_tokens(f"{key.name}:{key.rate}", counts, rate=rate, burst=burst)
+        for each, wait in zip(submissions, waits, strict=False):
+            if wait:
+                each.error = ProblemError("too-fast", f"The rate is {key.rate}", retry_after=wait)
+                if not separately:
+                    raise each.error
+        submissions = [each for each in submissions if each.error is None]
 
     now, later = [], []
     uses = admissions.reserve([each.admission for each in submissions])
@@ -193,6 +202,7 @@ def _publish(services: Services, submissions: Sequence[Submission]) -> None:
             break
     for each in submissions:
         each.error = errors.get(each.notification.id, outage)
+        services.metrics.publishes.labels(publish_outcome(each.error)).inc()
 
 
 def _schedule(

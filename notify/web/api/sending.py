@@ -1,15 +1,13 @@
 """``POST /v1/notifications``, and its batch."""
 
-from typing import Annotated, Final
+from typing import Final
 
-from fastapi import APIRouter, Header, Response
-from fastapi.concurrency import run_in_threadpool
+from fastapi import APIRouter, Request, Response
 from pydantic import ValidationError
 
-from notify.config.api_keys import ApiKey
 from notify.errors import NotifyError
 from notify.web.api.accepting import Submission, accept, full_id, id_from_text, submit
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey, require_scope
 from notify.web.api.models import (
     AcceptedNotification,
     BatchAnswer,
@@ -27,47 +25,51 @@ _PROBLEMS: Final = (
     *("too-fast", "queue-full", "broker-unavailable", "not-declared", "misconfigured"),
     *("ledger-unavailable", "unconfirmed"),
 )
-IdempotencyKey = Annotated[
-    str | None,
-    Header(alias="Idempotency-Key", description="Another way to give the id; any text will do."),
-]
+_IDEMPOTENCY_KEY: Final = {
+    "name": "Idempotency-Key",
+    "in": "header",
+    "description": "Another way to give the id. Any text will do.",
+    "schema": {"type": "string"},
+}
 
 
-def _id_from_header(key: ApiKey, header: str) -> str:
-    """The IETF's draft puts the header's value in quotes; most clients do not."""
+def _id_from_header(request: Request) -> str | None:
+    header = request.headers.get("idempotency-key")
+    if header is None:
+        return None
+    # The IETF's draft puts the value in quotes; most clients do not.
     text = header[1:-1] if header.startswith('"') and header.endswith('"') else header
     if not text:
         raise ProblemError("malformed", "Idempotency-Key is empty")
-    return id_from_text(key, text)
+    return id_from_text(request.auth, text)
 
 
 @router.post(
     "",
     status_code=202,
     response_description="Accepted. `Location` is where to look it up.",
+    openapi_extra={"parameters": [_IDEMPOTENCY_KEY], "security": [{"ApiKey": ["send"]}]},
     responses={
         200: {"model": AcceptedNotification, "description": "It was accepted before."},
         **documented([*_PROBLEMS, "id-reused"]),
     },
 )
 async def send_notification(
-    request: NewNotification,
-    key: SendKey,
-    services: ServicesDep,
-    response: Response,
-    idempotency_key: IdempotencyKey = None,
+    new: NewNotification, request: Request, response: Response
 ) -> AcceptedNotification:
     """Answers once RabbitMQ has confirmed the notification or, with `send_at`, Redis has stored it.
 
     Give an id, and repeat the request after a timeout or a retryable problem: it is delivered once.
     """
-    if idempotency_key is not None:
-        id = _id_from_header(key, idempotency_key)
-        if request.id is not None and full_id(key, request.id) != id:
+    # Without dependencies: FastAPI takes longer to resolve them than we take to publish.
+    key, state = request.auth, request.app.state
+    require_scope(key, "send")
+    if id := _id_from_header(request):
+        if new.id is not None and full_id(key, new.id) != id:
             raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
-        request.id = id
-    submission = submit(services, key, request)
-    await run_in_threadpool(accept, services, key, [submission])
+        new.id = id
+    submission = submit(state.services, key, new)
+    await state.group_commit.accept(key, submission)
     accepted = submission.result()
     response.status_code = 200 if accepted.duplicate else 202
     response.headers["Location"] = f"{router.prefix}/{accepted.id}"
@@ -78,35 +80,36 @@ async def send_notification(
     "/batch",
     status_code=202,
     response_description="All were accepted.",
+    openapi_extra={"parameters": [_IDEMPOTENCY_KEY]},
     response_model_exclude_none=True,
     responses=documented([*BODY_PROBLEMS, "too-fast"])
     | {
         207: {"model": BatchAnswer, "description": "Some were refused."},
-        422: {"model": BatchAnswer, "description": "All were refused, and must be corrected."},
+        422: {
+            "model": BatchAnswer,
+            "description": "All were refused; or, as a problem, the body is no batch.",
+            "content": {"application/json": {}} | documented()[422]["content"],
+        },
         503: {"model": BatchAnswer, "description": "None was accepted; send them again later."},
     },
 )
 def send_batch(
-    batch: NewBatch,
-    key: SendKey,
-    services: ServicesDep,
-    response: Response,
-    idempotency_key: IdempotencyKey = None,
+    batch: NewBatch, key: SendKey, services: ServicesDep, request: Request, response: Response
 ) -> BatchAnswer:
     """Sends up to 500 notifications, each as if it came alone.
 
     With `Idempotency-Key: KEY`, those without an id get `KEY:1`, `KEY:2`, … by their position, so
     that the whole request can be repeated.
     """
-    prefix = None if idempotency_key is None else _id_from_header(key, idempotency_key)
+    prefix = _id_from_header(request)
     submissions: dict[int, Submission] = {}
     results: dict[int, BatchItem] = {}
     for number, item in enumerate(batch.notifications, start=1):
         try:
-            request = NewNotification.model_validate(item)
-            if prefix and request.id is None:
-                request.id = id_from_text(key, f"{prefix}:{number}")
-            submissions[number] = submit(services, key, request)
+            new = NewNotification.model_validate(item)
+            if prefix and new.id is None:
+                new.id = id_from_text(key, f"{prefix}:{number}")
+            submissions[number] = submit(services, key, new)
         except (ValidationError, NotifyError) as error:
             results[number] = BatchItem(problem=problem_of(error))
     accept(services, key, list(submissions.values()))

@@ -464,10 +464,13 @@ class Ledger:
                 " repeat it when the replicas are back"
             )
 
-    def cancellations(self) -> dict[str, Cancellation]:
-        """Returns the cancellations in force by their selectors, newest first."""
-        with translated(self._redis.client):
-            entries = cast("list[str]", self._redis.client.hvals(self._cancelled))
+    def cancellations(self, *only: str) -> dict[str, Cancellation]:
+        """Returns the cancellations in force by their selectors (``only`` these), newest first."""
+        stored: Command[list[str | None]] = Command(
+            "HMGET" if only else "HVALS", self._cancelled, *only, read_only=True
+        )
+        self._redis.execute(stored)
+        entries = filter(None, stored.reply)
         found = sorted(map(Cancellation.from_json, entries), key=lambda each: each.before)
         return {each.selector: each for each in reversed(found)}
 

@@ -422,12 +422,13 @@ return found
 # Stores a cancellation, and removes those whose time is over. KEYS: the hash of cancellations
 CANCEL: Final = _script("""
 local selector, json, last = ARGV[1], ARGV[2], tonumber(ARGV[3])
-local now, stored = now_ms() / 1000, redis.call('HGETALL', key)
+-- Applications may cancel thousands, so only a sample is searched for those that have run out.
+local now, stored = now_ms() / 1000, redis.call('HRANDFIELD', key, 20, 'WITHVALUES')
+last = math.max(last, math.floor(now + redis.call('PTTL', key) / 1000 + 0.5))
 redis.call('HSET', key, selector, json)
 for i = 1, #stored, 2 do
   local kept_until = cjson.decode(stored[i + 1]).kept_until or last
   if kept_until < now and stored[i] ~= selector then redis.call('HDEL', key, stored[i]) end
-  last = math.max(last, kept_until)
 end
 return redis.call('EXPIREAT', key, last)
 """)

@@ -98,7 +98,7 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
     and ``Unavailable`` without Redis or, for a batch, the archive. RabbitMQ is not needed.
     """
     before = datetime.now(UTC) + timedelta(seconds=request.ahead)
-    kept = max([_KEPT, *(channel.send.retention for channel in settings.channels.values())])
+    kept = _seconds_kept(settings)
     cancellation = Cancellation(
         kind=request.kind,
         value=request.value,
@@ -137,6 +137,32 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
             queued = sum(each.messages for each in queues if each.name not in ARCHIVER_QUEUES)
             report.queued_at_most = 1 if request.kind == ID else queued
     return report
+
+
+def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_run: bool) -> bool:
+    """Cancels one notification, and returns whether that keeps it from its recipient for certain.
+
+    It needs only Redis, and stores nothing for an id that has ended. Raises ``NotFound`` if Redis
+    does not know the id, and ``LedgerUnavailable``.
+    """
+    scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
+    if not (scheduled or admission or record):
+        raise NotFound(f"nothing is known of {id}")
+    if not dry_run and (record is None or record.state in ("sending", "waiting")):
+        now = datetime.now(UTC)
+        due = max(now, scheduled["at"]) if scheduled else now
+        until = int(due.timestamp() + _seconds_kept(schedules.settings))
+        ledger.cancel(Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until))
+        # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
+        record = ledger.record(id)
+    if record is None:
+        return True
+    stopped = record.state == "waiting" or (record.step and record.step.reason == Reason.CANCELLED)
+    return bool(stopped) and all(each["outcome"] != "unknown" for each in record.attempts)
+
+
+def _seconds_kept(settings: Settings) -> float:
+    return max([_KEPT, *(channel.send.retention for channel in settings.channels.values())])
 
 
 def lift(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Cancellation:

@@ -15,6 +15,7 @@ from notify.core.record import NotificationRecord, State
 from notify.core.times import in_words, utc
 from notify.errors import Unavailable
 from notify.ledger import Cancellation, Ledger, Record
+from notify.ledger.admissions import Admission
 from notify.ledger.ledger import selectors, tag
 from notify.operations.cancel import schedule_selectors
 from notify.operations.dead_letters import (
@@ -59,6 +60,8 @@ class Story:
     records: tuple[NotificationRecord, ...] = ()
     """Its generations in the archive, oldest first. They lag a moment behind the ledger."""
     ledger: Record | None = None
+    admission: Admission | None = None
+    """The HTTP API's note, until a worker has had the notification."""
     attempts: tuple[dict[str, Any], ...] = ()
     """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
     receipts: tuple[AppliedReceipt, ...] = ()
@@ -85,9 +88,12 @@ def look_up(id: str, replays: Replays, schedules: Schedules) -> Story:
     """
     # In the order in which a notification passes them, so that one on the move is not missed.
     scheduled = schedules.scheduled(id)
+    admission = replays.ledger.admission(id)
     ledger = replays.ledger.record(id)
     records = replays.records.get(id)
     letters = replays.archive.get(id)
+    if admission and (ledger or (records and records[-1].changed_at >= admission.at)):
+        admission = None  # It has just been claimed, or has died without a claim.
 
     # The ledger has the latest attempts, until it forgets them all when the notification is sent.
     latest = ledger.attempts if ledger else ()
@@ -99,6 +105,7 @@ def look_up(id: str, replays: Replays, schedules: Schedules) -> Story:
         id=id,
         records=tuple(records),
         ledger=ledger,
+        admission=admission,
         attempts=tuple(explain_attempt(a, channel, replays.settings) for a in (*attempts, *latest)),
         receipts=tuple(replays.records.receipts([id]).get(id, ())),
         callbacks=tuple(replays.records.callbacks(id)),
@@ -108,7 +115,7 @@ def look_up(id: str, replays: Replays, schedules: Schedules) -> Story:
     state, cancellation = _state(story), None
     if state in (None, State.SCHEDULED, State.QUEUED, State.WAITING):
         entry = schedules.read([id])[0] if state is State.SCHEDULED else None
-        cancellation = _pending_cancellation(id, replays.ledger, ledger, entry)
+        cancellation = _pending_cancellation(id, replays.ledger, ledger, entry, admission)
         if state and cancellation:
             state = State.CANCELLED
     story = replace(story, state=state, cancellation=cancellation)
@@ -121,6 +128,8 @@ def _state(story: Story) -> State | None:
     if ledger is None:
         if story.scheduled:
             return State.FAILED if story.scheduled["state"] == "missed" else State.SCHEDULED
+        if story.admission:
+            return State.QUEUED
         if record:
             return record.state
         return State.FAILED if story.letters else None
@@ -161,19 +170,22 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
 
 
 def _pending_cancellation(
-    id: str, ledger: Ledger, record: Record | None, entry: Entry | None
+    id: str, ledger: Ledger, record: Record | None, entry: Entry | None, admission: Admission | None
 ) -> Cancellation | None:
     """Finds a cancellation by what is known of a notification without its message."""
     own = (
         schedule_selectors(entry.schedule) if entry and entry.schedule else selectors(id, None, {})
     )
-    for selector, each in ledger.cancellations().items():
+    stored = ledger.cancellations() if record and record.tags else ledger.cancellations(*own)
+    for selector, each in stored.items():
         covered = selector in own
         if record:
             covered |= tag(selector) in record.tags
             covered &= datetime.fromisoformat(record.first_queued) < each.before
         elif entry:
             covered &= entry.position.watermark < each.before and not each.keep_scheduled
+        elif admission:
+            covered &= admission.at < each.before
         if covered:
             return each
     return None
@@ -198,6 +210,7 @@ def status_facts(story: Story, settings: Settings) -> dict[str, Any]:
         "archive": story.letters,
         "scheduled": story.scheduled,
         "cancellation": None,
+        "accepted_at": story.admission and story.admission.at,
         "queues": [],
     }
     if ledger:
@@ -225,6 +238,8 @@ def format_status(status: Mapping[str, Any]) -> str:
 
     if state == "not found":
         lines += _queue_lines(status["queues"])
+    if status["accepted_at"]:
+        lines.append(f"  {utc(status['accepted_at'])} UTC  accepted by the HTTP API")
     if cancellation:
         before = utc(cancellation["before"])
         lines.append(f"  {cancellation['reason']}, for what was accepted before {before} UTC")

@@ -4,8 +4,10 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any, Final
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation
+from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation
 
+from notify.core.notification import MAX_LABELS
+from notify.core.receipts import ReceiptState
 from notify.core.record import State
 
 MAX_BATCH: Final = 500
@@ -149,3 +151,154 @@ class BatchAnswer(_Answer):
     refused: int
     results: list[BatchItem]
     """In the order of the request."""
+
+
+# Tracking
+
+
+class NotificationSummary(_Answer):
+    """Where a notification stands. What is not known yet, or not any more, is null."""
+
+    id: str
+    state: State
+    """`sent` means that a provider has taken it; only a receipt makes it `delivered`."""
+    channel: str | None = None
+    priority: str | None = None
+    recipient: str | None = None
+    """Masked."""
+    template: str | None = None
+    labels: dict[str, str] | None = None
+    provider: str | None = None
+    provider_id: str | None = None
+    reason: str | None = Field(default=None, examples=["recipient_refused"])
+    """Why it did not arrive, as one of a closed set of words."""
+    code: str | None = None
+    """The provider's code for that."""
+    generation: int = 1
+    """Grows when an operator sends it again."""
+    created_at: datetime | None = None
+    sent_at: datetime | None = None
+    changed_at: datetime | None = None
+
+
+class AttemptSummary(_Answer):
+    """One attempt to hand it to a provider."""
+
+    at: datetime | None = None
+    provider: str | None = None
+    outcome: str | None = None
+    reason: str | None = None
+    code: str | None = None
+    ms: int | None = None
+    """How long a failed attempt took."""
+
+
+class ReceiptSummary(_Answer):
+    """What the provider has reported about the delivery."""
+
+    state: ReceiptState
+    at: datetime
+    code: str
+    detail: str
+
+
+class NotificationStatus(NotificationSummary):
+    """Where a notification stands, and how it got there."""
+
+    explanation: str
+    """The state in words, for people."""
+    send_at: datetime | None = None
+    """While it is scheduled."""
+    attempts: list[AttemptSummary]
+    receipt: ReceiptSummary | None = None
+    """The receipt that decided the state, or else the latest."""
+
+
+class NotificationPage(_Answer):
+    notifications: list[NotificationSummary]
+    next: str | None
+    """The next request's `cursor`, or null on the last page. In a list of changes it is the next
+    `changed_after`, and never null."""
+
+
+class _PageRequest(_Request):
+    limit: int = Field(default=50, ge=1, le=250)
+    cursor: str | None = None
+    """The previous page's `next`."""
+
+
+class ListQuery(_PageRequest):
+    # The names of the labels' parameters are not known beforehand.
+    model_config = ConfigDict(extra="ignore")
+
+    state: State | None = None
+    channel: Channel | None = None
+    template: str | None = None
+    label: list[str] = Field(default_factory=list, max_length=MAX_LABELS)
+    """`NAME=VALUE`. The parameter `label.NAME` does the same."""
+    since: AwareDatetime | None = None
+    """Accepted at this time or later."""
+    until: AwareDatetime | None = None
+    """Accepted before this time."""
+    changed_after: str | None = None
+    """Lists in the order of the changes: `0` at first, and then the previous `next`."""
+
+
+class RecipientSearch(_PageRequest):
+    channel: Channel
+    recipient: str = Field(examples=["+49 170 1234567"])
+
+
+# Templates and suppressions
+
+
+class TemplateVariable(_Answer):
+    type: str = Field(examples=["line", "url", "integer", "date", "list"])
+    required: bool
+    sample: Any
+
+
+class TemplateSummary(_Answer):
+    name: str
+    description: str
+    version: str
+    """Changes with the template's files."""
+    channels: list[Channel]
+    variables: dict[str, TemplateVariable]
+
+
+class TemplateList(_Answer):
+    templates: list[TemplateSummary]
+
+
+class PreviewRequest(_Request):
+    channel: Channel
+    variables: dict[str, Any] = Field(default_factory=dict, examples=[{"code": "552104"}])
+
+
+class TemplatePreview(_Answer):
+    """The content as it would be sent."""
+
+    name: str
+    version: str
+    subject: str | None
+    body: str | None
+    html: str | None
+    data: Any
+    segments: int | None = None
+    """How many parts a text message has; each is paid for."""
+    encoding: str | None = None
+    """That of a text message."""
+
+
+class NewSuppression(_Request):
+    channel: Channel
+    recipient: str
+    reason: str = Field(default="requested", pattern=r"^[A-Za-z][A-Za-z _-]{0,31}$")
+    """A word for operators, such as `unsubscribed`."""
+
+
+class SuppressedRecipient(_Answer):
+    channel: Channel
+    recipient: str
+    """Masked."""

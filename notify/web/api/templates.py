@@ -1,0 +1,47 @@
+"""``/v1/templates``: which there are, and what they make of given values."""
+
+from contextlib import suppress
+from dataclasses import asdict
+
+from fastapi import APIRouter
+
+from notify.core.segments import prepare_text
+from notify.errors import ConfigError, InvalidNotification
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendOrReadKey, require_listed
+from notify.web.api.models import PreviewRequest, TemplateList, TemplatePreview, TemplateSummary
+from notify.web.api.problems import ProblemError, documented
+from notify.web.services import ServicesDep
+
+router = APIRouter(prefix="/v1/templates", tags=["templates"], route_class=KeyedRoute)
+
+
+@router.get("", responses=documented())
+def list_templates(key: SendOrReadKey, services: ServicesDep) -> TemplateList:
+    """Lists the templates that the key may use, except those with errors in their files."""
+    found = []
+    for name in services.templates.names():
+        if key.templates is None or name in key.templates:
+            with suppress(ConfigError):
+                template = services.templates.get(name)
+                found.append(TemplateSummary.model_validate(template, from_attributes=True))
+    return TemplateList(templates=found)
+
+
+@router.post(
+    "/{name}/preview", responses=documented([*BODY_PROBLEMS, "not-found", "misconfigured"])
+)
+def preview_template(
+    name: str, request: PreviewRequest, key: SendOrReadKey, services: ServicesDep
+) -> TemplatePreview:
+    """Renders a template, and sends nothing."""
+    require_listed("template", name, key.templates)
+    if name not in services.templates.names():
+        raise ProblemError("not-found", "There is no such template; /v1/templates lists them")
+    content = asdict(services.templates.get(name).render(request.channel, request.variables))
+    if request.channel == "sms":
+        settings = services.settings.texts
+        prepared = prepare_text(content["body"], transliterate=settings.transliterate)
+        if problem := prepared.segments.problem(settings.max_segments):
+            raise InvalidNotification("variables", f"the text {problem}")
+        content |= asdict(prepared.segments) | {"body": prepared.text}
+    return TemplatePreview(**content)

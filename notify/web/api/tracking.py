@@ -1,0 +1,181 @@
+"""What became of an application's notifications: look up, list, search; and cancel."""
+
+from contextlib import suppress
+from dataclasses import asdict
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Path, Query, Request
+
+from notify.archive.records import RecordFilter
+from notify.client import normalise_recipient
+from notify.config import Settings
+from notify.config.api_keys import ApiKey
+from notify.core.notification import MAX_LABELS
+from notify.core.recipients import RECIPIENT_CHECKS
+from notify.core.record import State
+from notify.errors import InvalidInput, InvalidNotification, NotFound
+from notify.operations.cancel import cancel_one
+from notify.operations.status import Story, look_up
+from notify.providers.explanations import explain
+from notify.web.api.accepting import id_from_text
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
+from notify.web.api.models import (
+    ListQuery,
+    NotificationPage,
+    NotificationStatus,
+    NotificationSummary,
+    RecipientSearch,
+)
+from notify.web.api.problems import ProblemError, documented
+from notify.web.services import ArchiveSlot, Services, ServicesDep
+
+router = APIRouter(
+    prefix="/v1/notifications",
+    tags=["notifications"],
+    route_class=KeyedRoute,
+    dependencies=[ArchiveSlot],
+)
+
+_LABEL: Final = "label."
+_UNLISTED: Final = (State.SCHEDULED, State.QUEUED, State.SENDING)
+_LOOKUP_PROBLEMS: Final = ("not-found", "ledger-unavailable", "archive-unavailable")
+NotificationId = Annotated[str, Path(description="With or without the application's name.")]
+
+
+@router.get("", responses=documented(["archive-unavailable"]))
+def list_notifications(
+    query: Annotated[ListQuery, Query()], key: ReadKey, services: ServicesDep, request: Request
+) -> NotificationPage:
+    """Lists the application's notifications that have had an outcome, newest first.
+
+    With `changed_after` no change is ever missed, so that it can stand in for callbacks.
+    """
+    pairs = list(query.label)
+    for name, value in request.query_params.multi_items():
+        if name.startswith(_LABEL):
+            pairs.append(f"{name.removeprefix(_LABEL)}={value}")
+        elif name not in ListQuery.model_fields:
+            raise InvalidInput(f"A parameter is none of {', '.join(ListQuery.model_fields)}")
+    if len(pairs) > MAX_LABELS or not all("=" in pair for pair in pairs):
+        raise InvalidInput(f"label: must be NAME=VALUE, at most {MAX_LABELS} times")
+    if query.state in _UNLISTED:
+        raise InvalidInput(f"state: what is {query.state} is not listed yet; look it up by its id")
+    if query.cursor is not None and query.changed_after is not None:
+        raise InvalidInput("cursor: a list of changes goes on with changed_after alone")
+    return _page(
+        services,
+        key,
+        state=query.state and State(query.state),
+        labels=[tuple(pair.split("=", 1)) for pair in pairs],
+        **query.model_dump(exclude={"state", "label"}),
+    )
+
+
+@router.post("/search", responses=documented([*BODY_PROBLEMS, "archive-unavailable"]))
+def search_notifications(
+    search: RecipientSearch, key: ReadKey, services: ServicesDep
+) -> NotificationPage:
+    """Lists what the application has sent to one recipient, who thus never stands in a URL."""
+    search.recipient = checked_recipient(search.channel, search.recipient, services.settings)
+    return _page(services, key, **dict(search))
+
+
+def checked_recipient(channel: str, text: str, settings: Settings) -> str:
+    """Normalises a recipient that comes without a notification. Raises ``InvalidNotification``."""
+    recipient = normalise_recipient(channel, text, settings)
+    if problem := RECIPIENT_CHECKS[channel](recipient):
+        raise InvalidNotification("recipient", problem)
+    return recipient
+
+
+def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
+    page = services.replays.records.find(RecordFilter(application=key.name, **wanted))
+    found = [NotificationSummary(**asdict(record)) for record in page.records]
+    return NotificationPage(notifications=found, next=page.next)
+
+
+@router.get("/{id}", responses=documented(_LOOKUP_PROBLEMS))
+def get_notification(
+    id: NotificationId,
+    key: ReadKey,
+    services: ServicesDep,
+    reveal: Annotated[
+        bool,
+        Query(description="Unmasks a dead letter's recipient, on record. Needs the scope reveal."),
+    ] = False,
+) -> NotificationStatus:
+    """Says what became of a notification, from the moment when it was accepted."""
+    if reveal:
+        require_scope(key, "reveal")
+    story = _find(services, id_from_text(key, id))
+    status, archive = _status(story), services.replays.archive
+    if reveal:
+        letters = (row.letter for row in archive.get(story.id))
+        if letter := next((each for each in letters if each.generation == status.generation), None):
+            archive.note_reveal(f"API key {key.name}", f"look up {story.id}", 1)
+            status.recipient = letter.recipient
+    return status
+
+
+@router.delete(
+    "/{id}",
+    status_code=204,
+    response_description="It will not be sent.",
+    responses=documented([*_LOOKUP_PROBLEMS, "too-late"]),
+)
+def cancel_notification(id: NotificationId, key: SendKey, services: ServicesDep) -> None:
+    """Cancels a notification that is scheduled, queued or waiting. Its id stays used."""
+    id, ledger = id_from_text(key, id), services.replays.ledger
+    with suppress(NotFound):
+        if cancel_one(id, ledger, services.schedules, by=f"API key {key.name}", dry_run=key.test):
+            return
+        raise ProblemError("too-late", "A provider may have it, or it has been given up")
+    # The archive remembers longer than Redis.
+    if (state := _find(services, id).state) != State.CANCELLED:
+        raise ProblemError("too-late", f"Its state is {state}")
+
+
+def _find(services: Services, id: str) -> Story:
+    story = look_up(id, services.replays, services.schedules)
+    if story.state is None:
+        raise ProblemError("not-found", "Nothing is known of a notification with this id")
+    return story
+
+
+def _status(story: Story) -> NotificationStatus:
+    """Takes the facts from the record or, while that lags behind, from Redis."""
+    record, ledger, note = story.record, story.ledger, story.admission
+    facts = asdict(record) if record else {}
+    if note:
+        facts = asdict(note) | {"created_at": note.at, "changed_at": note.at}
+    elif ledger and (facts.get("state"), facts.get("generation")) != (
+        story.state,
+        ledger.generation,
+    ):
+        if ledger.queue:
+            channel, _, priority = ledger.queue.partition(".")
+            facts |= {"channel": channel, "priority": priority, "created_at": ledger.first_queued}
+        facts |= {
+            "generation": ledger.generation,
+            "provider": ledger.provider or None,
+            "provider_id": ledger.provider_id or None,
+            "reason": (ledger.step and ledger.step.reason) or None,
+            "code": None,
+            "sent_at": ledger.changed_at if ledger.state == "sent" else None,
+            "changed_at": ledger.changed_at,
+        }
+
+    attempts = [{name: value for name, value in each.items() if value} for each in story.attempts]
+    if sent_at := facts.get("sent_at"):
+        attempts.append({"at": sent_at, "provider": facts["provider"], "outcome": "sent"})
+    receipts = [e.receipt for e in story.receipts if e.generation == facts.get("generation")]
+    deciding = [each for each in receipts if each.state == str(story.state)]
+    reason = facts.get("reason")
+    facts |= {
+        "id": story.id,
+        "state": story.state,
+        "explanation": f"{story.headline}: {explain(reason).means}" if reason else story.headline,
+        "attempts": attempts,
+        "receipt": next(map(asdict, deciding or reversed(receipts)), None),
+    }
+    return NotificationStatus(**facts)

@@ -4,12 +4,13 @@ import json
 import os
 import re
 import socket
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Self
 
+from notify.config.api_keys import ApiKey
 from notify.core.message import check_id
 from notify.core.notification import MAX_LABELS, Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError, UsageError
@@ -137,11 +138,13 @@ class Batch:
         return "interrupted" if self.state == RUNNING and not self.running else self.state
 
 
-def check_name(name: str) -> None:
+def check_name(name: str, keys: Iterable[ApiKey] = ()) -> None:
     """Raises ``UsageError`` unless the name can be the prefix of its rows' ids."""
     if not _NAME.fullmatch(name):
         raise UsageError("a batch's name must be 1 to 96 letters, digits, '_' or '-'")
     check_id(f"{name}:1")
+    if any(key.name == name for key in keys):
+        raise UsageError(f"the ids that begin with {name}: belong to an API key; take another name")
 
 
 def labelled(notification: Notification, name: str, value: str) -> Notification:

@@ -35,7 +35,7 @@ def run_batch(
     Raises ``UsageError`` for an invalid name or while another process runs the batch. Raises
     ``Unavailable`` or ``PublishError`` if nothing was confirmed for five minutes: call it again.
     """
-    check_name(name)
+    check_name(name, settings.api_keys.values())
 
     def rows(after: int) -> Iterator[Row]:
         for number, item in enumerate(notifications, 1):

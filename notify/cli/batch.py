@@ -306,7 +306,7 @@ def send_file(
     Without a name the batch is named after the content, so the same file resumes the same batch.
     """
     if given.name:
-        check_name(given.name)
+        check_name(given.name, context.settings.api_keys.values())
     if given.on_error == "skip" and given.rejects is None:
         raise UsageError("--on-error skip of standard input needs --rejects")
     settings, source = context.settings, _open_named(context.caller, file_format.path)

@@ -244,7 +244,7 @@ def _check_texts(notification: Notification) -> None:
         if not value.isprintable():
             if "\x00" in value:
                 raise InvalidNotification(name, "must not contain NUL")
-            _check_encodable(name, value)
+            check_encodable(name, value)
     for name in _ONE_LINE_FIELDS:
         value = getattr(notification, name)
         if value and has_control(value):
@@ -296,7 +296,7 @@ def _check_data(data: Any) -> int:
     # JSON would turn other keys into text, and the worker would compute another digest.
     if not all(isinstance(key, str) for each in objects for key in each):
         raise InvalidNotification("data", "must have text for the names in objects")
-    _check_encodable("data", text)
+    check_encodable("data", text)
     return len(text.encode())
 
 
@@ -310,7 +310,7 @@ def _check_labels(labels: Any) -> None:
             raise InvalidNotification(
                 "labels", f"{name} must be one line of at most {_MAX_LABEL_VALUE} characters"
             )
-        _check_encodable("labels", value)
+        check_encodable("labels", value)
 
 
 def _check_instant(name: str, value: Any) -> None:
@@ -320,7 +320,8 @@ def _check_instant(name: str, value: Any) -> None:
         raise InvalidNotification(name, "must have a UTC offset")
 
 
-def _check_encodable(name: str, value: str) -> None:
+def check_encodable(name: str, value: str) -> None:
+    """Raises ``InvalidNotification`` for a text that UTF-8 cannot express."""
     try:
         value.encode()
     except UnicodeEncodeError:

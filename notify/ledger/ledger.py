@@ -479,6 +479,10 @@ class Ledger:
         with translated(self._redis.client):
             self._redis.client.hdel(self._cancelled, cancellation.selector)
 
+    def forget_admission(self, id: str) -> None:
+        """Removes the HTTP API's note of a notification that will never reach a worker."""
+        self._redis.execute(Command("DEL", self._admissions + id))
+
     def erase(self, id: str) -> bool:
         """Removes the providers' answers and ids from a record. Returns False if there is none."""
         erased: Command[int] = scripts.ERASE.command([self._key(id)])

@@ -251,6 +251,8 @@ class PersonalData:
         while theirs := [each for each in self._schedules.entries() if _is_only_to(person, each)]:
             # Writing an entry without a score removes it.
             removed += sum(self._schedules.write(replace(each, score=None) for each in theirs))
+            for each in theirs:
+                self._ledger.forget_admission(each.name)
         return removed
 
     def _erase_addressed(self, person: Person) -> tuple[int, int, int]:

@@ -103,6 +103,16 @@ def run(host: Path, line: str, **environ: str) -> Ran:
 
 
 @as_root
+def test_only_a_root_login_makes_a_key_and_the_service_can_read_it(host: Path) -> None:
+    os.chown(host / "config/notify.toml", 0, NOTIFY)
+    (host / "config/notify.toml").chmod(0o640)
+    assert "use a root login" in run(host, "api-key create shop --scope send", **SUDO).err
+    assert run(host, "api-key create shop --scope send").out.startswith("notify_live_")
+    file = (host / "config/api-keys.toml").stat()
+    assert (file.st_uid, file.st_gid, stat.filemode(file.st_mode)) == (0, NOTIFY, "-rw-r-----")
+
+
+@as_root
 def test_behind_sudo_a_file_is_read_and_written_as_the_person(host: Path) -> None:
     put(host / "ada/people.csv", "channel,recipient,body\nsms,nobody,Hello\n", 0, SALES, 0o640)
     put(host / "root/precious", "kept", 0, 0, 0o600)

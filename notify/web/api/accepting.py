@@ -13,10 +13,13 @@ from pydantic import ValidationError
 
 from notify.broker.publisher import publish_outcome
 from notify.client import copy_with_id, normalise_recipient, prepare
+from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.config.limits import parse_rate
 from notify.config.types import describe_error
-from notify.core.notification import ID_PATTERN, Notification, new_id
+from notify.core.callbacks import callback_host
+from notify.core.notification import ID_PATTERN, Notification, check_encodable, new_id
+from notify.core.recipients import RECIPIENT_CHECKS
 from notify.core.record import State
 from notify.errors import (
     BrokerUnavailable,
@@ -28,6 +31,7 @@ from notify.errors import (
 )
 from notify.ledger.admissions import Admission, IdUse
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
+from notify.recipients import canonical
 from notify.schedules.recurrence import Recurrence
 from notify.schedules.schedule import CONTENT
 from notify.web.api.access import require_listed
@@ -55,6 +59,18 @@ def id_from_text(key: ApiKey, text: str) -> str:
     if ID_PATTERN.fullmatch(id):
         return id
     return full_id(key, f"k-{hashlib.sha256(text.encode()).hexdigest()[:32]}")
+
+
+def checked_recipient(channel: str, text: str, settings: Settings) -> str:
+    """Normalises a recipient that an application names. Raises ``InvalidNotification``."""
+    check_encodable("recipient", text)
+    recipient = normalise_recipient(channel, text, settings)
+    if problem := RECIPIENT_CHECKS[channel](recipient):
+        raise InvalidNotification("recipient", problem)
+    # Or one application could get the callbacks of another suppressed.
+    if channel == "webhook" and callback_host("") in canonical(channel, recipient):
+        raise InvalidNotification("recipient", "is reserved for callbacks")
+    return recipient
 
 
 @dataclass(kw_only=True, slots=True)
@@ -103,7 +119,7 @@ def submit(services: Services, key: ApiKey, request: NewNotification) -> Submiss
     fields: dict[str, Any] = {
         "id": full_id(key, request.id or new_id()),
         "channel": request.channel,
-        "recipient": normalise_recipient(request.channel, request.recipient, settings),
+        "recipient": checked_recipient(request.channel, request.recipient, settings),
         "priority": priority,
         "labels": request.labels,
         "expires_at": request.expires_at,

@@ -1,6 +1,6 @@
 """Group commit: notifications that arrive while others are being published go out together.
 
-A group shares one thread, its round trips to Redis, and its writes to RabbitMQ. That halves the
+A group shares one thread, its round trips to Redis, and its writes to RabbitMQ. That saves much of the
 processor time of a request under load; a request that comes alone waits for nobody.
 """
 

@@ -61,7 +61,7 @@ async def send_notification(
 
     Give an id, and repeat the request after a timeout or a retryable problem: it is delivered once.
     """
-    # Without dependencies: FastAPI takes longer to resolve them than we take to publish.
+    # Without dependencies: resolving them is a large part of what FastAPI spends on a request.
     key, state = request.auth, request.app.state
     require_scope(key, "send")
     if id := _id_from_header(request):

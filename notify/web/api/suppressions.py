@@ -3,10 +3,10 @@
 from fastapi import APIRouter, Response
 
 from notify.telemetry.logs import mask
+from notify.web.api.accepting import checked_recipient
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey, require_listed
 from notify.web.api.models import NewSuppression, SuppressedRecipient
 from notify.web.api.problems import documented
-from notify.web.api.tracking import checked_recipient
 from notify.web.services import ServicesDep
 
 router = APIRouter(prefix="/v1/suppressions", tags=["suppressions"], route_class=KeyedRoute)

@@ -7,17 +7,14 @@ from typing import Annotated, Any, Final
 from fastapi import APIRouter, Path, Query, Request
 
 from notify.archive.records import RecordFilter
-from notify.client import normalise_recipient
-from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.core.notification import MAX_LABELS
-from notify.core.recipients import RECIPIENT_CHECKS
 from notify.core.record import State
-from notify.errors import InvalidInput, InvalidNotification, NotFound
+from notify.errors import InvalidInput, NotFound
 from notify.operations.cancel import cancel_one
 from notify.operations.status import Story, look_up
 from notify.providers.explanations import explain
-from notify.web.api.accepting import id_from_text
+from notify.web.api.accepting import checked_recipient, id_from_text
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
     ListQuery,
@@ -29,12 +26,7 @@ from notify.web.api.models import (
 from notify.web.api.problems import ProblemError, documented
 from notify.web.services import ArchiveSlot, Services, ServicesDep
 
-router = APIRouter(
-    prefix="/v1/notifications",
-    tags=["notifications"],
-    route_class=KeyedRoute,
-    dependencies=[ArchiveSlot],
-)
+router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=KeyedRoute)
 
 _LABEL: Final = "label."
 _UNLISTED: Final = (State.SCHEDULED, State.QUEUED, State.SENDING)
@@ -42,7 +34,7 @@ _LOOKUP_PROBLEMS: Final = ("not-found", "ledger-unavailable", "archive-unavailab
 NotificationId = Annotated[str, Path(description="With or without the application's name.")]
 
 
-@router.get("", responses=documented(["archive-unavailable"]))
+@router.get("", dependencies=[ArchiveSlot], responses=documented(["archive-unavailable"]))
 def list_notifications(
     query: Annotated[ListQuery, Query()], key: ReadKey, services: ServicesDep, request: Request
 ) -> NotificationPage:
@@ -71,7 +63,11 @@ def list_notifications(
     )
 
 
-@router.post("/search", responses=documented([*BODY_PROBLEMS, "archive-unavailable"]))
+@router.post(
+    "/search",
+    dependencies=[ArchiveSlot],
+    responses=documented([*BODY_PROBLEMS, "archive-unavailable"]),
+)
 def search_notifications(
     search: RecipientSearch, key: ReadKey, services: ServicesDep
 ) -> NotificationPage:
@@ -80,21 +76,13 @@ def search_notifications(
     return _page(services, key, **dict(search))
 
 
-def checked_recipient(channel: str, text: str, settings: Settings) -> str:
-    """Normalises a recipient that comes without a notification. Raises ``InvalidNotification``."""
-    recipient = normalise_recipient(channel, text, settings)
-    if problem := RECIPIENT_CHECKS[channel](recipient):
-        raise InvalidNotification("recipient", problem)
-    return recipient
-
-
 def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
     page = services.replays.records.find(RecordFilter(application=key.name, **wanted))
     found = [NotificationSummary(**asdict(record)) for record in page.records]
     return NotificationPage(notifications=found, next=page.next)
 
 
-@router.get("/{id}", responses=documented(_LOOKUP_PROBLEMS))
+@router.get("/{id}", dependencies=[ArchiveSlot], responses=documented(_LOOKUP_PROBLEMS))
 def get_notification(
     id: NotificationId,
     key: ReadKey,

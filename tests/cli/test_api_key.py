@@ -1,0 +1,61 @@
+"""``notify api-key``, and the file that it writes."""
+
+import json
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from notify.config import load_settings
+from notify.config.api_keys import find_key
+from tests.cli.conftest import Ran
+
+CREATE = "api-key", "create", "shop"
+
+
+def keys_file() -> Path:
+    return Path(os.environ["NOTIFY_CONFIG"], "api-keys.toml")
+
+
+def test_a_key_is_shown_once_and_its_successor_may_do_the_same(offline: Callable[..., Ran]) -> None:
+    keys_file().write_text("# Ask Ada.\n")
+    old = offline(*CREATE, "--scope", "send", "--rate", "5/s", "--expires", "1d").out.strip()
+    _, _, id, secret = old.split("_")
+    assert secret not in keys_file().read_text() + offline("api-key", "list").out
+    new = offline(*CREATE, "--like", id).out.strip()
+    assert [offline("api-key", "revoke", each).code for each in (new, id, id)] == [2, 0, 1]
+    (left,) = json.loads(offline("api-key", "list", "--json").out)
+    assert (left["rate"], left["priorities"], left["expires"]) == ("5/s", ["normal"], None)
+    keys = load_settings().api_keys
+    assert find_key(keys, new) and not find_key(keys, old)
+    assert keys_file().read_text().startswith("# Ask Ada.\n")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "named"),
+    [
+        ("status", "name: is reserved"),
+        ("shop:eu", "name: must be"),
+        ("shop --rate fast", "rate: must be"),
+        ("shop --expires 99999999d", "--expires: "),
+        ("shop --callback none", "--callback: "),
+        ("shop --template none", "template: "),
+    ],
+)
+def test_a_wrong_option_is_named(offline: Callable[..., Ran], arguments: str, named: str) -> None:
+    ran = offline("api-key", "create", "--scope", "send", *arguments.split())
+    assert (ran.code, ran.out, keys_file().exists()) == (2, "", False)
+    assert named in ran.err
+
+
+def test_an_error_in_the_file_stops_no_channel_and_no_other_key(
+    offline: Callable[..., Ran],
+) -> None:
+    key = offline(*CREATE, "--scope", "send").out.strip()
+    keys_file().write_text(keys_file().read_text() + '[Ab12Cd34]\nname = "other"\n')
+    assert "api-keys.toml: Ab12Cd34.sha256: is required" in offline("config", "check").err
+    assert find_key(load_settings().api_keys, key)
+    keys_file().write_text("[broken")
+    assert load_settings().channel("sms")
+    assert (offline(*CREATE, "--scope", "send").code, keys_file().read_text()) == (3, "[broken")

@@ -1,7 +1,7 @@
 """Group commit: notifications that arrive while others are being published go out together.
 
-A group shares one thread, its round trips to Redis, and its writes to RabbitMQ. That saves much of the
-processor time of a request under load; a request that comes alone waits for nobody.
+A group shares one thread, its round trips to Redis, and its writes to RabbitMQ. That saves much
+of the processor time of a request under load; a request that comes alone waits for nobody.
 """
 
 import asyncio

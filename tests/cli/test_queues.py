@@ -36,7 +36,7 @@ def test_declaring_and_comparing(deployment: Deployment, shell: Callable[..., Ra
         declared = shell("queues", "declare")
         assert (declared.code, declared.out) == (
             0,
-            "declared 12 exchanges and 19 queues\n",
+            "declared 13 exchanges and 20 queues\n",
         )
     same = shell("queues", "diff")
     assert (same.code, same.out) == (

@@ -255,6 +255,9 @@ class Redis:
             raise LedgerUnavailable("Redis: gone")
         return self.health_now
 
+    def note_backlog(self, *_: object) -> None:
+        pass
+
     def progress(self, queues: Sequence[str]) -> dict[str, int]:
         return dict.fromkeys(queues, int(NOW.timestamp()) - 90)
 

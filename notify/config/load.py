@@ -262,6 +262,8 @@ class _Loader:
         for name, (section, key) in ENVIRONMENT_KEYS.items():
             text = self.environ.get(name)
             if text and isinstance(values.setdefault(section, {}), dict):
+                if key.endswith("_file"):
+                    text = find_file(text, self.root, self.environ)
                 values[section][key] = text.split(",") if key == "urls" else text
         return values
 

@@ -64,6 +64,12 @@ def test_somebody_else_for_once_by_the_environment(tmp_path: Path) -> None:
     assert settings.broker.urls == ("amqp://setup:two@127.0.0.1:5672/notify",)
 
 
+def test_the_environment_may_give_a_secret_by_its_name(tmp_path: Path) -> None:
+    secret(tmp_path / "secrets", "once", "two")
+    settings = load(tmp_path, {"notify.toml": BROKER}, NOTIFY_BROKER_PASSWORD_FILE="once")
+    assert settings.broker.urls == (URL.format("two"),)
+
+
 def test_a_secret_that_is_nowhere_is_named_by_its_key(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"broker\.password_file: cannot be read"):
         load(tmp_path, {"notify.toml": BROKER})

@@ -129,7 +129,7 @@ def _set_envvars(command: click.Command, prefix: str) -> None:
             option.envvar = f"{prefix}_{name}".upper()
     if isinstance(command, click.Group):
         for name, child in command.commands.items():
-            _set_envvars(child, f"{prefix}_{name}")
+            _set_envvars(child, f"{prefix}_{name}".replace("-", "_"))
 
 
 def _seal_files_before(command: click.Command) -> None:

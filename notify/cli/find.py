@@ -12,6 +12,7 @@ from notify.cli.tables import show_rows
 from notify.operations import find as finding
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")
+_RECEIPT: Final = ("receipt_at", "receipt_says")
 
 
 @click.command()
@@ -42,13 +43,22 @@ def find(
     with closing(RecordStore(settings.archive.url)) as records:
         records.create()
         page = finding.find(text, records, settings, state=state, limit=limit, cursor=cursor)
-    rows = [finding.record_facts(record) for record in page.records]
+        receipts = records.receipts([record.id for record in page.records])
+    rows = []
+    for record in page.records:
+        # The receipt that has decided the state, if one has.
+        deciding = (
+            {"receipt_at": each.receipt.at, "receipt_says": each.receipt.detail or record.state}
+            for each in receipts.get(record.id, ())
+            if (each.generation, each.receipt.state.value) == (record.generation, record.state)
+        )
+        rows.append(finding.record_facts(record) | next(deciding, dict.fromkeys(_RECEIPT)))
     if as_json:
         kept = settings.archive.keep_sent
         print_json({"notifications": rows, "next": page.next, "keep_sent_seconds": kept})
     else:
         if rows:
-            show_rows(rows, _COLUMNS, as_json=False)
+            show_rows(rows, _COLUMNS + (_RECEIPT if receipts else ()), as_json=False)
             echo("Times are UTC. notify status ID tells the whole story of one.")
         else:
             echo("Nothing was found. A notification is recorded after its first attempt.")

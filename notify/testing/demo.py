@@ -72,6 +72,23 @@ _CUSTOMERS = {
     "+491709990006": State.DELIVERED,
     MISTYPED: State.FAILED,
 }
+# The shipped channel, which also knows the code with which the gateway refuses that number.
+_TEXTS = """
+retry.preset = "quick"
+
+[[providers]]
+name = "sandbox-sms"
+type = "profile"
+profile = "generic-http"
+values.url = "${NOTIFY_SANDBOX_HTTP}/sms"
+answers.code = "error"
+
+[[providers.answers.codes]]
+code = "no_such_number"
+means = "this number is not in service"
+outcome = "permanent"
+reason = "recipient_refused"
+"""
 _READERS = ("ada", "boris", "chen", "dora", "emil", "fatima", "gao", "hana", "ivan", "julia")
 
 # The virtual host in RabbitMQ, and the prefix of the keys in Redis.
@@ -99,6 +116,9 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
 
         config = directory / LINKED_CONFIG
         shutil.rmtree(config, ignore_errors=True)
+        (config / "channels").mkdir(parents=True)
+        (config / "channels" / "sms.toml").write_text(_TEXTS, encoding="utf-8")
+        link_config(find_config({}) / "channels", config / "channels")
         link_config(find_config({}), config)
         shop = SampleApplication(
             "shop", config, free_address(), callbacks_to=sandbox, receipts=True
@@ -178,7 +198,7 @@ class _Demo:
         self.sandbox.script(CLOSED, Answer(status=404))
         refusal = Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 No such user")
         self.sandbox.script(BOUNCING, refusal, then=refusal)
-        wrong_number = Answer(status=400, body='{"error": "this number is not in service"}')
+        wrong_number = Answer(status=400, body='{"error": "no_such_number"}')
         self.sandbox.script(MISTYPED, then=wrong_number)
         self.screen.announce("gateways: one answers 503 twice, one has closed, one mailbox is gone")
 

@@ -96,7 +96,7 @@ def run_up(directory: Path, announce: Callable[[str], None]) -> None:
 
 
 def link_config(source: Path, config: Path) -> None:
-    """Fill ``config`` with links to all of ``source`` but its API keys and callbacks.
+    """Fill ``config`` with links to what it lacks of ``source``, except API keys and callbacks.
 
     So keys and callbacks can be added without touching ``source``, and its edits still count.
     """

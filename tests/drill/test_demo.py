@@ -12,6 +12,7 @@ from notify.cli.drill import drill
 
 SCREENS = {
     "/notifications/shop:order-2": "nobody has this number",
+    "/notifications/shop:order-4": "this number is not in service",
     "/dead": "shop:order-4",
     "/overview": "sms",
     "/providers": "sandbox-sms",

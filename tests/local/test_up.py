@@ -52,8 +52,7 @@ def test_a_text_by_curl_is_found_as_delivered_and_a_process_that_ends_is_started
         received = tmp_path / "up" / "received.jsonl"
         eventually(lambda: "notification.delivered" in received.read_text(), "its callback", 60)
         found = shell(find)
-        assert re.search(rf"{id}.*\bdelivered|\bdelivered.*{id}", found), found
-        assert "receipt" in found
+        assert re.search(rf"receipt says\s+.*{id}.* delivered .*:\d\d +delivered", found), found
         assert id in requests.get(f"{console}notifications/{id}", timeout=30).text
 
         (first,) = ready("urgent")

@@ -208,6 +208,8 @@ def test_a_worker_whose_connections_are_cut_behind_its_back_delivers_again(host:
 
 
 def test_stopping_finishes_what_is_in_flight_and_hands_the_rest_back(host: Host) -> None:
+    # One of its heartbeats would be counted with what is left in the queue.
+    host.run("systemctl", "stop", "notify-exporter")
     recipient = "+491701234571"
     host.slow(recipient, 8)
     ids = [f"drain-{number}" for number in range(12)]
@@ -229,7 +231,7 @@ def test_stopping_finishes_what_is_in_flight_and_hands_the_rest_back(host: Host)
     eventually(lambda: left.items() <= host.queue("notify.sms.bulk").items(), f"{left}")
     host.slow(recipient, 0)
     assert len(finished) == 4
-    host.run("systemctl", "start", NORMAL)
+    host.run("systemctl", "start", NORMAL, "notify-exporter")
     host.wait_delivered(*ids)
     assert {host.accepted()[each] for each in ids} == {1}
     fields = ("-t", "notify-worker@normal", "NOTIFY_ID=drain-0", "PRIORITY=6")

@@ -2,7 +2,7 @@
 
 The transformation, so that alerts fire within a test's patience and still for their reasons:
 
-* ``for`` and windows (``[5m]``) are divided by thirty;
+* ``for``, windows (``[5m]``) and offsets are divided by thirty;
 * so are ages that are compared (``> 180`` of a heartbeat, of a message, of the last look).
 
 Nothing else is changed: neither names nor labels nor counts. Rules are read as Prometheus itself
@@ -27,16 +27,17 @@ from tests.waiting import eventually
 
 SPEED: Final = 30
 _EVERY: Final = "500ms"
-_WINDOW: Final = re.compile(r"\[(\d+)([smhd])\]")
+_WINDOW: Final = re.compile(r"(?:(?<=\[)|(?<=offset ))(\d+)([smhd])\b")
 _UNITS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 _AGES: Final = {
     "NotifyHeartbeatSilent",
     "NotifyQueueOld",
     "NotifyArchiverLate",
     "NotifyExporterBlind",
+    "NotifyCallbacksWait",
 }
 # Not the 5,000 messages of the queue of the dead.
-_AGE: Final = re.compile(r"> (120|180|300|3600)\b")
+_AGE: Final = re.compile(r"> (120|180|300|900|3600)\b")
 
 
 class Prometheus:
@@ -68,7 +69,7 @@ def faster(rules: list[dict[str, Any]]) -> dict[str, Any]:
 
 def _faster(rule: Mapping[str, Any]) -> dict[str, Any]:
     def window(found: re.Match[str]) -> str:
-        return f"[{int(found[1]) * _UNITS[found[2]] * 1000 // SPEED}ms]"
+        return f"{int(found[1]) * _UNITS[found[2]] * 1000 // SPEED}ms"
 
     def age(found: re.Match[str]) -> str:
         return f"> {int(found[1]) / SPEED:g}"

@@ -21,9 +21,12 @@ import pytest
 import redis
 import requests
 
+from notify.broker import Publisher
+from notify.broker.topology import RECEIPTS
 from notify.client import Client
 from notify.core.message import Envelope
 from notify.core.notification import Notification
+from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
 from notify.testing.local import PrivateServers
 from notify.testing.sandbox import Answer, Sandbox
 from tests.alerts.alertmanager import Alertmanager, running_alertmanager
@@ -62,6 +65,8 @@ OFFSETS = {
 QUICK = """
 look_every = "0.5s"
 heartbeat_every = "2s"
+[archive]
+max_backlog = 1000
 """
 STARTED = "process_start_time_seconds"
 # The port of a second beat on this host.
@@ -197,15 +202,20 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     for name in OFFSETS:
         stage.start(name)
     healthy(stage)
+    the_last_receipts_come(stage)
+    a_callback_has_no_application(stage)
     stage.see(a_stranger_joins, a_schedule_breaks, gateways_fail, letters_die)
     the_gateway_is_one_page(stage)
     planned = a_beat_is_killed(stage)
     with an_archive_that_is_locked(stage):
+        stage.see(records_pile_up, seconds=120)
         stage.see(a_worker_is_killed, the_topology_is_damaged, seconds=60)
         stage.witness.until("NotifyArchiveAway", "NotifyArchiverLate", seconds=60)
+    stage.witness.until("NotifyCallbacksWait", seconds=90)
     stage.see(the_archiver_stops)
     the_beat_comes_back(stage, planned)
     stage.witness.until("NotifyQueueGrows", "NotifyVersionsDiffer", seconds=150)
+    stage.witness.until("NotifyReceiptsSilent", seconds=150)
     stage.see(an_application_sends)
     redis_is_in_trouble(stage)
     rabbitmq_is_in_trouble(stage)
@@ -242,6 +252,39 @@ class Calm:
         if self._witness.look():
             self._since = time.monotonic()
         return time.monotonic() - self._since
+
+
+def the_last_receipts_come(stage: Stage) -> None:
+    """The provider of webhooks reports deliveries until Prometheus has seen that, and no more."""
+    now = datetime.now(UTC)
+    receipt = DeliveryReceipt(
+        channel="webhook",
+        provider="hooks",
+        state=ReceiptState.DELIVERED,
+        at=now,
+        received_at=now,
+        id="reported",
+    )
+    with closing(Publisher(stage.deployment.settings.broker)) as publisher:
+
+        def counted() -> bool:
+            publisher.publish(RECEIPTS, encode_receipt(receipt))
+            return bool(stage.witness.query("increase(notify_receipts_total[1m]) > 0"))
+
+        eventually(counted, "receipts in Prometheus", 60)
+
+
+def a_callback_has_no_application(stage: Stage) -> None:
+    stage.deployment.publish_raw(Envelope(notification=sms(callback="gone")))
+
+
+def records_pile_up(stage: Stage) -> list[str]:
+    """More is sent than ``max_backlog`` has room for, while the archiver can move nothing."""
+    url = f"{stage.deployment.sandbox.http_url}/hook/many"
+    many = (Notification(channel="webhook", recipient=url, data=n) for n in range(1150))
+    with Client(stage.deployment.settings) as client:
+        assert not [each for each in client.send_many(many) if each.error]
+    return ["NotifyRecordsWait", "NotifyRecordsDropped"]
 
 
 def a_stranger_joins(stage: Stage) -> list[str]:

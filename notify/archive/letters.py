@@ -88,7 +88,7 @@ def _to_row(letter: DeadLetter) -> dict[str, Any]:
     recipient = letter.recipient
     return {
         **{name: clean(getattr(letter, name)) for name in _PLAIN},
-        **{name: clean(getattr(letter, name), _MAX_VALUE) for name in _INDEXED},
+        **{name: indexed(getattr(letter, name)) for name in _INDEXED},
         **{name: _to_json(getattr(letter, name)) for name in _JSON},
         **{name: micros(getattr(letter, name)) for name in _TIMES},
         "count": 1,
@@ -141,7 +141,15 @@ def label_pair(name: str, value: str) -> tuple[str, str]:
 
 
 def _text(value: Any) -> str | None:
-    return clean(value, _MAX_VALUE) if isinstance(value, str) and value else None
+    return indexed(value) if isinstance(value, str) and value else None
+
+
+def indexed(text: str | None) -> str | None:
+    """Return a text as an indexed column stores it: cleaned, and cut to 256 bytes.
+
+    Seven such columns share an index, whose entries PostgreSQL limits to 2,704 bytes.
+    """
+    return text and clean(text).encode()[:_MAX_VALUE].decode(errors="ignore")
 
 
 def _to_json(value: Any) -> str | None:

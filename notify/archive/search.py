@@ -30,7 +30,7 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.compiler import SQLCompiler
 from sqlalchemy.sql.functions import FunctionElement
 
-from notify.archive.letters import clean, label_pair, micros
+from notify.archive.letters import clean, indexed, label_pair, micros
 from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
 from notify.core.notification import CHANNELS
 from notify.errors import NotFound
@@ -175,11 +175,11 @@ class Search:
 
         def column(name: str, field: str) -> ColumnElement[Any]:
             """Wrap the column so that no index fits it, unless its index is the chosen one."""
-            indexed = (self.covered or field in index_fields) and getattr(wanted, field)
-            return letters[name] if indexed else func.coalesce(letters[name], "")
+            usable = (self.covered or field in index_fields) and getattr(wanted, field)
+            return letters[name] if usable else func.coalesce(letters[name], "")
 
         found = [
-            column(name, name) == clean(value)
+            column(name, name) == indexed(value)
             for name in _EXACT_FIELDS
             if (value := getattr(wanted, name)) is not None
         ]
@@ -237,7 +237,9 @@ class Search:
         if index == "recipient":
             return query.where(letters.recipient_key.in_(_recipient_keys(wanted.recipient or "")))
         values = {name: getattr(wanted, name) for name in INDEXES[index]}
-        return query.where(*(letters[name] == clean(each) for name, each in values.items() if each))
+        return query.where(
+            *(letters[name] == indexed(each) for name, each in values.items() if each)
+        )
 
 
 def count_by(connection: Connection, field: str, wanted: Filter) -> dict[str, int]:

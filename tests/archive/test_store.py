@@ -4,6 +4,7 @@ import random
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -21,6 +22,8 @@ from tests.archive.strangers import bodies, headers
 from tests.forking import Fork
 
 ALL = Filter()
+# Random text, which cannot be compressed, in the widest characters.
+WIDE = "".join(map(chr, random.Random(1).choices(range(0x10000, 0x20000), k=5000)))
 
 
 def execute(store: Store, statement: str) -> list[Any]:
@@ -163,15 +166,22 @@ def test_numbers_that_no_letter_has(store: Store, number: int) -> None:
 
 
 def test_what_an_index_does_not_take_is_cut(store: Store) -> None:
-    """Random text, which cannot be compressed, and the widest characters."""
-    wide = "".join(map(chr, random.Random(1).choices(range(0x10000, 0x20000), k=5000)))
-    attempts = ({"provider": wide, "code": wide},)
-    store.add([dead(attempts=attempts, channel=wide, labels={wide: wide})])
+    attempts, labels = ({"provider": WIDE, "code": WIDE},), {WIDE: WIDE, "batch": WIDE}
+    letter = dead(attempts=attempts, channel=WIDE, labels=labels)
+    store.add([replace(letter, reason=WIDE, notification={"template": WIDE})])
     (row,) = store.find(ALL)
-    assert row.letter.attempts == attempts
-    assert row.letter.labels == {wide: wide}
-    assert (row.letter.channel, row.code) == (wide[:256], wide[:256])
-    assert store.count(Filter(labels=((wide, wide),), provider=wide[:256])) == 1
+    assert (row.letter.attempts, row.letter.labels) == (attempts, labels)
+    assert {row.letter.channel, row.code, row.template, row.batch} == {WIDE[:64]}
+    assert store.count(Filter(labels=((WIDE, WIDE),), provider=WIDE)) == 1
+
+
+def test_wide_values_of_the_first_schema_do_not_stop_the_migration(store: Store) -> None:
+    store.add([dead()])
+    store.downgrade(1)
+    for column in ("channel", "provider", "code", "template"):
+        execute(store, f"UPDATE dead_letters SET {column} = '{WIDE[:256]}'")
+    store.create()
+    assert store.count(Filter(provider=WIDE, code=WIDE)) == 1
 
 
 def test_creating_twice_changes_nothing(store: Store) -> None:

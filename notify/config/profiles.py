@@ -13,6 +13,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
 from notify.config.limits import Zone
+from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
 from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
@@ -367,6 +368,16 @@ class MailProfile(Strict):
         if self.receipts.secret is not None:
             raise ValueError("receipts.secret: the key is the provider's receipts_secret_file")
         return self
+
+    def headers_for(self, id: str, address: ReceiptAddress) -> dict[str, str]:
+        """Returns the headers by which the receipts of this notification's mail find it."""
+        values = {"id": id, "generation": address.generation, "receipt_token": address.token}
+        headers = {}
+        for name, template in self.headers.items():
+            text = PLACEHOLDER.sub(lambda found: values[found[1]], template)
+            if len(text) <= self.max_header_characters:
+                headers[name] = text
+        return headers
 
 
 class Profile(Strict):

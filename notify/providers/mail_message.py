@@ -19,9 +19,7 @@ import idna
 from notify.config import AttachmentSettings
 from notify.config.dkim import DkimSettings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
-from notify.config.profiles import PLACEHOLDER
 from notify.config.providers import SmtpProvider
-from notify.config.receipts import ReceiptAddress
 from notify.core.attachments import Attachment
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
@@ -72,7 +70,6 @@ class MailComposer:
 
     def __init__(self, settings: SmtpProvider, attachments: AttachmentSettings) -> None:
         self._attachments = attachments
-        self._receipts = settings.receipts
         self._sender = _configured_address(settings, "sender")
         self._reply_to = _configured_address(settings, "reply_to")
         self._unsubscribe = _configured_address(settings, "unsubscribe_mailto")
@@ -99,7 +96,7 @@ class MailComposer:
         now: datetime,
         *,
         eight_bit: bool = False,
-        receipts_to: ReceiptAddress | None = None,
+        extra_headers: dict[str, str] | None = None,
     ) -> Mail:
         """The mail for a notification, with its files as they were when it was published.
 
@@ -128,16 +125,7 @@ class MailComposer:
                 links.append(f"<mailto:{quote(self._unsubscribe, safe='@+')}>")
             headers["List-Unsubscribe"] = ",\r\n ".join(links)
             headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
-        if receipts_to and self._receipts:
-            values = {
-                "id": notification.id,
-                "generation": receipts_to.generation,
-                "receipt_token": receipts_to.token,
-            }
-            for name, template in self._receipts.headers.items():
-                text = PLACEHOLDER.sub(lambda found: values[found[1]], template)
-                if len(text) <= self._receipts.max_header_characters:
-                    headers[name] = text
+        headers.update(extra_headers or {})
         for name, value in headers.items():
             if value:
                 message[name] = value

@@ -56,6 +56,7 @@ class MailProvider:
         self, settings: SmtpProvider, attachments: AttachmentSettings | None = None
     ) -> None:
         self.name = settings.name
+        self._profile = settings.receipts
         self._composer = MailComposer(settings, attachments or AttachmentSettings())
         self._pool = SmtpPool(settings, self._composer.domain)
 
@@ -67,13 +68,16 @@ class MailProvider:
         receipts_to: ReceiptAddress | None = None,
     ) -> Receipt:
         """Hand one mail over. Raises ``DeliveryFailure``."""
+        headers = {}
+        if receipts_to and self._profile:
+            headers = self._profile.headers_for(notification.id, receipts_to)
         # A reply can quote these only once the mail has been composed.
         recipient = subject = ""
         try:
             with self._pool.connection(deadline) as connection:
                 eight_bit = connection.has_extn("8bitmime")
                 mail = self._composer.compose(
-                    notification, datetime.now(UTC), eight_bit=eight_bit, receipts_to=receipts_to
+                    notification, datetime.now(UTC), eight_bit=eight_bit, extra_headers=headers
                 )
                 recipient, subject = mail.recipient, notification.subject or ""
                 code, text = connection.deliver(mail)

@@ -243,7 +243,10 @@ def written(settings: Settings, name: str, id: str = "shop:7") -> bytes:
     address = settings.receipts.address(ReceiptScope("email", name, id, "2"))
     composer = MailComposer(provider, AttachmentSettings())
     notification = mail(id=id, recipient="ada@example.com")
-    return composer.compose(notification, NOW, receipts_to=address).content
+    assert provider.receipts
+    assert address
+    headers = provider.receipts.headers_for(id, address)
+    return composer.compose(notification, NOW, extra_headers=headers).content
 
 
 def test_a_mail_carries_what_its_vendor_gives_back(settings: Settings) -> None:

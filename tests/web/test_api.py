@@ -124,6 +124,15 @@ def test_it_is_queued_at_once_and_a_repeat_is_told(shop: Application, site: Depl
     site.until_depth("notify.sms.urgent", before + 2)
 
 
+def test_a_repeat_is_told_even_after_it_has_expired(shop: Application) -> None:
+    end = datetime.now(UTC) + timedelta(seconds=3)
+    assert shop.send("brief", expires_at=end.isoformat()).status_code == 202
+    eventually(lambda: datetime.now(UTC) > end, "it has expired")
+    assert shop.send("brief", expires_at=end.isoformat()).status_code == 200
+    assert problem(shop.send("too-late", expires_at=end.isoformat())) == (422, "invalid")
+    assert shop.send("too-late", body="Other").status_code == 202
+
+
 def test_of_requests_at_the_same_time_one_wins(shop: Application, site: Deployment) -> None:
     with ThreadPoolExecutor(12) as pool:
         answers = list(pool.map(lambda n: shop.send("race", body=f"Text {n % 2}"), range(12)))

@@ -42,6 +42,8 @@ from notify.web.services import Services
 # Operators cancel and replay by these labels, and trust that Notify has set them.
 _RESERVED_LABELS: Final = (BATCH, IN_BATCH, REPLAY, SCHEDULE, "planned", "callback")
 _REUSED: Final = "The id was used with another recipient, other content or another time"
+_EXPIRED: Final = "is in the past (if you have sent this id before, look it up first)"
+_BEFORE_ANY_EXPIRY: Final = datetime.min.replace(tzinfo=UTC)
 _SCHEDULE_FIELDS: Final = {"at": "send_at", "expires_after": "expires_at"}
 
 
@@ -75,7 +77,10 @@ def checked_recipient(channel: str, text: str, settings: Settings) -> str:
 
 @dataclass(kw_only=True, slots=True)
 class Submission:
-    """A notification that has passed the checks. ``accept`` sets ``use`` and ``error``."""
+    """A notification that has passed the checks, except that it may have expired.
+
+    ``accept`` sets ``use``, and ``error`` if it fails.
+    """
 
     request: NewNotification
     notification: Notification
@@ -86,7 +91,7 @@ class Submission:
     def result(self) -> AcceptedNotification:
         """Returns the answer, or raises the error with the notification's id."""
         # What was accepted before stays accepted, even if its repeat could not be published.
-        if self.error is not None and self.use != IdUse.ACCEPTED:
+        if self.error is not None and self.use not in (IdUse.ACCEPTED, IdUse.CANCELLED):
             raise copy_with_id(self.notification.id, self.error)
         state = State.SCHEDULED if self.admission.send_at else State.QUEUED
         return AcceptedNotification(
@@ -132,7 +137,8 @@ def submit(services: Services, key: ApiKey, request: NewNotification) -> Submiss
         raise InvalidNotification("variables", "need a template")
     else:
         notification = Notification(**fields)
-    notification = prepare(notification, settings, now)
+    # Only ``accept`` can tell whether one that has expired was accepted in time.
+    notification = prepare(notification, settings, now=_BEFORE_ANY_EXPIRY)
     admission = Admission(
         id=notification.id,
         digest=notification.digest,
@@ -142,7 +148,8 @@ def submit(services: Services, key: ApiKey, request: NewNotification) -> Submiss
         send_at=_send_at(request),
         retention=settings.channel(notification.channel).send.retention,
     )
-    return Submission(request=request, notification=notification, admission=admission)
+    error = InvalidNotification("expires_at", _EXPIRED) if notification.expired(now) else None
+    return Submission(request=request, notification=notification, admission=admission, error=error)
 
 
 def _send_at(request: NewNotification) -> datetime | None:
@@ -181,9 +188,9 @@ def accept(
                 each.error = ProblemError("too-fast", f"The rate is {key.rate}", retry_after=wait)
                 if not separately:
                     raise each.error
-        submissions = [each for each in submissions if each.error is None]
+        submissions = [each for each in submissions if not isinstance(each.error, ProblemError)]
 
-    now, later = [], []
+    now, later, expired = [], [], []
     uses = admissions.reserve([each.admission for each in submissions])
     for each, use in zip(submissions, uses, strict=True):
         each.use = use
@@ -191,13 +198,15 @@ def accept(
             each.error = ProblemError("id-reused", _REUSED)
         elif use == IdUse.CANCELLED:
             continue  # A new copy would be too young for the cancellation.
+        elif each.error is not None:
+            expired.append(each)
         elif each.admission.send_at is None:
             now.append(each)
         elif use != IdUse.ACCEPTED:
             later.append(each)
     _publish(services, now)
     _schedule(services, later)
-    admissions.settle((each.admission, each.error is None) for each in now + later)
+    admissions.settle((each.admission, each.error is None) for each in now + later + expired)
 
 
 def _publish(services: Services, submissions: Sequence[Submission]) -> None:

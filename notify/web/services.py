@@ -15,7 +15,6 @@ from notify.batches.replay import Replays, open_replays
 from notify.broker import Publisher
 from notify.client import Client
 from notify.config import Settings
-from notify.delivery import provision
 from notify.delivery.provision import shared_redis
 from notify.errors import StoreUnavailable
 from notify.ledger.admissions import Admissions
@@ -76,7 +75,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
         )
         creating.start()
         creating.join(_ARCHIVE_RETRY)
-        redis = stack.enter_context(closing(provision.shared_redis(settings)))
+        redis = stack.enter_context(closing(shared_redis(settings)))
         yield Services(
             settings=settings,
             metrics=metrics,
@@ -84,9 +83,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
             client=stack.enter_context(Client(settings, publisher=publisher)),
             templates=Templates(settings.templates),
             replays=replays,
-            sessions=Sessions(
-                stack.enter_context(closing(shared_redis(settings))), prefix=settings.redis.prefix
-            ),
+            sessions=Sessions(redis, prefix=settings.redis.prefix),
             schedules=stack.enter_context(Schedules(settings)),
             admissions=Admissions(redis, prefix=settings.redis.prefix),
         )

@@ -85,7 +85,13 @@ _ERRORS: Final = (
 def build_console(services: Services) -> FastAPI:
     """Raises ``ConfigError`` if the console would be open to strangers."""
     services.settings.console.check_login()
-    app = FastAPI(openapi_url=None, redirect_slashes=False, max_body_size=_MAX_FORM_BYTES)
+    app = FastAPI(
+        openapi_url=None,
+        redirect_slashes=False,
+        max_body_size=_MAX_FORM_BYTES,
+        # OpenTelemetry would export queries, which can hold words from a notification.
+        telemetry={"tracing": False, "metrics": False, "logs": False},
+    )
     app.state.services = services
     for router in SCREENS:
         app.include_router(router)

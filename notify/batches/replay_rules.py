@@ -380,8 +380,9 @@ def read_letter(
         return LetterFacts(row=row, configured=configured)
     try:
         archived = Notification.from_dict(letter.notification)
-        if letter.reason == Reason.INVALID:
-            # A publisher must not get a reserved id through by way of a replay.
+        if letter.reason == Reason.INVALID and letter.first_queued is None:
+            # No worker has accepted the message, or it would have that time. A publisher must not
+            # get a reserved id through by way of a replay.
             check_id(archived.id)
         changed = request.edits.apply(archived, settings, now)
         if request.priority != OWN and changed.priority != request.priority:

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -18,6 +19,10 @@ from notify.archive.callbacks import CallbackRelay
 from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.config import BrokerSettings, load_settings
+from notify.core.callbacks import callback_for
+from notify.core.deadletter import from_envelope
+from notify.core.message import Envelope
+from notify.core.outcomes import Reason
 from notify.core.receipts import encode_receipt
 from notify.core.record import State
 from notify.errors import BrokerUnavailable, StoreUnavailable
@@ -173,6 +178,16 @@ def test_a_reload_adds_and_moves_a_callback_and_missed_ones_are_replayed(site: D
     assert events(site, "test-")[0]["labels"] == {"test": "true"}
     assert site.cli("dead", "replay", *missed, "--yes").returncode == 0
     assert [each["state"] for each in events(site, "missed")] == ["sent"]
+
+
+def test_a_callback_that_a_worker_had_no_provider_for_is_replayed(site: Deployment) -> None:
+    envelope = Envelope(
+        notification=callback_for(sent("early", callback="shop")), first_queued=datetime.now(UTC)
+    )
+    problem = "recipient: no provider is configured for it"
+    site.store.add([from_envelope(envelope, Reason.INVALID, problem, (), datetime.now(UTC))])
+    assert site.cli("dead", "replay", "--reason", "invalid", "--yes").returncode == 0
+    assert [each["state"] for each in events(site, "early")] == ["sent"]
 
 
 def test_callbacks_wait_for_rabbitmq_and_one_published_twice_arrives_once(

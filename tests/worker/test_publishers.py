@@ -119,6 +119,7 @@ def test_what_only_notify_may_say_is_not_believed(deployment: Deployment) -> Non
     (expired,) = (each for each in letters if each.id == "late")
     assert (expired.reason, expired.generation, expired.attempt) == ("expired", 1, 1)
     assert [each.id for each in deployment.sandbox.received()] == ["claims"]
+    assert "must not begin with schedule:" in deployment.cli("dead", "replay", taken[0]).stdout
 
 
 def good_stranger(id: str) -> Stranger:

@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 import requests
-from click.testing import CliRunner
 
-from notify.cli.drill import drill
+from tests.drill.command import invoke_drill
 
 SCREENS = {
     "/notifications/shop:order-2": "nobody has this number",
@@ -40,7 +39,7 @@ def test_the_demo_tells_the_whole_story_adds_up_and_leaves_something_to_see(
 
     monkeypatch.setattr(signal, "pause", look_around)
     arguments = ["demo", "--stay", "--data", str(tmp_path)]
-    done = CliRunner().invoke(drill, arguments, env={"COLUMNS": "120"}, catch_exceptions=False)
+    done = invoke_drill(arguments, env={"COLUMNS": "120"}, catch_exceptions=False)
     assert done.exit_code == 0, done.output
     for event in (
         "sms: attempt 3 was accepted",

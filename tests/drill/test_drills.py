@@ -5,12 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner
 
-from notify.cli.drill import drill
 from notify.errors import UsageError
 from notify.testing.drill.plan import FaultKind
 from notify.testing.local import servers_from_environment
+from tests.drill.command import invoke_drill
 
 COUNT = 300
 
@@ -18,7 +17,7 @@ COUNT = 300
 def run(name: str, directory: Path, *options: str) -> dict[str, Any]:
     """The account of a drill that passed."""
     arguments = [name, "--data", str(directory), "--seed", "3", "--json", *options]
-    done = CliRunner().invoke(drill, arguments, catch_exceptions=False)
+    done = invoke_drill(arguments, catch_exceptions=False)
     assert done.exit_code == 0, done.output
     facts: dict[str, Any] = json.loads(done.stdout)
     assert facts["passed"]
@@ -107,7 +106,7 @@ def test_receipts_of_every_kind_end_right_while_api_and_archiver_are_killed(tmp_
 
 def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:
     arguments = ["worker-kill", "--outage", "60", "--data", str(tmp_path)]
-    done = CliRunner().invoke(drill, arguments)
+    done = invoke_drill(arguments)
     assert done.exit_code == 2
     assert "--outage is for provider-outage only" in done.output
 
@@ -119,10 +118,10 @@ def test_servers_that_are_not_ours_are_not_restarted(
     monkeypatch.setenv("NOTIFY_BROKER_URLS", "amqp://guest:guest@127.0.0.1:1/")
     monkeypatch.setenv("NOTIFY_REDIS_URL", "redis://127.0.0.1:1/0")
     with pytest.raises(UsageError, match=f"drill {name} restarts .* unset NOTIFY_BROKER_URLS"):
-        CliRunner().invoke(drill, [name, "--data", str(tmp_path)], catch_exceptions=False)
+        invoke_drill([name, "--data", str(tmp_path)], catch_exceptions=False)
 
 
 def test_an_unknown_drill_is_refused_with_the_known_ones(tmp_path: Path) -> None:
-    done = CliRunner().invoke(drill, ["everything", "--data", str(tmp_path)])
+    done = invoke_drill(["everything", "--data", str(tmp_path)])
     assert done.exit_code == 2
     assert "'worker-kill'" in done.output

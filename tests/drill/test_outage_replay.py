@@ -6,10 +6,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner
 
 from notify.archive import Store
-from notify.cli.drill import drill
 from notify.errors import UsageError
 from notify.testing.drill.account import RecordAccount, take_account
 from notify.testing.drill.plan import DRILLS, DrillPlan
@@ -17,6 +15,7 @@ from notify.testing.drill.replay import ReplayReport, expected
 from notify.testing.drill.report import DrillResult
 from notify.testing.drill.traffic import traffic
 from tests.archive.letters import dead
+from tests.drill.command import invoke_drill
 from tests.drill.test_account import GOOD as EVIDENCE
 
 COUNT = 200
@@ -87,7 +86,7 @@ def test_urgent_ones_are_not_held_up() -> None:
 def test_exactly_the_right_ones_are_sent_again(tmp_path: Path, archive_url: str) -> None:
     options = ["--count", str(COUNT), "--rate", "50", "--archive", archive_url]
     arguments = ["outage-replay", "--data", str(tmp_path), "--json", *options]
-    done = CliRunner().invoke(drill, arguments, catch_exceptions=False)
+    done = invoke_drill(arguments, catch_exceptions=False)
     facts = json.loads(done.stdout)
     account = facts["account"]
     # How long urgent ones take on a busy machine is no matter of this test.
@@ -106,7 +105,7 @@ def test_an_archive_in_which_something_is_is_refused(tmp_path: Path) -> None:
     store.close()
     arguments = ["outage-replay", "--data", str(tmp_path / "data"), "--archive", url]
     with pytest.raises(UsageError, match="archive must be empty"):
-        CliRunner().invoke(drill, arguments, catch_exceptions=False)
+        invoke_drill(arguments, catch_exceptions=False)
 
 
 @pytest.mark.parametrize(
@@ -120,6 +119,6 @@ def test_an_archive_in_which_something_is_is_refused(tmp_path: Path) -> None:
 def test_options_of_other_drills_are_refused(
     arguments: tuple[str, ...], message: str, tmp_path: Path
 ) -> None:
-    done = CliRunner().invoke(drill, [*arguments, "--data", str(tmp_path)])
+    done = invoke_drill([*arguments, "--data", str(tmp_path)])
     assert done.exit_code == 2
     assert message in done.output

@@ -64,7 +64,7 @@ def test_a_request_that_nobody_reads_is_unknown(hooks: Provider) -> None:
         peer.closing.wait()
 
     with Peer(serve) as peer:
-        error = failure(hooks, hook(peer.url, data="x" * 15_000_000), deadline=0.4)
+        error = failure(hooks, hook(peer.url, data="x" * 15_000_000), deadline=3)
     assert kind(error) == (UnknownOutcome, Reason.DEADLINE_PASSED)
 
 

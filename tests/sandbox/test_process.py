@@ -158,11 +158,14 @@ def test_the_exported_names_exist() -> None:
         "ACCEPT",
         "EVERYONE",
         "HTTP_CONNECTION",
+        "RECEIPTS",
         "SMTP_CONNECTION",
         "Answer",
+        "PostedReceipt",
         "Received",
         "Sandbox",
         "SandboxClient",
+        "bounce",
         "read_record",
     ]
     assert all(hasattr(package, name) for name in package.__all__)

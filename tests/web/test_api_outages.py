@@ -6,6 +6,7 @@ import pytest
 import requests
 
 from tests.broker.proxy import Proxy
+from tests.conftest import Vhost
 from tests.deployment import Deployment
 from tests.waiting import eventually
 from tests.web.calling import LATER, TEXT, Application, problem
@@ -86,3 +87,26 @@ def test_without_the_archive_sending_and_cancelling_work(deployment: Deployment)
         assert problem(answer) == (503, "archive-unavailable")
         assert "127.0.0.1" not in answer.text
     check_sent_once(deployment, "shop:right")
+
+
+def test_trouble_with_one_queue_or_channel_is_named_and_stops_no_other(
+    deployment: Deployment, vhost: Vhost
+) -> None:
+    (deployment.directory / "config/channels/email.toml").write_text("[broken")
+    shop, broker = start(deployment), f"{deployment.servers.management_url}/api"
+    mail = shop.send(channel="email", recipient="ada@example.com", subject="Hello")
+    assert problem(mail) == (503, "misconfigured")
+    assert str(deployment.directory) not in mail.text
+
+    queue = f"{broker}/queues/{vhost.name}/notify.webhook.normal"
+    requests.delete(queue, timeout=30).raise_for_status()
+    webhook = shop.send(channel="webhook", recipient="https://example.com/")
+    assert problem(webhook) == (503, "not-declared")
+
+    assert shop.send().status_code == 202
+    short = {"pattern": "^notify.sms.normal$", "definition": {"max-length": 1}}
+    policy = f"{broker}/operator-policies/{vhost.name}/short"
+    requests.put(policy, json=short, timeout=30).raise_for_status()
+    eventually(lambda: shop.send().status_code != 202, "a full queue")
+    assert problem(shop.send("refused")) == (503, "queue-full")
+    assert problem(shop.get("refused")) == (404, "not-found")

@@ -16,6 +16,7 @@ from benching.values import Broken
 from benching.waiting import until
 
 ROOT: Final = Path(__file__).parents[2]
+_ENDS_WITH_US: Final = ("setpriv", "--pdeathsig", "TERM")
 _TAIL: Final = 2000
 _STOP_SECONDS: Final = 40.0
 _LOOK_EVERY: Final = 1.0
@@ -29,7 +30,11 @@ class Child:
         self._log = log
         with log.open("wb") as output:
             self._popen = subprocess.Popen(
-                list(command), env=dict(environ), stdout=output, stderr=output, cwd=ROOT
+                [*_ENDS_WITH_US, *command],
+                env=dict(environ),
+                stdout=output,
+                stderr=output,
+                cwd=ROOT,
             )
         self._family: list[int] = []
         self._looked = -_LOOK_EVERY

@@ -35,8 +35,14 @@ from notify.recipients import canonical
 from notify.schedules.recurrence import Recurrence
 from notify.schedules.schedule import CONTENT
 from notify.web.api.access import require_listed
-from notify.web.api.models import AcceptedNotification, NewNotification
-from notify.web.api.problems import ProblemError
+from notify.web.api.models import (
+    AcceptedNotification,
+    BatchAnswer,
+    BatchItem,
+    NewNotification,
+    Problem,
+)
+from notify.web.api.problems import ProblemError, problem_of
 from notify.web.services import Services
 
 # Operators cancel and replay by these labels, and trust that Notify has set them.
@@ -99,6 +105,21 @@ class Submission:
             state=State.CANCELLED if self.use == IdUse.CANCELLED else state,
             duplicate=self.use != IdUse.NEW,
         )
+
+
+def batch_answer(items: Sequence[Submission | Problem]) -> BatchAnswer:
+    """Answers for submissions after ``accept``; a problem stands for one that failed its checks."""
+    results = []
+    for item in items:
+        if isinstance(item, Problem):
+            results.append(BatchItem(problem=item))
+            continue
+        try:
+            results.append(BatchItem(**dict(item.result())))
+        except NotifyError as error:
+            results.append(BatchItem(id=error.id, problem=problem_of(error)))
+    refused = sum(each.problem is not None for each in results)
+    return BatchAnswer(accepted=len(results) - refused, refused=refused, results=results)
 
 
 def submit(services: Services, key: ApiKey, request: NewNotification) -> Submission:

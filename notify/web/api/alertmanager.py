@@ -20,10 +20,10 @@ from notify.config.alertmanager import AlertReceiver, AlertRecipient
 from notify.config.api_keys import ApiKey
 from notify.errors import ConfigError, InvalidNotification, NotifyError
 from notify.telemetry.logs import recurring
-from notify.web.api.accepting import Submission, accept, submit
+from notify.web.api.accepting import Submission, accept, batch_answer, submit
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
 from notify.web.api.alert_texts import AlertGroup, built_in_content
-from notify.web.api.models import BatchAnswer, BatchItem, NewNotification
+from notify.web.api.models import BatchAnswer, NewNotification, Problem
 from notify.web.api.problems import ProblemError, documented, problem_of
 from notify.web.services import Services, ServicesDep
 
@@ -56,40 +56,33 @@ def receive_alerts(
         first = services.admissions.keep_first(note, first, window)
     period, variables = json.loads(first)
 
-    submissions: dict[int, Submission] = {}
-    results: dict[int, BatchItem] = {}
-    for number, to in enumerate(receiver.to):
+    occasion = f"{note}:{period}"
+    items: list[Submission | Problem] = []
+    for to in receiver.to:
         try:
-            submissions[number] = _submit_page(
-                services, key, name, receiver, to, variables, f"{note}:{period}"
-            )
+            items.append(_submit_page(services, key, name, receiver, to, variables, occasion))
         except NotifyError as error:
-            results[number] = BatchItem(problem=problem_of(error))
+            items.append(problem_of(error))
+    submissions = [each for each in items if isinstance(each, Submission)]
     try:
-        accept(services, key, list(submissions.values()))
+        accept(services, key, submissions)
     except ProblemError as error:  # Alertmanager would not retry after the 429 of a key's rate.
-        for submission in submissions.values():
+        for submission in submissions:
             submission.error = error
-    for number, submission in submissions.items():
-        try:
-            results[number] = BatchItem(**dict(submission.result()))
-        except NotifyError as error:
-            results[number] = BatchItem(id=error.id, problem=problem_of(error))
 
-    problems = {number: each.problem for number, each in results.items() if each.problem}
+    answer = batch_answer(items)
+    problems = {number: each.problem for number, each in enumerate(answer.results) if each.problem}
     for number, problem in problems.items():
         fields = recurring(key=f"alertmanager.{name}.to.{number}", problem=problem.detail)
         log.error("alert not accepted", extra=fields)
-    accepted = len(results) - len(problems)
     # Alertmanager retries after 5xx. After 4xx it starts over at each group_interval, which would
     # page the other recipients again and again.
-    if any(each.retryable for number, each in problems.items() if number in submissions):
+    if any(each.retryable for n, each in problems.items() if isinstance(items[n], Submission)):
         services.admissions.keep_first(note, first, window, prolong=True)
         response.status_code = 503
     elif problems:
-        response.status_code = 207 if accepted else 422
-    ordered = [results[number] for number in sorted(results)]
-    return BatchAnswer(accepted=accepted, refused=len(problems), results=ordered)
+        response.status_code = 207 if answer.accepted else 422
+    return answer
 
 
 def _submit_page(

@@ -6,14 +6,14 @@ from fastapi import APIRouter, Request, Response
 from pydantic import ValidationError
 
 from notify.errors import NotifyError
-from notify.web.api.accepting import Submission, accept, full_id, id_from_text, submit
+from notify.web.api.accepting import Submission, accept, batch_answer, full_id, id_from_text, submit
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey, require_scope
 from notify.web.api.models import (
     AcceptedNotification,
     BatchAnswer,
-    BatchItem,
     NewBatch,
     NewNotification,
+    Problem,
 )
 from notify.web.api.problems import RETRY_AFTER, ProblemError, documented, problem_of
 from notify.web.services import ServicesDep
@@ -102,29 +102,21 @@ def send_batch(
     that the whole request can be repeated.
     """
     prefix = _id_from_header(request)
-    submissions: dict[int, Submission] = {}
-    results: dict[int, BatchItem] = {}
+    items: list[Submission | Problem] = []
     for number, item in enumerate(batch.notifications, start=1):
         try:
             new = NewNotification.model_validate(item)
             if prefix and new.id is None:
                 new.id = id_from_text(key, f"{prefix}:{number}")
-            submissions[number] = submit(services, key, new)
+            items.append(submit(services, key, new))
         except (ValidationError, NotifyError) as error:
-            results[number] = BatchItem(problem=problem_of(error))
-    accept(services, key, list(submissions.values()))
-    for number, submission in submissions.items():
-        try:
-            results[number] = BatchItem(**dict(submission.result()))
-        except NotifyError as error:
-            results[number] = BatchItem(id=error.id, problem=problem_of(error))
+            items.append(problem_of(error))
+    accept(services, key, [each for each in items if isinstance(each, Submission)])
 
-    problems = [each.problem for each in results.values() if each.problem]
-    accepted = len(results) - len(problems)
-    if problems:
-        retryable = any(each.retryable for each in problems)
-        response.status_code = 207 if accepted else 503 if retryable else 422
+    answer = batch_answer(items)
+    if answer.refused:
+        retryable = any(each.problem and each.problem.retryable for each in answer.results)
+        response.status_code = 207 if answer.accepted else 503 if retryable else 422
         if retryable:
             response.headers["Retry-After"] = str(RETRY_AFTER)
-    ordered = [results[number] for number in sorted(results)]
-    return BatchAnswer(accepted=accepted, refused=len(problems), results=ordered)
+    return answer

@@ -265,7 +265,9 @@ def format_status(status: Mapping[str, Any]) -> str:
         at = utc(sent.get("sent_at") or sent["changed_at"])
         provider_id = f" (its id: {sent['provider_id']})" if sent["provider_id"] else ""
         which = f"attempt {ledger['attempt']} of " if ledger else ""
-        lines.append(f"  {at}  {sent['provider']} took it{provider_id}")
+        # Where only a receipt has settled it, no provider was seen to take it.
+        if sent is record or state is State.SENT:
+            lines.append(f"  {at}  {sent['provider']} took it{provider_id}")
         lines.append(f"  {which}generation {sent['generation']} (times are UTC)")
     elif ledger:
         changed_at, step = ledger["changed_at"], ledger["step"]

@@ -110,6 +110,8 @@ def phone_digits(text: str) -> str:
     We must dial the number that a person sees. If any digit may not belong to that number, this
     raises ``InvalidNotification`` for field ``recipient``, without quoting the number.
     """
+    if _E164.fullmatch(text):
+        return text
     if len(text) > _MAX_NUMBER:
         raise _invalid("is too long for a phone number")
     plain = "".join(map(_to_ascii, text)).strip()

@@ -1,6 +1,5 @@
 """The worker process: checks its servers, puts its queues together, and runs Celery."""
 
-import gc
 import logging
 import os
 import signal
@@ -38,6 +37,7 @@ from notify.delivery.queue import WorkQueue
 from notify.delivery.watchdog import EXIT_NOT_ALIVE, Watchdog
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
 from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.metrics import WorkerMetrics
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import supervised, tell_status
@@ -248,11 +248,7 @@ def make_celery_worker(
         # has made, the other warns of a control queue that outlives a connection on purpose.
         warnings.filterwarnings("ignore", category=CPendingDeprecationWarning)
         warnings.filterwarnings("ignore", category=UserWarning, module="kombu.pidbox")
-        # What is loaded by now stays, so the collector need not search it. With its default
-        # thresholds it would run seven times per hundred messages, a thirtieth of their time.
-        gc.collect()
-        gc.freeze()
-        gc.set_threshold(5_000, 20, 50)
+        tune_garbage_collector()
         log.info("ready", extra=event(queue=", ".join(q.name for q in queues), pid=os.getpid()))
         tell_ready()
 

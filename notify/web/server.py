@@ -22,6 +22,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from notify.config import Settings
 from notify.config.api_keys import KEYS_FILE
 from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.web.api.app import build_api
@@ -68,6 +69,7 @@ def run_api(settings: Settings) -> None:
                 if name in sockets
             }
             services.metrics.serve(settings, "api")
+            tune_garbage_collector()
             with ThreadPoolExecutor() as pool:
                 running = [pool.submit(servers[name].run, [sockets[name]]) for name in servers]
                 log.info("ready", extra=event(what="api", **addresses))

@@ -60,6 +60,7 @@ CHANNEL = """
 concurrency = {concurrency}
 [queues.normal]
 concurrency = {concurrency}
+{nice}
 [retry]
 first = "1s"
 cap = "4s"
@@ -159,6 +160,8 @@ class Deployment:
             "deadline": "5s",
             "unknown": "archive",
             "throttle": "",
+            # On a busy machine, a nice worker would get next to no time beside the test itself.
+            "nice": "nice = 0",
             "metrics": 0,
             "prefix": self.prefix,
         } | self.options

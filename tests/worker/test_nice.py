@@ -25,8 +25,9 @@ def nices(process: Process) -> set[int]:
 @pytest.mark.redis
 @pytest.mark.parametrize(("priority", "more"), [("urgent", 0), ("normal", 10)])
 def test_normal_ones_leave_the_processors_to_urgent_ones(
-    deployment: Deployment, priority: str, more: int
+    deploy: Callable[..., Deployment], priority: str, more: int
 ) -> None:
+    deployment = deploy(nice="")  # as shipped
     worker = deployment.worker(priority=priority)
     sent = sms(priority=priority)
     deployment.send(sent)

@@ -242,7 +242,7 @@ UNAVAILABLE = [
     (("queues", "diff"), "RabbitMQ management API"),
     (("queues", "declare"), "RabbitMQ management API"),
     (("queues",), "RabbitMQ management API"),
-    (("worker", "sms", "normal"), "RabbitMQ management API"),
+    (("worker", "sms", "urgent"), "RabbitMQ management API"),  # "normal" would make pytest nice
     (("status", "a"), "Redis"),
     (("schedule", "list"), "Redis"),
     (("schedule", "remove", "a"), "Redis"),

@@ -82,7 +82,7 @@ class SampleApplication:
     def api_answers(self) -> bool:
         """Whether the API answers at all, which it also does while its servers are away."""
         try:
-            self._request("GET", "/v1/nothing")
+            self._request("GET", "/v1/templates")
         except Unavailable:
             return False
         return True

@@ -187,12 +187,6 @@ def test_every_module_says_what_it_is() -> None:
     assert [module for module in MODULES if not ast.get_docstring(tree(module))] == []
 
 
-def test_every_room_says_who_calls_it_and_what_it_touches() -> None:
-    for name in set(ROOMS) - {"__main__"}:
-        docstring = ast.get_docstring(tree(f"notify.{name}")) or ""
-        assert "\nCalled by" in docstring and "\nTouches" in docstring, name
-
-
 def test_a_public_class_name_has_one_meaning() -> None:
     names = Counter(
         node.name

@@ -34,6 +34,8 @@ ROOMS = (
     "cli",
     "__main__",
 )
+# Modules of earlier releases that only re-export. They rank last, so nothing imports them.
+MOVED = ("app", "outcomes", "sandbox")
 # Programs beside the pipeline: they know its errors and nothing else of it.
 BESIDE = ("notify.testing.local", "notify.testing.sandbox")
 
@@ -102,7 +104,14 @@ def own_imports(module: str) -> frozenset[str]:
 
 
 def room(module: str) -> str:
-    return module.split(".")[1]
+    """The package that a module ranks with: ``notify.compat.cli`` ranks with ``cli``."""
+    match module.split(".")[1:]:
+        case ["compat"]:
+            return ROOMS[0]
+        case ["compat", layer, *_]:
+            return layer
+        case [name, *_]:
+            return ROOMS[-1] if name in MOVED else name
 
 
 def edges() -> Iterator[tuple[str, str]]:

@@ -46,6 +46,9 @@ RowValues: TypeAlias = Mapping[str, Any]
 _MAX_JSON_BYTES: Final = 64_000_000
 _MAX_PARAMETERS: Final = 2000
 _BUSY_SECONDS: Final = 10.0
+# A process keeps five connections open, and opens up to this many more under load. The API, the
+# console and its background replays all use one pool.
+_MAX_OVERFLOW: Final = 40
 _WRITES: Final = "notify_writes"
 _DRIVER: Final = "postgresql+psycopg"
 # With these we notice a server that vanished silently within a minute, not after hours.
@@ -88,12 +91,14 @@ class Database:
     every method raises ``StoreUnavailable``.
     """
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, source: "str | Database") -> None:
+        """Takes a URL, or another ``Database`` whose connections this one then shares."""
         with translated():
-            self.url = make_url(url)
+            self.url: URL = source.url if isinstance(source, Database) else make_url(source)
             self.dialect = self.url.get_backend_name()
             make_engine = _postgresql_engine if self.dialect == "postgresql" else _sqlite_engine
-            self._engine = make_engine(self.url)
+            shared = source._engine if isinstance(source, Database) else None
+            self._engine: Engine = shared or make_engine(self.url)
             self._writer = self._engine.execution_options(**{_WRITES: True})
 
     def create(self) -> None:
@@ -265,6 +270,7 @@ def _postgresql_engine(url: URL) -> Engine:
         url.update_query_dict({**_CONNECTION_OPTIONS, **url.query}),
         hide_parameters=True,
         pool_pre_ping=True,
+        max_overflow=_MAX_OVERFLOW,
         isolation_level="READ COMMITTED",
     )
     event.listen(engine, "begin", _begin_on_postgresql)
@@ -287,10 +293,12 @@ class _CompilerWithHints(SQLiteCompiler):
 def _sqlite_engine(url: URL) -> Engine:
     if url.get_backend_name() != "sqlite":
         raise StoreUnavailable("the archive must be SQLite or PostgreSQL")
-    engine = create_engine(url, hide_parameters=True, pool_pre_ping=True)
+    path = Path(url.database) if url.database and url.database != ":memory:" else None
+    # A database in memory has one connection per thread, and no pool to size.
+    pool = {"max_overflow": _MAX_OVERFLOW} if path else {}
+    engine = create_engine(url, hide_parameters=True, pool_pre_ping=True, **pool)
     engine.dialect.statement_compiler = _CompilerWithHints
-    if url.database and url.database != ":memory:":
-        path = Path(url.database)
+    if path:
         path.parent.mkdir(parents=True, exist_ok=True)
         event.listen(engine, "do_connect", lambda *_: _keep_private(path))
     event.listen(engine, "connect", _configure_sqlite)

@@ -24,6 +24,7 @@ ROOMS = (
     "templates",
     "providers",
     "archive",
+    "stores",
     "client",
     "delivery",
     "batches",

@@ -1,0 +1,9 @@
+"""The connections of a process to Redis, RabbitMQ and the archive's database.
+
+``Stores`` opens each of them once, on first use. ``provision`` declares and checks what the
+configuration requires of the servers.
+"""
+
+from notify.stores.stores import Stores
+
+__all__ = ["Stores"]

@@ -1,0 +1,144 @@
+"""``Stores``: one Redis client, one SQL engine and one publisher, and the stores built on them."""
+
+import threading
+from contextlib import ExitStack, closing
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from notify.broker import Publisher
+from notify.config import Settings
+from notify.ledger import Ledger, SharedRedis
+from notify.ledger.admissions import Admissions
+from notify.ledger.sessions import Sessions
+from notify.ledger.stream import RecordStream
+from notify.ledger.suppressions import SuppressionList
+from notify.limits import Limits
+
+if TYPE_CHECKING:
+    from notify.archive import RecordStore, Store
+    from notify.archive.database import Database
+    from notify.telemetry.metrics import ProcessMetrics
+
+_T = TypeVar("_T")
+
+
+class _Once(cached_property[_T]):
+    """A cached property that is computed only once, even if several threads ask at the same time.
+
+    ``cached_property`` itself has had no lock since Python 3.12.
+    """
+
+    if not TYPE_CHECKING:
+
+        def __get__(self, instance: Any, owner: Any = None) -> Any:
+            if instance is None:
+                return self
+            with instance._opening:
+                return super().__get__(instance, owner)
+
+
+class Stores:
+    """Opens a process's connections on first use, and shares them. Thread-safe.
+
+        with Stores(settings) as stores:
+            stores.ledger.record("order-7")
+
+    ``metrics`` counts what is published. The first use of the database creates or migrates its
+    tables, unless ``create_tables`` is false. ``settings`` may be replaced after a reload; stores
+    that are already open keep the settings they were opened with.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        metrics: "ProcessMetrics | None" = None,
+        *,
+        create_tables: bool = True,
+    ) -> None:
+        self.settings = settings
+        self._metrics = metrics
+        self._create_tables = create_tables
+        self._opening = threading.RLock()
+        self._opened = ExitStack()
+
+    def close(self) -> None:
+        """Closes the connections that were opened."""
+        self._opened.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    # RabbitMQ
+
+    @_Once
+    def publisher(self) -> Publisher:
+        return self._opened.enter_context(closing(Publisher(self.settings.broker, self._metrics)))
+
+    # Redis
+
+    @_Once
+    def redis(self) -> SharedRedis:
+        redis = self.settings.redis
+        return self._opened.enter_context(closing(SharedRedis(redis.url, redis.timeout)))
+
+    @_Once
+    def ledger(self) -> Ledger:
+        redis, archive = self.settings.redis, self.settings.archive
+        return Ledger(
+            self.redis,
+            prefix=redis.prefix,
+            replicas=redis.replicas,
+            max_backlog=archive.max_backlog if archive.keep_sent else 0,
+        )
+
+    @_Once
+    def limits(self) -> Limits:
+        return Limits(self.redis, prefix=self.settings.redis.prefix)
+
+    @_Once
+    def suppressions(self) -> SuppressionList:
+        redis = self.settings.redis
+        return SuppressionList(
+            self.redis, self.settings.endpoints, prefix=redis.prefix, replicas=redis.replicas
+        )
+
+    @_Once
+    def admissions(self) -> Admissions:
+        return Admissions(self.redis, prefix=self.settings.redis.prefix)
+
+    @_Once
+    def sessions(self) -> Sessions:
+        return Sessions(self.redis, prefix=self.settings.redis.prefix)
+
+    @_Once
+    def stream(self) -> RecordStream:
+        return RecordStream(self.redis, prefix=self.settings.redis.prefix)
+
+    # SQL. These imports are late, so that workers never load SQLAlchemy.
+
+    @_Once
+    def database(self) -> "Database":
+        """Raises ``StoreUnavailable``, as do the stores built on it; the next use tries again."""
+        from notify.archive.database import Database
+
+        with ExitStack() as on_failure:
+            database = on_failure.enter_context(closing(Database(self.settings.archive.url)))
+            if self._create_tables:
+                database.create()
+            self._opened.push(on_failure.pop_all())
+        return database
+
+    @_Once
+    def dead_letters(self) -> "Store":
+        from notify.archive import Store
+
+        return Store(self.database)
+
+    @_Once
+    def records(self) -> "RecordStore":
+        from notify.archive import RecordStore
+
+        return RecordStore(self.database)

@@ -275,8 +275,22 @@ class Replication:
         return self._found
 
     def connected(self) -> int:
+        """How many replicas can acknowledge a write now."""
         with translated(self._redis.client):
-            return int(self._redis.client.info("replication")["connected_slaves"])
+            return len(online_replicas(self._redis.client.info("replication")))
+
+
+def online_replicas(info: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Returns the entries of ``INFO`` for the replicas that have finished their initial sync.
+
+    ``connected_slaves`` also counts clients that are still waiting for a snapshot, such as a backup
+    with ``redis-cli --rdb``. These never acknowledge a write.
+    """
+    return [
+        value
+        for key, value in info.items()
+        if key.startswith("slave") and isinstance(value, Mapping) and value.get("state") == "online"
+    ]
 
 
 def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Redis:

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import Any, Literal, Self
 
 from notify.core.outcomes import Reason
+from notify.ledger.connection import online_replicas
 from notify.ledger.scripts import MarkerField, RecordField
 
 
@@ -204,7 +205,7 @@ def read_health(
         backlog=backlog,
         dropped=int(marker.get(MarkerField.DROPPED, 0)),
         evicted=int(info["evicted_keys"]),
-        replicas=int(info["connected_slaves"]),
+        replicas=len(online_replicas(info)),
     )
 
 

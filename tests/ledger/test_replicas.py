@@ -43,6 +43,10 @@ class Server:
     def replicas(self) -> int:
         return int(self.client.info("replication")["connected_slaves"])
 
+    def replica_states(self) -> list[str]:
+        info = self.client.info("replication")
+        return [info[f"slave{number}"]["state"] for number in range(info["connected_slaves"])]
+
     @contextmanager
     def frozen(self) -> Iterator[None]:
         os.kill(self.process.pid, signal.SIGSTOP)
@@ -97,7 +101,7 @@ def primary(start: Start) -> Server:
 
 def replica_of(primary: Server, start: Start) -> Server:
     found = start("replica", "--replicaof", "127.0.0.1", str(primary.port))
-    eventually(lambda: primary.replicas() == 1, "a connected replica", 30)
+    eventually(lambda: primary.replica_states() == ["online"], "an online replica", 30)
     eventually(lambda: found.client.info("replication")["master_link_status"] == "up", "a link")
     return found
 
@@ -208,6 +212,27 @@ def test_without_a_number_one_is_waited_for_while_there_is_any(
     now += 6
     assert replication.awaited() == 0
     shared.close()
+
+
+@pytest.mark.parametrize("client", ["backup", "new replica"])
+def test_writes_do_not_wait_for_a_client_that_is_still_getting_its_snapshot(
+    client: str, primary: Server, start: Start, tmp_path: Path
+) -> None:
+    primary.client.config_set("repl-diskless-sync", "yes", "repl-diskless-sync-delay", 600)
+    with ExitStack() as stack:
+        if client == "backup":
+            command = ["redis-cli", "-p", str(primary.port), "--rdb", str(tmp_path / "backup.rdb")]
+            backup = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
+            stack.callback(backup.kill)
+        else:
+            start("replica", "--replicaof", "127.0.0.1", str(primary.port))
+        eventually(lambda: primary.replica_states() == ["wait_bgsave"], "the request to sync", 30)
+
+        with driver(primary, None) as ours:
+            assert ours.record(ours.claimed(), "sent")
+            assert (ours.ledger.check(), ours.ledger.health().replicas) == ([], 0)
+        with driver(primary, 1) as ours:
+            assert "0 replicas are connected" in ours.ledger.check()[0]
 
 
 def test_a_server_that_forgot_the_script_is_told_it_again(primary: Server, start: Start) -> None:

@@ -13,7 +13,7 @@ from notify.config import Settings
 from notify.config.types import is_loopback, read_sentinel_url, redis_hosts
 from notify.delivery import provision
 from notify.errors import LedgerUnavailable
-from notify.ledger.connection import open_redis, translated
+from notify.ledger.connection import online_replicas, open_redis, translated
 from notify.operations.doctor.checks import (
     Finding,
     check_clock,
@@ -200,11 +200,7 @@ def _check_replicas(facts: RedisFacts) -> Iterator[Finding]:
     if info.get("role") not in (None, "master"):
         yield critical("redis-replicas", "redis.url leads to a replica, which takes no writes")
         return
-    online = [
-        value
-        for key, value in info.items()
-        if key.startswith("slave") and isinstance(value, Mapping) and value.get("state") == "online"
-    ]
+    online = online_replicas(info)
     wanted = facts.wanted_replicas
     if wanted is not None and len(online) < wanted:
         yield critical(

@@ -64,8 +64,13 @@ class Admission:
         return f"{self.digest}|{self.send_at.timestamp() if self.send_at else ''}|"
 
 
-def admission_key(prefix: str, id: str) -> str:
-    return f"{prefix}:a:{id}"
+def admission_keys(prefix: str, id: str) -> tuple[str, str]:
+    """Returns the key of an id's note, and the key under which earlier releases stored it.
+
+    Provider state shares the old key's prefix, and an id can spell any key there. So the old key is
+    never written, and only ``scripts.NOTE_FUNCTIONS`` may read or delete it.
+    """
+    return f"{prefix}:note:{id}", f"{prefix}:a:{id}"
 
 
 def read_admission(id: str, note: str | None) -> Admission | None:
@@ -148,9 +153,9 @@ class Admissions:
         )
         return read.reply or value if self._execute([write, read]) else value
 
-    def _keys(self, id: str) -> tuple[str, str]:
+    def _keys(self, id: str) -> tuple[str, ...]:
         """Returns the keys of the ledger's record and of the note."""
-        return f"{self._prefix}:n:{id}", admission_key(self._prefix, id)
+        return f"{self._prefix}:n:{id}", *admission_keys(self._prefix, id)
 
     def _execute(self, commands: Sequence[Command[Any]]) -> bool:
         """Returns whether the commands have their replies."""

@@ -18,7 +18,7 @@ from notify.core.outcomes import Receipt
 from notify.core.record import NotificationRecord
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
-from notify.ledger.admissions import Admission, admission_key, read_admission
+from notify.ledger.admissions import Admission, admission_keys, read_admission
 from notify.ledger.cancellations import (
     BATCH,
     ID,
@@ -173,7 +173,6 @@ class Ledger:
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
         self._marker = f"{prefix}:marker"
-        self._admissions = admission_key(prefix, "")
         self._stream = f"{prefix}:{scripts.STREAM}"
         self._max_backlog = max_backlog
         self._cancelled = f"{prefix}:cancelled"
@@ -217,7 +216,7 @@ class Ledger:
             terms.first_delay,
             "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE))),
         )
-        keys = self._key(id), self._marker, self._admissions + id
+        keys = self._key(id), self._marker, *admission_keys(self._prefix, id)
         script: Command[list[Any]] = scripts.CLAIM.command(keys, arguments)
         cancellations: Command[list[Any]] = Command("HMGET", self._cancelled, *own, read_only=True)
         self._unanswered.pop((id, owner), None)
@@ -380,7 +379,8 @@ class Ledger:
 
     def admission(self, id: str) -> Admission | None:
         """Returns the HTTP API's note of a notification that no worker has claimed yet."""
-        note: Command[str | None] = Command("GET", self._admissions + id, read_only=True)
+        keys = admission_keys(self._prefix, id)
+        note: Command[str | None] = scripts.READ_NOTE.command(keys, read_only=True)
         self._redis.execute(note)
         return read_admission(id, note.reply)
 
@@ -481,7 +481,7 @@ class Ledger:
 
     def forget_admission(self, id: str) -> None:
         """Removes the HTTP API's note of a notification that will never reach a worker."""
-        self._redis.execute(Command("DEL", self._admissions + id))
+        self._redis.run(scripts.DELETE_NOTE, admission_keys(self._prefix, id))
 
     def erase(self, id: str) -> bool:
         """Removes the providers' answers and ids from a record. Returns False if there is none."""

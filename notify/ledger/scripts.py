@@ -64,6 +64,20 @@ class MarkerField(StrEnum):
     DROPPED = "dropped"  # how many entries of the stream never reached the archive
 
 
+NOTE_FUNCTIONS: Final = """
+-- The API's note of an id has two keys, see ``admissions.admission_keys``. The old key may belong
+-- to a provider's state, which is never a string.
+local function is_old_note(old_key) return redis.call('TYPE', old_key)['ok'] == 'string' end
+local function get_note(note_key, old_key)
+  return redis.call('GET', note_key) or is_old_note(old_key) and redis.call('GET', old_key)
+end
+local function delete_note(note_key, old_key)
+  redis.call('DEL', note_key)
+  if is_old_note(old_key) then redis.call('DEL', old_key) end
+end
+"""
+"""Lua functions for every script that reads or deletes a note."""
+
 _PRELUDE: Final = """
 local key, marker = KEYS[1], KEYS[2]
 local function now_ms()
@@ -108,9 +122,10 @@ end
 
 def _script(body: str) -> Script:
     letters = {field.name.lower(): f"'{field}'" for field in (*RecordField, *MarkerField)}
-    return Script(Template(_PRELUDE + body).substitute(letters))
+    return Script(Template(_PRELUDE + NOTE_FUNCTIONS + body).substitute(letters))
 
 
+# KEYS[3] and KEYS[4]: the note
 CLAIM: Final = _script("""
 local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
   steps_seen, redelivered, first_queued_ms, provider, first_delay, tags = unpack(ARGV)
@@ -161,7 +176,7 @@ local function claim()
   local form = type_of(key)
   if form == 'none' then
     -- The record takes the place of the HTTP API's note.
-    redis.call('DEL', KEYS[3])
+    delete_note(KEYS[3], KEYS[4])
     if tonumber(first_queued_ms) < tonumber(redis.call('HGET', marker, $intact_since)) then
       -- The message is older than the last loss of keys: its record may have been among them.
       if redelivered == '1' then
@@ -441,7 +456,11 @@ PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")
 
 # The HTTP API's scripts; ``admissions`` describes the note.
 
-# KEYS: the record, the note and the cancellations. Returns an ``IdUse``.
+# KEYS: the note's two keys
+READ_NOTE: Final = Script(NOTE_FUNCTIONS + "return get_note(KEYS[1], KEYS[2])")
+DELETE_NOTE: Final = Script(NOTE_FUNCTIONS + "delete_note(KEYS[1], KEYS[2])")
+
+# KEYS: the record, the note's two keys and the cancellations. Returns an ``IdUse``.
 RESERVE_ID: Final = _script("""
 local digest, fingerprint, selector, seconds = unpack(ARGV)
 local form = type_of(key)
@@ -453,22 +472,24 @@ elseif form == 'hash' then
   local its_digest, earlier_digests = get($digest, $earlier_digests)
   if its_digest ~= digest and not contains(earlier_digests, digest) then return 'conflict' end
 else
-  local pending = 'pending|' .. fingerprint
-  if redis.call('SET', KEYS[2], pending, 'NX', 'EX', seconds) then return 'new' end
-  local note = redis.call('GET', KEYS[2])
+  local pending, note = 'pending|' .. fingerprint, get_note(KEYS[2], KEYS[3])
+  if not note then
+    redis.call('SET', KEYS[2], pending, 'EX', seconds)
+    return 'new'
+  end
   if note == pending then return 'pending' end
   if not string.find(note, 'accepted|' .. fingerprint, 1, true) then return 'conflict' end
 end
-return redis.call('HEXISTS', KEYS[3], selector) == 1 and 'cancelled' or 'accepted'
+return redis.call('HEXISTS', KEYS[4], selector) == 1 and 'cancelled' or 'accepted'
 """)
 
-# KEYS: the record and the note. Without details, publishing has failed. A worker may have been
-# faster than this script: then the record says it all.
+# KEYS: the record and the note's two keys. Without details, publishing has failed. A worker may
+# have been faster than this script: then the record says it all.
 SETTLE_ID: Final = _script("""
 local fingerprint, details, seconds = unpack(ARGV)
-local note = redis.call('GET', KEYS[2])
+local note = get_note(KEYS[2], KEYS[3])
 if note and note ~= 'pending|' .. fingerprint then return end
-if details == '' or type_of(key) ~= 'none' then return redis.call('DEL', KEYS[2]) end
+if details == '' or type_of(key) ~= 'none' then return delete_note(KEYS[2], KEYS[3]) end
 return redis.call('SET', KEYS[2], 'accepted|' .. fingerprint .. details, 'EX', seconds)
 """)
 

@@ -35,8 +35,9 @@ from notify.errors import (
     NotFound,
     UsageError,
 )
-from notify.ledger.admissions import admission_key
+from notify.ledger.admissions import admission_keys
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
+from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.schedules.schedule import (
     AUDIENCE,
     CONTENT,
@@ -86,11 +87,11 @@ for n = 2, #KEYS do
 end
 return done
 """)
-# KEYS: the sorted set, the entry, and the note that the HTTP API may have made of it. Returns 0 if
-# there was no trace of the entry.
-_REMOVE: Final = Script("""
+# KEYS: the sorted set, the entry, and the two keys of the note that the HTTP API may have made of
+# it. Returns 0 if there was no trace of the entry.
+_REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}
 local removed = redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])
-if removed > 0 then redis.call('DEL', KEYS[3]) end
+if removed > 0 then delete_note(KEYS[3], KEYS[4]) end
 return removed
 """)
 
@@ -355,8 +356,10 @@ class Schedules:
         self._edit(name, lambda old: old.evolve(paused=False), anew=True)
 
     def remove(self, name: str) -> None:
-        keys = self._due_key, self.prefix + name, admission_key(self.settings.redis.prefix, name)
-        removed: Command[int] = _REMOVE.command(keys)
+        if name.startswith(":"):  # These are the store's own keys, such as the sorted set.
+            raise _not_found(name)
+        note = admission_keys(self.settings.redis.prefix, name)
+        removed: Command[int] = _REMOVE.command((self._due_key, self.prefix + name, *note))
         self._replication.confirm(self.settings.redis.prefix, removed)
         if not removed.reply:
             raise _not_found(name)

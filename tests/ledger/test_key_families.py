@@ -1,0 +1,184 @@
+"""No id or name that a caller chooses can reach a Redis key that belongs to something else."""
+
+import re
+from contextlib import ExitStack, closing, suppress
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import notify
+from notify.config import BreakerSettings, LimitSettings, RedisSettings, load_settings
+from notify.config.limits import ThrottleSettings, Window
+from notify.core.notification import ID_PATTERN, Notification
+from notify.core.outcomes import Reason, TemporaryFailure
+from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.errors import InvalidInput, NotFound
+from notify.ledger import Cancellation, Ledger, SharedRedis
+from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.sessions import Sessions
+from notify.ledger.stream import RecordStream
+from notify.ledger.suppressions import SuppressionList
+from notify.limits import Limits, ProviderAccount, Sample
+from notify.schedules.store import Schedules
+from tests.deployment import sms
+from tests.ledger.driver import ID, LedgerDriver
+
+pytestmark = pytest.mark.redis
+
+ACCOUNT = ProviderAccount(channel="email", provider="relay")
+URL = "https://shop.example/hook"
+OWNER = "owner"
+"""The id or name under which the existing keys were written."""
+SHARED = {"marker", "probe", "cancelled", "beat::schedule"}
+"""Keys to which every caller adds."""
+
+
+@pytest.fixture
+def stores(driver, servers):
+    own = RedisSettings(url=servers.redis_url, prefix=driver.prefix)
+    settings = load_settings("config", {}).model_copy(update={"redis": own})
+    with ExitStack() as stack:
+        redis, prefix = stack.enter_context(closing(SharedRedis(own.url, 5))), driver.prefix
+        yield SimpleNamespace(
+            ledger=Ledger(redis, prefix=prefix, max_backlog=10),
+            stream=RecordStream(redis, prefix=prefix),
+            admissions=Admissions(redis, prefix=prefix),
+            limits=Limits(redis, prefix=prefix),
+            suppressions=SuppressionList(redis, prefix=prefix),
+            sessions=Sessions(redis, prefix=prefix),
+            schedules=stack.enter_context(Schedules(settings)),
+        )
+
+
+def admission(id, digest="d1"):
+    now = datetime.now(UTC).replace(microsecond=0)
+    return Admission(id=id, digest=digest, channel="sms", priority="normal", at=now, retention=600)
+
+
+def cancellation(id):
+    now = datetime.now(UTC)
+    return Cancellation(kind="id", value=id, before=now, kept_until=int(now.timestamp()) + 600)
+
+
+def schedule(stores, id):
+    now = datetime.now(UTC)
+    values = {"channel": "sms", "recipient": sms().recipient, "body": "x"}
+    once = stores.schedules.read_once(id, values | {"at": now + timedelta(hours=1)}, None, now)
+    stores.schedules.put([once])
+
+
+def fill_every_family(stores, driver):
+    now = datetime.now(UTC)
+    sender = LedgerDriver(ledger=stores.ledger, raw=driver.raw, prefix=driver.prefix)
+    sender.record(sender.claimed(), "sent")
+    stores.ledger.cancel(cancellation(OWNER))
+    stores.ledger.probe()
+    stores.ledger.note_progress("sms.normal", 1)
+    stores.ledger.note_pause("sms.normal", "a reason")
+    driver.raw.persist(f"{driver.prefix}:paused:sms.normal")
+    stores.ledger.note_backlog(1, now)
+
+    stores.admissions.settle([(admission(OWNER), True)])
+    stores.admissions.take_tokens(OWNER, [1], rate=0.001, burst=1)
+    stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
+    stores.sessions.begin(OWNER, 600)
+    stores.sessions.count_guess(OWNER, 600)
+    schedule(stores, OWNER)
+    driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
+    driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
+
+    limits = LimitSettings.model_validate({"rate": "50/s", "concurrency": 5, "daily": 100})
+    for priority in ("normal", "urgent"):
+        stores.limits.reserve(ACCOUNT, limits, cost=1, priority=priority, lease=600)
+    stores.limits.report("email", {"relay": Sample(failed=1)}, {"relay": BreakerSettings()})
+    stores.limits.set_mode(ACCOUNT, "disabled", by="ada")
+    throttle = ThrottleSettings(per_recipient=(Window(messages=1, per=600),))
+    stores.limits.throttle("sms", sms().recipient, "d1", OWNER, throttle)
+    silence = stores.limits.report_receiver_command(URL, "silent")
+    driver.raw.eval(silence.script, *silence.args[2:])
+
+    hook = Notification(channel="webhook", recipient=URL, data={})
+    stores.suppressions.record_failure(hook, TemporaryFailure(Reason.PROVIDER_ERROR), "webhook")
+    receipt = DeliveryReceipt(
+        channel="sms", provider="texts", state=ReceiptState.OPTED_OUT, at=now, received_at=now
+    )
+    stores.suppressions.add_for(next(iter(stores.stream)), receipt)
+
+
+def use_everywhere(text, stores, driver):
+    """Passes ``text`` to everything that makes a key from a caller's id or name."""
+    stores.admissions.reserve([admission(text)])
+    stores.admissions.settle([(admission(text), True)])
+    assert stores.ledger.admission(text).digest == "d1"
+    stores.ledger.forget_admission(text)
+    stores.admissions.settle([(admission(text), False)])
+    stores.admissions.take_tokens(text, [1], rate=0.001, burst=1)
+    stores.admissions.keep_first(f"alerts:{text}", "other", 600, prolong=True)
+    assert stores.admissions.available
+    if ID_PATTERN.fullmatch(text):
+        driver.claim(id=text)
+    stores.ledger.erase(text)
+    stores.ledger.cancel(cancellation(text))
+    with suppress(InvalidInput):
+        schedule(stores, text)
+    with suppress(NotFound):
+        stores.schedules.remove(text)
+    stores.sessions.end(text)
+    stores.sessions.forget_guesses(text)
+
+
+def dump(driver):
+    keys = driver.raw.scan_iter(f"{driver.prefix}:*", count=10_000)
+    read = {
+        "string": driver.raw.get,
+        "hash": driver.raw.hgetall,
+        "zset": lambda key: driver.raw.zrange(key, 0, -1),
+        "stream": driver.raw.xrange,
+    }
+    return {key.partition(":")[2]: read[driver.raw.type(key)](key) for key in keys}
+
+
+def families(keys):
+    return {key.partition(":")[0] for key in keys}
+
+
+def test_no_text_of_a_caller_reaches_a_key_of_another_family(stores, driver):
+    fill_every_family(stores, driver)
+    before = dump(driver)
+    source = "".join(path.read_text() for path in Path(notify.__file__).parent.rglob("*.py"))
+    in_source = set(re.findall(r'f"\{[\w.]*prefix\}:([a-z][a-z-]*)[:"]', source))
+    # These are below the prefix of the schedules.
+    in_source -= {"schedule", "lock", "copies", "durable"}
+    assert {"n", "a", "note"} <= in_source <= families(before), "add it to fill_every_family"
+
+    # Each key, and each of its endings: one of them would spell the key in a family that overlaps.
+    endings = {key.split(":", n)[-1] for key in before for n in range(key.count(":") + 1)}
+    for text in sorted(endings - {OWNER, ID}):
+        use_everywhere(text, stores, driver)
+
+    after = dump(driver)
+    assert [key for key in before.keys() - SHARED if after.get(key) != before[key]] == []
+    for key in SHARED:
+        assert set(before[key]) <= set(after[key])
+    assert families(after.keys() - before.keys()) <= {"n", "api-rate", "alerts"}
+    assert stores.limits.states("email", ["relay"])["relay"].mode == "disabled"
+
+
+@pytest.mark.parametrize("end", ["claim", "erasure", "cancellation"])
+def test_a_note_of_an_earlier_release_counts_until_it_ends(end, stores, driver):
+    key = f"{driver.prefix}:a:{ID}"
+    driver.raw.set(key, "accepted|d1||1790000000.000|sms|urgent", ex=600)
+    assert stores.ledger.admission(ID).priority == "urgent"
+    uses = stores.admissions.reserve([admission(ID), admission(ID, digest="d2")])
+    assert uses == [IdUse.ACCEPTED, IdUse.CONFLICT]
+
+    if end == "claim":
+        driver.claimed()
+    elif end == "erasure":
+        stores.ledger.forget_admission(ID)
+    else:
+        schedule(stores, ID)
+        stores.schedules.cancel(ID)
+    assert (driver.raw.exists(key), stores.ledger.admission(ID)) == (0, None)

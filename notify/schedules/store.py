@@ -14,7 +14,6 @@ If only the content changes, due instants fire with the new content.
 """
 
 import json
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
@@ -23,7 +22,6 @@ from itertools import islice
 from typing import Any, Final, Self, TypeVar
 
 from pydantic import ValidationError
-from redis.exceptions import ResponseError
 
 from notify.config import Settings
 from notify.core.message import TASK, check_id
@@ -37,6 +35,7 @@ from notify.errors import (
 )
 from notify.ledger.admissions import admission_keys
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
+from notify.ledger.durability import wait_for_fsync
 from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.schedules.schedule import (
     AUDIENCE,
@@ -57,8 +56,6 @@ CHUNK: Final = 500
 # The beat checks an entry this often while one of its batches runs.
 _BATCH_POLL: Final = timedelta(seconds=2)
 _HISTORY: Final = 20
-# By its defaults Redis writes to the disk once a second, and a second later where that is slow.
-_DISK_TIMEOUT: Final = 5.0
 # A one-off notification further ahead than this is taken for a mistake.
 _MAX_AHEAD: Final = timedelta(days=5 * 366)
 _TIMES: Final = ("cron", "every", "at")
@@ -511,20 +508,8 @@ class Schedules:
                 return entry.schedule, new
 
     def wait_for_disk(self) -> None:
-        """Waits until earlier writes are on disk. WAITAOF covers only its own connection, so this
-        writes a marker there: Redis appends commands to its file in order."""
-        wait, deadline = int(self.settings.redis.timeout * 500), time.monotonic() + _DISK_TIMEOUT
-        with translated(self.redis), self.redis.client() as connection:
-            connection.set(f"{self.prefix}:durable", 1, ex=60)
-            while time.monotonic() < deadline:
-                try:
-                    written, _ = connection.execute_command("WAITAOF", 1, 0, wait)
-                except ResponseError:
-                    # Redis before 7.2 does not know the command, and writes within a second.
-                    return
-                if int(written):
-                    return
-        raise LedgerUnavailable("Redis: what was written did not reach its disk in time")
+        """Waits until earlier writes are on Redis's disk."""
+        wait_for_fsync(self._shared, marker=f"{self.prefix}:durable")
 
     def _name(self, key: str) -> str:
         return key.removeprefix(self.prefix)

@@ -1,8 +1,11 @@
 """The archive's schema versions, applied by Alembic.
 
-Each release that changes a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``,
-and raises ``NEWEST``. The file spells out its changes instead of importing the tables, which later
-releases will change. It also has a ``downgrade`` that keeps the rows, which ops/rollback runs.
+A change to a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``, and raises
+``NEWEST``. The file spells out its changes and imports nothing from the rest of ``archive``, which
+later releases will change. It also has a ``downgrade`` that keeps the rows, which ops/rollback
+runs. A released migration never changes.
+
+The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 4202b41.
 """
 
 from importlib.resources import files
@@ -13,7 +16,7 @@ from sqlalchemy import Connection, func, inspect, select, text
 
 from notify.errors import StoreUnavailable
 
-NEWEST: Final = 2
+NEWEST: Final = 8
 _VERSIONS: Final = "alembic_version"
 _LOCK: Final = 0x6E6F7469  # any number that is only ours
 # Alembic keeps its context in globals, so only one thread may use it at a time.

@@ -1,0 +1,24 @@
+"""Column types and index options that migrations share. Like a migration, they never change."""
+
+from typing import Any, Final
+
+import sqlalchemy as sa
+
+# SQLite numbers rows only in a column that is declared INTEGER.
+SERIAL: Final = sa.BigInteger().with_variant(sa.Integer, "sqlite")
+
+
+def sorted_text(length: int | None = None) -> sa.String:
+    """Return a string type that sorts by bytes, whatever the database's locale is."""
+    kind = sa.Text if length is None else sa.String
+    return kind(length).with_variant(kind(length, collation="C"), "postgresql")
+
+
+def where(*conditions: sa.ColumnElement[bool]) -> dict[str, Any]:
+    """Return the options that limit an index to the rows that meet the conditions."""
+    return dict.fromkeys(("sqlite_where", "postgresql_where"), sa.and_(*conditions))
+
+
+def has(name: str) -> sa.ColumnElement[bool]:
+    """Return the condition that a column is not null."""
+    return sa.column(name).is_not(None)

@@ -1,0 +1,241 @@
+"""Loads the data that a release has stored (see ``releases/README.md``) into a test's servers."""
+
+import json
+import re
+import shutil
+import sqlite3
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import chdir, closing, contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pika
+import psycopg
+import pytest
+from redis import Redis
+from sqlalchemy import text
+
+from notify import Notification, load_settings
+from notify.archive import Store
+from notify.broker.topology import RETURN_EXCHANGE
+from tests.deployment import Deployment, Process
+from tests.waiting import eventually
+
+RELEASES = Path(__file__).parent / "releases"
+DATABASES = ("sqlite", "postgresql")
+# Where the samples say that their files are.
+_FILES = "/srv/notify"
+# The address of the sandbox that received the samples' webhooks. Nothing may be sent there.
+_RECEIVER = re.compile(r"http://127\.0\.0\.1:[0-9]+")
+
+
+@dataclass
+class Site:
+    """A deployment that has the configuration and the data of a sample, and has run nothing yet."""
+
+    deployment: Deployment
+    sample: Path
+    redis: Redis
+
+    @property
+    def files(self) -> Path:
+        return self.deployment.directory / "files"
+
+    def read(self, name: str) -> str:
+        """A file of the sample, with the paths of this site."""
+        return (self.sample / name).read_text(encoding="utf-8").replace(_FILES, str(self.files))
+
+    def key(self, name: str) -> str:
+        return f"{self.deployment.prefix}:{name}"
+
+    def run(self, command: str, code: int = 0) -> str:
+        """The output of a command that must end with this exit code."""
+        with chdir(self.deployment.directory):
+            ran = self.deployment.cli(*command.split())
+        assert ran.returncode == code, f"{command}: {ran.stdout}{ran.stderr}"
+        return ran.stdout
+
+    def json(self, command: str, code: int = 0) -> Any:
+        return json.loads(self.run(f"{command} --json", code))
+
+    def execute(self, statement: str) -> list[tuple[Any, ...]]:
+        """Runs SQL in the archive, without migrating it."""
+        url = self.deployment.settings.archive.url
+        with closing(Store(url)) as store, store.writing() as connection:
+            result = connection.execute(text(statement))
+            return [*map(tuple, result)] if result.returns_rows else []
+
+    def differences(self, expected: dict[str, Any]) -> list[str]:
+        """Runs commands, and lists what their output lacks of what the release printed."""
+        found = []
+        for command, printed in expected.items():
+            with chdir(self.deployment.directory):
+                ran = self.deployment.cli(*command.split())
+            if ran.returncode not in (0, 1, 5) or (printed is None and ran.returncode):
+                found.append(f"{command}: exit code {ran.returncode}: {ran.stderr}")
+            elif printed is not None:
+                found += missing(printed, json.loads(ran.stdout or "null"), command)
+        return found
+
+    def messages(self) -> list[dict[str, Any]]:
+        return json.loads(self.read("wire.json"))
+
+    def queue_messages(self) -> None:
+        """Publishes the messages that waited, as if that had been a moment ago.
+
+        Their delays are over, and their webhooks go to this test's sandbox.
+        """
+        for message in self.messages():
+            self.publish(self._redirected(message))
+
+    def publish(self, message: dict[str, Any]) -> None:
+        delayed = message["queue"].startswith("notify.delay.")
+        exchange = RETURN_EXCHANGE if delayed else message["exchange"]
+        headers, properties = dict(message["headers"]), dict(message["properties"])
+        if "timestamp" in properties:
+            properties["timestamp"] = int(time.time())
+        if "notify-first-queued" in headers:
+            headers["notify-first-queued"] = datetime.now(UTC).isoformat()
+        with pika.BlockingConnection(pika.URLParameters(self.deployment.vhost_url)) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.basic_publish(
+                exchange,
+                message["routing_key"],
+                message["body"].encode(),
+                pika.BasicProperties(headers=headers, **properties),
+                mandatory=True,
+            )
+
+    def _redirected(self, message: dict[str, Any]) -> dict[str, Any]:
+        """Another recipient means another digest, which the ledger has to know too."""
+        moved = message | {"body": self._redirect(message["body"])}
+        if moved != message and "task" in message["headers"]:
+            before, after = notification_in(message), notification_in(moved)
+            key = self.key(f"n:{before.id}")
+            if self.redis.type(key) == "hash" and self.redis.hget(key, "d") == before.digest:
+                self.redis.hset(key, "d", after.digest)
+        return moved
+
+    def redirect_schedules(self) -> None:
+        """Makes the schedules in Redis post to this test's sandbox."""
+        for key in self.redis.scan_iter(self.key("beat:[^:]*"), count=1000):
+            self.redis.hset(key, "definition", self._redirect(self.redis.hget(key, "definition")))
+
+    def _redirect(self, stored: str) -> str:
+        return _RECEIVER.sub(self.deployment.sandbox.http_url, stored)
+
+    def start_worker(self, priority: str = "normal") -> Process:
+        """A worker for all channels. That for normal takes bulk too."""
+        worker = self.deployment.start("worker", priority)
+        self.deployment.until_logged(worker, '"event":"ready"')
+        return worker
+
+    def received(self) -> Counter[str]:
+        """How often the sandbox has accepted each id."""
+        return Counter(each.id for each in self.deployment.sandbox.received() if each.accepted)
+
+    def until_state(self, id: str, *states: str) -> None:
+        def reached() -> bool:
+            ran = self.deployment.cli("status", id, "--json")
+            return json.loads(ran.stdout or "{}").get("state") in states
+
+        eventually(reached, f"{id} is {' or '.join(states)}", 40)
+
+    def work_off(self) -> None:
+        """Runs a worker until it has dealt with all in the normal and bulk queues."""
+        worker = self.start_worker()
+        queues = [pair for pair in self.deployment.settings.queues() if pair[1] != "urgent"]
+
+        def empty() -> bool:
+            return not any(self.deployment.ready(*pair) for pair in queues)
+
+        eventually(empty, "the queues are empty")
+        assert worker.stop() == 0
+        # A worker that stops gives back what it had not begun.
+        if not empty():
+            self.work_off()
+
+
+def notification_in(message: dict[str, Any]) -> Notification:
+    return Notification.from_dict(json.loads(message["body"])[1]["notification"])
+
+
+def missing(expected: Any, found: Any, where: str) -> Iterator[str]:
+    """What ``found`` lacks of ``expected``. It may have further keys, but no further items."""
+    if isinstance(expected, dict) and isinstance(found, dict):
+        for key, value in expected.items():
+            yield from missing(value, found.get(key), f"{where}: {key}")
+    elif isinstance(expected, list) and isinstance(found, list) and len(expected) == len(found):
+        for number, pair in enumerate(zip(expected, found, strict=True)):
+            yield from missing(*pair, f"{where}: {number}")
+    elif expected != found:
+        yield f"{where}: {expected!r} has become {found!r}"
+
+
+@contextmanager
+def load(request: pytest.FixtureRequest, release: str, database: str) -> Iterator[Site]:
+    deployment: Deployment = request.getfixturevalue("deployment")
+    directory, url = deployment.directory, deployment.environ["NOTIFY_REDIS_URL"]
+    with closing(Redis.from_url(url, decode_responses=True)) as redis:
+        site = Site(deployment, RELEASES / release / database, redis)
+        shutil.copytree(RELEASES / release / "files", site.files)
+        shutil.copytree(RELEASES / release / "config", directory / release)
+        with _archive(request, site, database) as archive_url:
+            deployment.environ |= {
+                "NOTIFY_CONFIG": str(directory / release),
+                "NOTIFY_ARCHIVE_URL": archive_url,
+                "NOTIFY_REDIS_PREFIX": deployment.prefix,
+                "NOTIFY_METRICS_FIRST_PORT": "0",
+                "NOTIFY_LOG_FORMAT": "json",
+                "STATE_DIRECTORY": str(directory),
+            }
+            deployment.settings = load_settings(environ=deployment.environ)
+            site.run("queues declare")
+            _fill_redis(site)
+            yield site
+            for process in deployment.processes:
+                if process.popen.poll() is None:
+                    process.kill()
+
+
+@contextmanager
+def _archive(request: pytest.FixtureRequest, site: Site, database: str) -> Iterator[str]:
+    script = site.read("archive.sql")
+    if database == "sqlite":
+        path = site.deployment.directory / "sample.sqlite3"
+        path.touch(0o640)
+        with closing(sqlite3.connect(path)) as connection:
+            connection.executescript(script)
+        yield f"sqlite:///{path}"
+        return
+    with request.getfixturevalue("postgres").database(empty=True) as url:
+        with psycopg.connect(url) as connection:
+            connection.execute(script)
+        yield url
+
+
+def _fill_redis(site: Site) -> None:
+    """Each key gets the time to live that it had when the sample was taken."""
+    entries = json.loads(site.read("redis.json"))
+    prefix = entries[0]["key"].partition(":")[0] + ":"
+    with site.redis.pipeline() as pipe:
+        for entry in entries:
+            key, value = site.key(entry["key"].removeprefix(prefix)), entry["value"]
+            pipe.delete(key)
+            if entry["type"] == "string":
+                pipe.set(key, value)
+            elif entry["type"] == "hash":
+                pipe.hset(key, mapping=value)
+            elif entry["type"] == "zset":
+                pipe.zadd(key, {name.replace(prefix, site.key("")): value[name] for name in value})
+            else:
+                for id, fields in value:
+                    pipe.xadd(key, fields, id)
+            if "ttl_ms" in entry:
+                pipe.pexpire(key, entry["ttl_ms"])
+        pipe.execute()

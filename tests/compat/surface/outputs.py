@@ -1,0 +1,93 @@
+"""The part of the surface that commands print: exit codes, JSON keys and state values.
+
+A release's ``.commands`` file has one command line per line, and is run from top to bottom.
+
+- ``[until TEXT] COMMAND`` repeats the command until its output contains the text.
+- ``[keys] COMMAND`` records no exit code and no types, which depend on the machine or on timing.
+- ``NAME=VALUE COMMAND`` sets a variable for that command.
+- ``{dir}`` is a directory with ``rows.csv``, ``{http}`` the sandbox's URL, ``{tomorrow}`` a time.
+"""
+
+import json
+import re
+import shlex
+import shutil
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from unittest.mock import patch
+
+from tests.compat.surface import FOLDER, collect
+from tests.compat.surface.names import ROOT
+from tests.waiting import eventually
+
+# The keys whose values programs branch on.
+STATES = {"action", "outcome", "reason", "result", "state"}
+TYPES = {
+    bool: "boolean",
+    int: "number",
+    float: "number",
+    str: "string",
+    list: "list",
+    dict: "object",
+}
+ROWS = "channel,recipient,body\nsms,+491701230001,Hello\nsms,+491701230400,Hello\n"
+SCHEDULE = (
+    '[from-file]\nchannel = "sms"\nrecipient = "+491701230001"\nbody = "Hi"\ncron = "0 9 1 1 *"\n'
+)
+
+
+def lines(release):
+    text = (FOLDER / f"{release}.commands").read_text(encoding="utf-8")
+    return [line for line in text.splitlines() if line and not line.startswith("#")]
+
+
+def take(release, deployment, answer):
+    """Runs a release's commands. The deployment must not retry anything within that time."""
+    sandbox, directory = deployment.sandbox, deployment.directory
+    shutil.copytree(ROOT / "config/templates", directory / "config/templates")
+    (directory / "config/schedules").mkdir()
+    (directory / "config/schedules/site.toml").write_text(SCHEDULE)
+    (directory / "rows.csv").write_text(ROWS)
+    for recipient in ("+491701230400", "+491701230401"):
+        sandbox.script(recipient, answer(status=400))
+    sandbox.script("+491701230500", answer(status=500))
+    sandbox.script("+491701230600", answer(reset="after"))
+    sandbox.script("/hook/failing", answer(status=500))
+    deployment.worker("sms")
+    deployment.worker("webhook")
+    deployment.archiver()
+    return collect(pair for line in lines(release) for pair in _run(line, deployment))
+
+
+def _run(line, deployment):
+    until, keys_only, command = re.fullmatch(r"(?:\[until (.+?)] |\[(keys)] )?(.*)", line).groups()
+    command = command.replace("{dir}", str(deployment.directory))
+    command = command.replace("{tomorrow}", (datetime.now(UTC) + timedelta(days=1)).isoformat())
+    words = shlex.split(command.replace("{http}", deployment.sandbox.http_url))
+    variables = dict([words.pop(0).split("=", 1)]) if "=" in words[0] else {}
+    run = partial(deployment.cli, *words)
+    with patch.dict(deployment.environ, variables):
+        ran = run() if until is None else eventually(lambda: _having(until, run()), line)
+    thing = f"output of {line}"
+    yield thing, None if keys_only else f"exit code {ran.returncode}"
+    if "--json" in words and ran.stdout:
+        for fact in _facts("$", json.loads(ran.stdout)):
+            yield thing, None if keys_only and " is " in fact else fact
+
+
+def _having(text, ran):
+    return ran if text in ran.stdout else None
+
+
+def _facts(path, value):
+    yield path
+    if value is not None:
+        yield f"{path} is {TYPES[type(value)]}"
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _facts(f"{path}.{key}", inner)
+            if key in STATES and isinstance(inner, str) and len(inner.split()) <= 2:
+                yield f"{path}.{key} = {inner}"
+    elif isinstance(value, list):
+        for inner in value:
+            yield from _facts(f"{path}[]", inner)

@@ -1,0 +1,72 @@
+"""Everything that a release offered to programs is still offered: additions pass, removals fail."""
+
+import os
+
+import pytest
+
+from notify.testing.sandbox import Answer
+from tests.compat import surface
+from tests.compat.surface import names, outputs
+
+RELEASES = ["fb34684"]
+# tests/README.md says how to take the snapshot of a new release.
+NEW_RELEASE = os.environ.get("SNAPSHOT_RELEASE")
+
+
+def losses(release, part, today):
+    if release == NEW_RELEASE:
+        surface.write(f"{release}-{part}", today)
+    return surface.losses(surface.read(f"{release}-{part}"), today)
+
+
+@pytest.fixture(scope="module")
+def todays_names():
+    return names.take()
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("release", RELEASES)
+def test_names_parameters_keys_routes_and_metrics_are_kept(release, todays_names):
+    lost = losses(release, "names", todays_names)
+    assert not lost, "\n".join(lost)
+
+
+@pytest.mark.promise
+@pytest.mark.broker
+@pytest.mark.redis
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES)
+def test_exit_codes_json_keys_and_state_values_are_kept(release, deploy):
+    deployment = deploy(retry_delays=[3600], give_up_after="24h")
+    lost = losses(release, "outputs", outputs.take(release, deployment, Answer))
+    assert not lost, "\n".join(lost)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_every_command_that_prints_json_is_run(release):
+    things = surface.read(f"{release}-names")
+    with_json = {
+        each[len("command notify ") : -len(" --json")]
+        for each in things
+        if each.endswith(" --json")
+    }
+    run = [line.rpartition("] ")[2] for line in outputs.lines(release) if "--json" in line]
+    not_run = {name for name in with_json if not any(line.startswith(f"{name} ") for line in run)}
+    # These start servers of their own.
+    assert not_run <= {"demo", "drill"}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "lost"),
+    [
+        ({"f()": {"keyword a"}}, {"f()": {"keyword a", "keyword b"}, "g()": {"requires a"}}, []),
+        ({"f()": set()}, {}, ["f()"]),
+        ({"f()": {"keyword a"}}, {"f()": {"keyword b"}}, ["f(): keyword a"]),
+        ({"f()": {"requires a"}}, {"f()": set()}, []),
+        ({"f()": set()}, {"f()": {"requires a"}}, ["f(): now requires a"]),
+        ({"--x": {"value a"}}, {"--x": {"any value"}}, []),
+        ({"--x": {"any value"}}, {"--x": {"value a"}}, ["--x: any value"]),
+    ],
+)
+def test_only_what_would_break_a_program_is_a_loss(old, new, lost):
+    assert surface.losses(old, new) == lost

@@ -12,13 +12,17 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, overload
 
 from notify.core.deadletter import DeadLetter, identity
+from notify.core.status import Ending
 from notify.recipients import digest
 
 OPEN: Final = "open"
 REPLAYED: Final = "replayed"
 DELIVERED: Final = "delivered"
 """A receipt has shown that the notification arrived after all."""
+DISMISSED: Final = "dismissed"
+"""An operator has decided not to send it again."""
 ERASED: Final = "erased"
+LETTER_STATES: Final = (OPEN, REPLAYED, DELIVERED, DISMISSED, ERASED)
 
 # A letter's fields by how they are stored: unchanged, cut to fit an index, as JSON, as times.
 _PLAIN: Final = (
@@ -60,6 +64,11 @@ class ArchivedLetter:
     template: str | None = None
     batch: str | None = None
     schedule: str | None = None
+
+    @property
+    def ending(self) -> Ending:
+        letter = self.letter
+        return Ending(generation=letter.generation, reason=letter.reason, attempts=letter.attempts)
 
 
 def to_rows(letters: Iterable[DeadLetter], now: datetime) -> list[dict[str, Any]]:

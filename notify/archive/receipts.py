@@ -14,7 +14,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, Row, bindparam, select, update
 
 from notify.archive.database import chunks, insert_rows
-from notify.archive.letters import DELIVERED, OPEN, clean, instant, micros
+from notify.archive.letters import DELIVERED, DISMISSED, OPEN, clean, instant, micros
 from notify.archive.schema import DEAD_LETTERS, RECEIPTS
 from notify.core.outcomes import Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
@@ -87,7 +87,8 @@ def match_receipts(
         if closes:
             letters = DEAD_LETTERS.c
             letter = update(DEAD_LETTERS).where(letters.id == id, letters.generation == generation)
-            letter = letter.where(letters.state == OPEN, letters.reason != Reason.CONFLICT.value)
+            unsent = letters.state.in_((OPEN, DISMISSED))
+            letter = letter.where(unsent, letters.reason != Reason.CONFLICT.value)
             connection.execute(letter.values(state=DELIVERED))
         for identity, receipt in receipts.items():
             due = closes or suppresses(receipt, after.state)

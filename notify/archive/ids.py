@@ -1,0 +1,65 @@
+"""Queries by notification id that read no whole record."""
+
+from collections.abc import Collection
+from datetime import datetime
+from typing import Final, NamedTuple
+
+from sqlalchemy import Connection, func, select, union
+
+from notify.archive.database import Database, chunks
+from notify.archive.letters import clean, instant
+from notify.archive.schema import BATCHES, DEAD_LETTERS, NOTIFICATIONS
+from notify.core.record import State
+
+# Programs may put anything before a colon, such as a user's number.
+_MAX_PREFIXES: Final = 2000
+
+
+class RecordState(NamedTuple):
+    """The state of a notification's latest generation in the archive."""
+
+    generation: int
+    state: State
+    created_at: datetime
+    changed_at: datetime
+
+
+def latest_states(archive: Database, ids: Collection[str]) -> dict[str, RecordState]:
+    """Returns the states of those ids that have a record. Raises ``StoreUnavailable``."""
+    columns = NOTIFICATIONS.c
+    query = select(*columns["id", "generation", "state", "created_at", "changed_at"])
+    with archive.reading() as connection:
+        return {
+            id: RecordState(generation, State(state), instant(created_at), instant(changed_at))
+            for chunk in chunks(ids)
+            for id, generation, state, created_at, changed_at in connection.execute(
+                query.where(columns.id.in_(chunk)).order_by(columns.generation)
+            )
+        }
+
+
+def prefixed_ids(archive: Database, id: str, applications: Collection[str]) -> set[str]:
+    """Returns the archived ids of the form ``APPLICATION:id``. Raises ``StoreUnavailable``.
+
+    It tries ``applications`` and the prefixes that occur in the archive, such as the name of a
+    revoked key. The rows of batches are left out, because every batch has a row 7.
+    """
+    found: set[str] = set()
+    with archive.reading() as connection:
+        names = {*applications, *_prefixes(connection)}
+        for chunk in chunks([clean(f"{name}:{id}") for name in names]):
+            tables = NOTIFICATIONS, DEAD_LETTERS
+            queries = (select(table.c.id).where(table.c.id.in_(chunk)) for table in tables)
+            found.update(connection.scalars(union(*queries)))
+    return found
+
+
+def _prefixes(connection: Connection) -> list[str]:
+    """Skips through the index from one prefix to the next; DISTINCT would read all of it."""
+    prefix = NOTIFICATIONS.c.application
+    lowest = select(func.min(prefix).label("name")).where(prefix.is_not(None))
+    names = lowest.cte("prefixes", recursive=True)
+    following = lowest.where(prefix > names.c.name).scalar_subquery()
+    names = names.union_all(select(following).where(names.c.name.is_not(None)))
+    some = select(names.c.name).where(names.c.name.is_not(None)).limit(_MAX_PREFIXES).subquery()
+    return [*connection.scalars(select(some).where(some.c.name.not_in(select(BATCHES.c.name))))]

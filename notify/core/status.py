@@ -1,0 +1,161 @@
+"""The status of a notification, derived from what each store knows of it. Pure.
+
+The ledger knows the present. The archive knows receipts, the past, and notifications that RabbitMQ
+dead-lettered without a worker. Neither is complete, so every front end collects ``Evidence`` and
+asks ``derive_state`` and ``may_have_arrived``.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any, Final, Protocol
+
+from notify.core.outcomes import Reason
+from notify.core.receipts import AppliedReceipt, ReceiptState
+from notify.core.record import State
+
+DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
+"""The final states of a notification that no provider is known to have accepted."""
+SENT_STATES: Final = (State.SENT, State.DELIVERED, State.UNDELIVERED)
+PENDING_STATES: Final = (State.SCHEDULED, State.QUEUED, State.WAITING)
+"""The states in which a cancellation still stops a notification."""
+INTENDED_REASONS: Final = (Reason.CANCELLED, Reason.SUPPRESSED, Reason.ENDPOINT_DISABLED)
+"""Dead letters with these reasons were held back on purpose, and need nobody's attention."""
+
+# The provider never responded, or the worker died during the send.
+_UNANSWERED_REASONS: Final = frozenset({Reason.UNKNOWN_OUTCOME, Reason.POISON})
+
+Attempts = Sequence[Mapping[str, Any]]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Progress:
+    """How far the ledger says that the workers have got."""
+
+    state: State
+    """``QUEUED`` after a replay, ``SENDING``, ``WAITING``, ``SENT``, or ``FAILED`` for any end."""
+    generation: int
+    first_queued: datetime | None = None
+    reason: str = ""
+    """Why it ended without being sent."""
+    attempts: Attempts = ()
+    """The failed attempts of all generations."""
+
+
+class Recorded(Protocol):
+    """The fields of a ``NotificationRecord`` that the status depends on."""
+
+    @property
+    def generation(self) -> int: ...
+    @property
+    def state(self) -> State: ...
+    @property
+    def created_at(self) -> datetime: ...
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Ending:
+    """The fields of a dead letter that the status depends on."""
+
+    generation: int
+    reason: str
+    attempts: Attempts = ()
+    """Any publisher may have written these, so each field may be missing or malformed."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Evidence:
+    """What the stores know of one id. A caller leaves out what it has not read."""
+
+    scheduled: str | None = None
+    """The state of its ``send_at`` schedule, until it is published."""
+    accepted: bool = False
+    """Whether there is a note that it was accepted, and no worker has claimed it since."""
+    ledger: Progress | None = None
+    record: Recorded | None = None
+    """Its latest generation in the archive."""
+    letter: Ending | None = None
+    """The dead letter in question; for a lookup, that of the latest generation."""
+    receipts: Sequence[AppliedReceipt] = ()
+    cancelled: bool = False
+    """Whether a cancellation in force covers it."""
+
+
+def derive_state(evidence: Evidence) -> State | None:
+    """Returns the state of a notification, or None if no store knows it."""
+    state = _stored_state(evidence)
+    if state in PENDING_STATES and evidence.cancelled:
+        return State.CANCELLED
+    # The record already reflects the receipts of this generation; others do not change its state.
+    if state is State.FAILED and may_have_arrived(replace(evidence, receipts=())):
+        return State.UNKNOWN
+    return state
+
+
+def may_have_arrived(evidence: Evidence) -> bool:
+    """Returns whether sending the notification again could give its recipient a second copy.
+
+    That is so after any attempt without a response, whatever the later attempts said, until that
+    provider's receipt denies it. Attempts before a replay no longer count, because whoever replayed
+    it accepted that risk. They do count after a cancellation, which claims that nothing was sent.
+    """
+    ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
+    if any(each.receipt.state is ReceiptState.DELIVERED for each in evidence.receipts):
+        return True
+    latest = max((each.generation for each in (ledger, record) if each), default=1)
+    generation = letter.generation if letter else latest
+    recorded = record.state if record and record.generation == generation else None
+    if ledger and ledger.state in (State.SENDING, State.SENT):
+        return recorded is not State.UNDELIVERED or ledger.state is State.SENDING
+    if recorded in (State.SENT, State.DELIVERED):
+        return True
+
+    sources = [each for each in (ledger, letter) if each]
+    reasons = {each.reason for each in sources}
+    cancelled = evidence.cancelled or Reason.CANCELLED in reasons
+    unanswered = {
+        (str(attempt.get("generation")), str(attempt.get("provider")))
+        for each in sources
+        for attempt in each.attempts
+        if attempt.get("outcome") == "unknown"
+        and (cancelled or attempt.get("generation") == generation)
+    }
+    denied = {
+        (str(each.generation), each.receipt.provider)
+        for each in evidence.receipts
+        if each.receipt.state is ReceiptState.UNDELIVERED
+    }
+    if unanswered:
+        return not unanswered <= denied
+    return recorded is State.UNKNOWN or not reasons.isdisjoint(_UNANSWERED_REASONS)
+
+
+def dead_state(letter: Ending) -> State:
+    """Returns the state of a generation of which only its dead letter is known."""
+    return derive_state(Evidence(letter=letter)) or State.FAILED
+
+
+def _stored_state(evidence: Evidence) -> State | None:
+    """Returns the state according to the store that knows best."""
+    ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
+    if ledger is None:
+        if evidence.scheduled:
+            return State.FAILED if evidence.scheduled == "missed" else State.SCHEDULED
+        if evidence.accepted:
+            return State.QUEUED
+        if record:
+            return record.state
+        return _ended(letter.reason) if letter else None
+
+    if record and record.generation == ledger.generation and record.state is not State.WAITING:
+        if ledger.state is State.SENT:
+            # A copy that was dead-lettered says nothing against the one that was sent.
+            return State.SENT if record.state in DEAD_STATES else record.state
+        # With another time, the record is that of an earlier use of the id.
+        if record.created_at == ledger.first_queued:
+            return record.state
+    return _ended(ledger.reason) if ledger.state is State.FAILED else ledger.state
+
+
+def _ended(reason: str) -> State:
+    return State.CANCELLED if reason == Reason.CANCELLED else State.FAILED

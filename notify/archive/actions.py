@@ -1,4 +1,4 @@
-"""Who did what: the console's actions, together with what commands record in the archive."""
+"""The audit log: who did what, in the console and on the command line."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -26,12 +26,19 @@ class ActionEntry:
     detail: str
 
 
-def note_action(archive: Database, actor: str, action: str, subject: str, detail: str) -> None:
-    """Record what somebody is about to do. Raises ``StoreUnavailable``."""
+def note_action(
+    archive: Database,
+    actor: str,
+    action: str,
+    subject: str,
+    detail: str,
+    at: datetime | None = None,
+) -> None:
+    """Record what somebody is about to do, or began ``at`` a time. Raises ``StoreUnavailable``."""
     texts = {"actor": actor, "action": action, "subject": subject, "detail": detail}
     values = {name: clean(text, _MAX_TEXT) for name, text in texts.items()}
     with archive.writing() as connection:
-        connection.execute(insert(ACTIONS).values(at=micros(datetime.now(UTC)), **values))
+        connection.execute(insert(ACTIONS).values(at=micros(at or datetime.now(UTC)), **values))
 
 
 def list_actions(

@@ -8,6 +8,15 @@ def utc(time: datetime) -> str:
     return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S}"
 
 
+def read_time(value: object) -> datetime | None:
+    """Reads a stored time, which is in UTC unless it says otherwise; None if it is malformed."""
+    try:
+        time = datetime.fromisoformat(str(value))
+        return time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+    except (ValueError, OverflowError):
+        return None
+
+
 def duration(seconds: float) -> str:
     """Formats a duration in the most readable unit."""
     whole = round(max(0.0, seconds))

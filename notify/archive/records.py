@@ -77,7 +77,6 @@ _EXACT_FIELDS: Final = (
     "recipient_key",
     "provider",
     "provider_id",
-    "state",
     "channel",
     "template",
 )
@@ -114,7 +113,7 @@ class RecordFilter:
     recipient_key: str | None = None
     provider: str | None = None
     provider_id: str | None = None
-    state: State | None = None
+    state: State | Collection[State] | None = None
     channel: str | None = None
     template: str | None = None
     labels: Mapping[str, str] | Sequence[tuple[str, str]] = ()
@@ -124,6 +123,11 @@ class RecordFilter:
     changed_after: str | None = None
     limit: int = 50
     cursor: str | None = None
+
+    @property
+    def states(self) -> list[State]:
+        """The states of which a record must have one; empty if any will do."""
+        return [self.state] if isinstance(self.state, str) else sorted(set(self.state or ()))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -465,7 +469,7 @@ def _select_newest(connection: Connection, wanted: RecordFilter) -> Select[Any]:
 
     parts = [query]
     if not _is_lookup(wanted):
-        states = [wanted.state] if wanted.state else STATES
+        states = wanted.states or STATES
         channels = [clean(wanted.channel)] if wanted.channel else CHANNELS
         parts = [
             query.where(index.state == state, index.channel == channel)
@@ -511,6 +515,8 @@ def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnE
         for name in _EXACT_FIELDS
         if (value := getattr(wanted, name)) is not None
     ]
+    if wanted.states:
+        found.append(columns.state.in_(wanted.states))
     if wanted.application is not None:
         # SQLite cannot know that an application has more rows than a recipient: hide its index.
         application = columns.application + "" if _is_lookup(wanted) else columns.application

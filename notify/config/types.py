@@ -37,6 +37,10 @@ _MESSAGES: Final = {
     "extra_forbidden": "unknown key",
     "invalid_key": "is not declared",
     "missing": "is required",
+    "int_parsing": "must be a valid integer",
+    "string_unicode": "must be a valid string, without unpaired surrogates",
+    "decimal_type": "must be a valid decimal number",
+    "timezone_aware": "must have timezone information, such as Z or +01:00",
     "string_type": "must be text",
     "too_short": "must not be empty",
     "tuple_type": "must be a list",
@@ -49,6 +53,7 @@ def describe_error(item: ErrorDetails) -> str:
     if item["type"] == "value_error":
         return item["msg"].removeprefix("Value error, ")
     text = re.sub(r"^[A-Z][A-Za-z ]*? should ", "must ", item["msg"])
+    text = text.partition(" after validation")[0]
     return _MESSAGES.get(item["type"], text[:1].lower() + text[1:])
 
 

@@ -17,7 +17,7 @@ from notify.core.message import read_json
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import TemplateEnvironment
-from notify.templates.variables import Variable, check_names, values_type
+from notify.templates.variables import Variable, check_names, numbers_as_text, values_type
 
 _DECLARATION: Final = "template.toml"
 # The file of each field of a notification; a webhook with JSON posts nothing else.
@@ -104,6 +104,11 @@ class Template:
                 except ValueError:
                     continue
         return values
+
+    def numbers_as_text(self, variables: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Convert the numbers that are given for lines and texts, such as a code, to strings."""
+        converted: Mapping[str, Any] = numbers_as_text(self.variables, variables)
+        return converted
 
     def render(self, channel: str, variables: Mapping[str, Any]) -> RenderedContent:
         """Render one channel's content.

@@ -3,6 +3,7 @@
 A bad value is rejected, never altered, so the recipient reads exactly what the caller passed.
 """
 
+import math
 import re
 import unicodedata
 from collections.abc import Mapping
@@ -117,7 +118,8 @@ class VariableType(Strict):
     @property
     def value_type(self) -> Any:
         """The annotation by which pydantic checks a value."""
-        length = Field(max_length=self.max_length or _MAX_LENGTHS.get(self.type))
+        max_length = self.max_length or _MAX_LENGTHS.get(self.type, 0)
+        length = Field(max_length=max_length)
         match self.type:
             case "boolean":
                 return StrictBool
@@ -134,7 +136,8 @@ class VariableType(Strict):
             case "list":
                 spec: Any = self.of.value_type if self.of else values_type(self.fields)
                 min_length = Field(min_length=1 if self.required else 0)
-                return Annotated[tuple[spec, ...], length, min_length]
+                cut = BeforeValidator(partial(_cut_list, max_length + 1))
+                return Annotated[tuple[spec, ...], length, min_length, cut]
             case "url":
                 return Annotated[str, StrictType(), length, AfterValidator(self._check_url)]
             case _:
@@ -189,7 +192,7 @@ def values_type(items: Mapping[str, VariableType]) -> Any:
         fields.append((name, spec.value_type, field(default=default)))
     config = {"__pydantic_config__": ConfigDict(extra="forbid")}
     values_class = make_dataclass("Values", fields, kw_only=True, namespace=config)
-    return Annotated[values_class, BeforeValidator(_without_none)]
+    return Annotated[values_class, BeforeValidator(partial(_given_values, items))]
 
 
 def check_names(names: Mapping[str, Any]) -> None:
@@ -199,10 +202,41 @@ def check_names(names: Mapping[str, Any]) -> None:
             raise ValueError(f"{name}: must be named by lower-case letters, digits and '_'")
 
 
-def _without_none(values: Any) -> Any:
-    if isinstance(values, Mapping):
-        return {name: value for name, value in values.items() if value is not None}
-    return values
+def numbers_as_text(items: Mapping[str, VariableType], values: Any) -> Any:
+    """Return the values, with each number that is given for a line or a text as a string."""
+    if not isinstance(values, Mapping):
+        return values
+    return {
+        name: _number_as_text(items[name], value) if name in items else value
+        for name, value in values.items()
+    }
+
+
+def _number_as_text(spec: VariableType, value: Any) -> Any:
+    if spec.type == "list" and isinstance(value, list | tuple):
+        if spec.of:
+            return [_number_as_text(spec.of, item) for item in value]
+        # PHP writes an item without fields as [].
+        return [{} if item == [] else numbers_as_text(spec.fields, item) for item in value]
+    is_number = type(value) is int or (type(value) is float and math.isfinite(value))
+    return str(value) if is_number and spec.type in ("line", "text") else value
+
+
+def _given_values(items: Mapping[str, VariableType], values: Any) -> Any:
+    """Drop the values that are None, and all undeclared ones but the first.
+
+    Only the first error is reported, and building thousands of others would stall the HTTP API.
+    """
+    if not isinstance(values, Mapping):
+        return values
+    given = [name for name, value in values.items() if value is not None]
+    undeclared = [name for name in given if name not in items][:1]
+    return {name: values[name] for name in given if name in items or name in undeclared}
+
+
+def _cut_list(length: int, value: Any) -> Any:
+    """Keep enough of a list to find it too long. pydantic would first check every item."""
+    return value[:length] if isinstance(value, list) else value
 
 
 def _from_iso(kind: type[date], value: Any) -> Any:

@@ -43,6 +43,8 @@ class AlertReceiver(Strict):
 
     to: tuple[AlertRecipient, ...] = Field(min_length=1, max_length=100)
     """Each of them gets one notification for each group of alerts."""
+    keys: tuple[str, ...] | None = Field(default=None, min_length=1)
+    """The API keys that may post here, by name or id. By default, any key with the scope send."""
     priority: Literal["urgent", "normal"] | None = None
     """Without this key urgent, if the API key may use that."""
     template: str | None = None

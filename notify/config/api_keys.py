@@ -67,6 +67,8 @@ class ApiKey(Strict):
     """From this time on it is refused."""
     test: bool = False
     """A test key gets the same checks and answers, but sends and changes nothing."""
+    isolated: bool = False
+    """The key cannot look up, list or cancel live notifications. New test keys have this set."""
 
     def expired(self, now: datetime) -> bool:
         return self.expires is not None and now >= self.expires

@@ -38,6 +38,9 @@ duplicate_window = "1s"
 [alertmanager.own]
 to = [{ channel = "sms", recipient = "+491701234569" }]
 template = "page"
+[alertmanager.closed]
+to = [{ channel = "sms", recipient = "+491701234560" }]
+keys = ["all", "KEY_ID"]
 """
 TEMPLATE = """
 description = "A page."
@@ -78,6 +81,9 @@ def site(
         for name, option in KEYS.items():
             made = site.cli("api-key", "create", name, "--scope=send", option)
             (directory / name).write_text(made.stdout)
+        config = directory / "config/notify.toml"
+        key_id = (directory / "normal").read_text().split("_")[2]
+        config.write_text(config.read_text().replace("KEY_ID", key_id))
         site.start("worker", "urgent")
         site.api()
         yield site
@@ -176,6 +182,22 @@ def test_a_template_that_refuses_a_value_loses_no_page(site: Deployment) -> None
         "Wake up: Smoke (db0)",
         "[FIRING:1] Linked\nSmoke at example.com (db0)",
     ]
+
+
+def test_a_receiver_accepts_only_the_keys_that_it_lists(site: Deployment) -> None:
+    assert post(site, "closed", group("By name"), "all").status_code == 202
+    assert post(site, "closed", group("By id"), "normal").status_code == 202
+    for body in (group("Unlisted"), "not a group"):
+        refused = post(site, "closed", body, "rare")
+        assert refused.status_code == 403
+        assert "alertmanager.closed.keys" in refused.json()["detail"]
+
+
+@pytest.mark.parametrize("empty", [None, []])
+def test_a_group_may_have_null_or_a_list_for_an_empty_map(site: Deployment, empty: Any) -> None:
+    body = group("Empty") | {"groupLabels": empty, "commonLabels": empty}
+    body["alerts"][0] |= {"annotations": empty, "labels": {"alertname": "Empty", "port": 5432}}
+    assert post(site, "closed", body).status_code == 202
 
 
 def test_alertmanager_is_told_to_retry_only_when_that_helps(site: Deployment) -> None:

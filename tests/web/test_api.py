@@ -12,6 +12,7 @@ from base64 import b64encode
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from importlib import import_module
 from pathlib import Path
@@ -21,9 +22,12 @@ from uuid import uuid4
 import pytest
 import requests
 
+from notify.core.callbacks import callback_for
 from notify.operations.api_keys import create_key
+from notify.stores import Stores
 from notify.testing.local import PrivateServers, Servers
 from notify.testing.sandbox import Answer, Sandbox
+from notify.web.api.callback_schema import CallbackBody
 from notify.web.api.problems import PROBLEM_TYPES
 from tests.conftest import new_vhost
 from tests.deployment import ROOT, Deployment
@@ -39,6 +43,7 @@ KEYS: dict[str, dict[str, Any]] = {
     "trial": EVERYTHING | {"name": "shop", "test": True},
     "shop-eu": {},
     "lister": {},
+    "filters": {},
     "billing": {"callback": "billing"},
     "reader": {"scopes": ["read"]},
     "login": {"scopes": ["send"], "channels": ["sms"], "templates": ["code"]},
@@ -354,6 +359,55 @@ def test_a_key_is_rotated_without_a_gap(shop: Application, site: Deployment) -> 
     assert (old.get("both").status_code, new.get("both").status_code) == (401, 200)
 
 
+# What other languages write
+
+
+@pytest.mark.parametrize("empty", [None, []])
+def test_null_and_an_empty_list_are_an_empty_map(shop: Application, empty: Any) -> None:
+    fields = {"labels": empty, "variables": empty}
+    assert shop.send(**fields).status_code == shop.batch(TEXT | fields).status_code == 202
+    preview = shop.call("POST", "templates/code/preview", {"channel": "sms", "variables": empty})
+    assert preview.json()["errors"] == [{"pointer": "#/variables/code", "detail": "is required"}]
+
+
+def test_numbers_are_ids_label_values_and_variables(shop: Application, site: Deployment) -> None:
+    numbers = CODE | {"variables": {"code": 552104, "minutes": 5}}
+    assert shop.send(4711, labels={"order": 8, "total": 19.5}, **numbers).status_code == 202
+    assert until_state(shop, "4711", "delivered")["labels"] == {"order": "8", "total": "19.5"}
+    (received,) = (each for each in site.sandbox.received() if each.id == "shop:4711")
+    assert "552104" in received.body
+    assert shop.send(send_at=LATER, **numbers).status_code == 202
+    assert shop.batch(TEXT | numbers).status_code == 202
+    values = {"channel": "sms", "variables": numbers["variables"]}
+    assert "code is 552104." in shop.call("POST", "templates/code/preview", values).json()["body"]
+
+
+def test_lists_accept_dates_and_several_states(apps: Applications, site: Deployment) -> None:
+    def ids(query: str) -> str:
+        return "".join(sorted(each["id"][-1] for each in app.page(query)["notifications"]))
+
+    app = apps["filters"]
+    site.sandbox.script("+491701110005", Answer(status=400))
+    app.send("d")
+    app.send("f", recipient="+491701110005")
+    eventually(lambda: (ids("state=delivered"), ids("state=failed")) == ("d", "f"), "both")
+    for more in ("", "&changed_after=0", "&state=failed"):
+        assert ids(f"state=failed&state=delivered{more}") == "df"
+        assert ids(f"state=failed&state=unknown{more}") == "f"
+    assert (ids("since=2020-01-01"), ids(f"since={NEXT_YEAR}-07-01")) == ("df", "")
+    assert (ids("until=2020-01-01"), ids(f"until={NEXT_YEAR}-07-01")) == ("", "df")
+    for query in ("channel=sms&channel=email", "label.a=1&label.a=2", "state=sent&state=queued"):
+        assert problem(app.call("GET", f"notifications?{query}")) == (422, "invalid"), query
+
+
+def test_an_idempotency_key_with_a_slash_is_looked_up_and_cancelled(shop: Application) -> None:
+    headers = {"Idempotency-Key": "welcome/user-123"}
+    sent = shop.call("POST", "notifications", TEXT | {"send_at": LATER}, headers=headers).json()
+    for path in ("welcome%2Fuser-123", "welcome/user-123"):
+        assert shop.get(path).json()["id"] == sent["id"]
+    assert shop.cancel("welcome%2Fuser-123").status_code == 204
+
+
 # Bad input
 
 BODY = json.dumps(TEXT).encode()
@@ -417,6 +471,36 @@ def test_a_bad_field_is_named(shop: Application, fields: dict[str, Any], pointer
     assert answer.json()["errors"][0]["pointer"] == pointer
 
 
+@pytest.mark.parametrize(
+    ("path", "body", "detail"),
+    [
+        ("notifications", [TEXT], "must be a JSON object"),
+        ("notifications", TEXT | {"to": "Ada"}, "is not a field of this request"),
+        ("notifications", TEXT | {"channel": "fax"}, "must be 'sms', 'email' or 'webhook'"),
+        ("notifications", TEXT | {"id": 1.5}, "must be a string"),
+        ("notifications", TEXT | {"labels": ["a"]}, "must be a JSON object"),
+        ("notifications", TEXT | {"labels": {"a": True}}, "must be a string"),
+        ("notifications", TEXT | CODE | {"variables": {"code": True}}, "must be text"),
+        ("notifications/batch", {"notifications": {}}, "must be a JSON array"),
+        ("notifications/batch", {"notifications": [{}] * 501}, "must have at most 500 items"),
+        ("notifications?limit=many", None, "must be a whole number"),
+        ("notifications?limit=251", None, "must be at most 250"),
+        ("notifications/any?reveal=maybe", None, "must be true or false"),
+    ],
+)
+def test_errors_use_our_words(shop: Application, path: str, body: Any, detail: str) -> None:
+    answer = shop.call("GET" if body is None else "POST", path, body)
+    assert [each["detail"] for each in answer.json()["errors"]] == [detail]
+
+
+@pytest.mark.parametrize(
+    ("path", "allowed"),
+    [("notifications", "GET, POST"), ("notifications/7", "DELETE, GET"), ("suppressions", "POST")],
+)
+def test_a_405_lists_all_allowed_methods(shop: Application, path: str, allowed: str) -> None:
+    assert shop.call("PUT", path).headers["Allow"] == allowed
+
+
 def test_every_problem_has_its_page(shop: Application) -> None:
     assert problem(shop.call("GET", "nothing")) == (404, "not-found")
     assert problem(shop.call("PUT", "notifications")) == (405, "wrong-method")
@@ -437,6 +521,50 @@ def test_the_stored_openapi_document_is_the_served_one(shop: Application) -> Non
         "The API has changed. Run RENEW_OPENAPI=1 ops/test tests/web -k openapi, and read the diff:"
         " /v1 may gain things, but may not lose, rename or newly require any."
     )
+
+
+def openapi() -> Any:
+    return json.loads((ROOT / "ops/openapi.json").read_text())
+
+
+def test_the_documented_lengths_and_patterns_are_the_enforced_ones(apps: Applications) -> None:
+    fields = openapi()["components"]["schemas"]["NewNotification"]["properties"]
+    labels = fields["labels"]
+    mail = {"channel": "email", "recipient": "ada@example.com", "subject": "Hi"}
+    url = "https://example.com/"
+    cases = [
+        (fields["id"]["anyOf"][0], "shop:", lambda text: {"id": text}),
+        (fields["recipient"], url, lambda text: {"channel": "webhook", "recipient": text}),
+        (fields["unsubscribe"]["anyOf"][0], url, lambda text: mail | {"unsubscribe": text}),
+        (labels["propertyNames"], "a", lambda text: {"labels": {text: "a"}}),
+        (labels["additionalProperties"], "a", lambda text: {"labels": {"a": text}}),
+    ]
+    for schema, start, request in cases:
+        longest = start.ljust(schema["maxLength"], "a")
+        texts = [longest, f"{longest}a"]
+        if "pattern" in schema and start != url:
+            texts += [f"{start}{character}a" for character in "Z7_-:./ ä\n"]
+        for text in texts:
+            fits = len(text) <= len(longest) and bool(re.search(schema.get("pattern", ""), text))
+            assert apps["trial"].send(**request(text)).status_code == (202 if fits else 422), text
+
+
+def test_the_documented_callback_is_the_sent_one(shop: Application, site: Deployment) -> None:
+    (webhook,) = openapi()["webhooks"].values()
+    assert "CallbackBody" in json.dumps(webhook["post"]["requestBody"])
+    shop.send("described", labels={"order": "7"})
+    until_state(shop, "described", "delivered")
+    with Stores(site.settings) as stores:
+        (record,) = stores.records.get("shop:described")
+    sent = callback_for(replace(record, callback="billing")).data
+    described = CallbackBody.model_validate(sent).model_dump()
+    assert (described.keys(), described["data"].keys()) == (sent.keys(), sent["data"].keys())
+
+
+def test_every_422_is_documented_as_a_problem() -> None:
+    for path, operations in openapi()["paths"].items():
+        for operation in operations.values() if path.startswith("/v1") else ():
+            assert "application/problem+json" in operation["responses"]["422"]["content"], path
 
 
 def test_a_generated_client_works(

@@ -153,6 +153,8 @@ def submit(services: Services, key: ApiKey, request: NewNotification) -> Submiss
         **{name: getattr(request, name) for name in CONTENT},
     }
     if request.template is not None:
+        template = services.templates.get(request.template)
+        request.variables = dict(template.numbers_as_text(request.variables))
         notification = services.client.render(request.template, request.variables, **fields)
     elif request.variables:
         raise InvalidNotification("variables", "need a template")

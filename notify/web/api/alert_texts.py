@@ -6,14 +6,16 @@ The format is at https://prometheus.io/docs/alerting/latest/configuration/#webho
 import hashlib
 import json
 from collections.abc import Mapping
-from typing import Any, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 from notify.config.channels import TextSettings
 from notify.core.segments import prepare_text
+from notify.web.api.inputs import empty_as_map, number_as_text, read_row
 
+MAX_ALERTS: Final = 50_000
 # The characters of a line, which are also what a template's "line" takes, and of a description.
 _LINE: Final = 200
 _DESCRIPTION: Final = 1000
@@ -23,12 +25,24 @@ _SMS_SEGMENTS: Final = 2
 _CHAT_BYTES: Final = 1900
 
 
+def _read_strings(values: Any) -> Any:
+    """Reports one error for the whole map. pydantic would report one for each value."""
+    if isinstance(values, dict):
+        values = {name: number_as_text(value) for name, value in values.items()}
+        if not all(isinstance(value, str) for value in values.values()):
+            raise ValueError("must have only strings and numbers as values")
+    return empty_as_map(values)
+
+
+_Strings = Annotated[dict[str, str], BeforeValidator(_read_strings)]
+
+
 class Alert(BaseModel):
     """One alert of a group."""
 
     status: Literal["firing", "resolved"]
-    labels: dict[str, str]
-    annotations: dict[str, str] = Field(default_factory=dict)
+    labels: _Strings
+    annotations: _Strings = Field(default_factory=dict)
     starts_at: AwareDatetime = Field(alias="startsAt")
 
 
@@ -39,11 +53,13 @@ class AlertGroup(BaseModel):
 
     version: Literal["4"]
     group_key: str
-    alerts: list[Alert] = Field(min_length=1)
+    alerts: list[Annotated[Alert, BeforeValidator(read_row)]] = Field(
+        min_length=1, max_length=MAX_ALERTS, fail_fast=True
+    )
     status: Literal["firing", "resolved"]
     truncated_alerts: int = Field(default=0, ge=0, le=10**9)
-    group_labels: dict[str, str] = Field(default_factory=dict)
-    common_labels: dict[str, str] = Field(default_factory=dict)
+    group_labels: _Strings = Field(default_factory=dict)
+    common_labels: _Strings = Field(default_factory=dict)
     external_url: str = Field(default="", alias="externalURL")
 
     def fingerprint(self) -> str:
@@ -70,7 +86,7 @@ class AlertGroup(BaseModel):
         for alert in sorted(self.alerts, key=lambda each: each.status)[:_MAX_LISTED]:
             notes, labels = alert.annotations, sorted(alert.labels.items())
             # Without a summary the labels say what it is. With one, they tell the alerts apart.
-            summary = notes.get("summary", "").strip()
+            summary = notes.get("summary", "").strip()[: 2 * _LINE]
             known = self.common_labels.keys() - {"instance"} if summary else self.group_labels
             own = " ".join(v for name, v in labels if name not in known and v not in summary)
             line = f"{summary} ({own})" if summary and own else summary or own or named["alertname"]

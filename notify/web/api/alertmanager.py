@@ -14,7 +14,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from fastapi import APIRouter, Response
+from fastapi import APIRouter, Request, Response
 
 from notify.config.alertmanager import AlertReceiver, AlertRecipient
 from notify.config.api_keys import ApiKey
@@ -28,7 +28,30 @@ from notify.web.api.problems import ProblemError, documented, problem_of
 from notify.web.services import Services, ServicesDep
 
 log = logging.getLogger(__name__)
-router = APIRouter(prefix="/v1/alertmanager", tags=["alertmanager"], route_class=KeyedRoute)
+
+
+class _ReceiverRoute(KeyedRoute):
+    def authorize(self, request: Request) -> None:
+        _receiver_for(request.auth, request.path_params["name"], request.app.state.services)
+
+
+router = APIRouter(prefix="/v1/alertmanager", tags=["alertmanager"], route_class=_ReceiverRoute)
+
+
+def _receiver_for(key: ApiKey, name: str, services: Services) -> AlertReceiver:
+    """Raises ``ProblemError`` if there is no such receiver, or the key may not use it."""
+    settings = services.settings
+    receiver = settings.alertmanager.get(name)
+    if receiver is None:
+        raise ProblemError("not-found", "notify.toml has no table [alertmanager.NAME] of this name")
+    if receiver.keys is None or key.name in receiver.keys:
+        return receiver
+    if key in map(settings.api_keys.get, receiver.keys):
+        return receiver
+    # Alertmanager does not retry after a 403, so a mistake in the list loses pages.
+    fields = recurring(key=f"alertmanager.{name}.keys", problem=f"does not list {key.name}")
+    log.error("alert not accepted", extra=fields)
+    raise ProblemError("not-allowed", f"The key is not listed in alertmanager.{name}.keys")
 
 
 @router.post(
@@ -39,7 +62,11 @@ router = APIRouter(prefix="/v1/alertmanager", tags=["alertmanager"], route_class
     responses=documented([*BODY_PROBLEMS, "not-found"])
     | {
         207: {"model": BatchAnswer, "description": "Some recipients cannot be written to."},
-        422: {"model": BatchAnswer, "description": "No recipient can be written to."},
+        422: {
+            "model": BatchAnswer,
+            "description": "No recipient can be written to; or, as a problem, the body is invalid.",
+            "content": {"application/json": {}} | documented()[422]["content"],
+        },
         503: {"model": BatchAnswer, "description": "Post it again; nobody gets it twice."},
     },
 )
@@ -47,9 +74,7 @@ def receive_alerts(
     name: str, group: AlertGroup, key: SendKey, services: ServicesDep, response: Response
 ) -> BatchAnswer:
     """Sends a group of alerts to the recipients of `[alertmanager.NAME]` in the configuration."""
-    receiver = services.settings.alertmanager.get(name)
-    if receiver is None:
-        raise ProblemError("not-found", "notify.toml has no table [alertmanager.NAME] of this name")
+    receiver = _receiver_for(key, name, services)
     note, window = f"alerts:{key.name}:{name}:{group.fingerprint()}", receiver.duplicate_window
     first = json.dumps([time.time() // window, group.variables()])
     if not key.test:

@@ -4,16 +4,28 @@ from typing import Final
 
 from fastapi import FastAPI
 
-from notify.web.api import alertmanager, receipts, sending, suppressions, templates, tracking
+from notify.web.api import (
+    alertmanager,
+    callback_schema,
+    receipts,
+    sending,
+    suppressions,
+    templates,
+    tracking,
+)
 from notify.web.api.grouping import GroupCommit
 from notify.web.api.health import health_router
+from notify.web.api.openapi import complete_openapi
 from notify.web.api.problems import answer_with_problems
 from notify.web.services import Services
 
-_DESCRIPTION: Final = """Sends text messages, mails and webhooks, and says what became of them.
+_DESCRIPTION: Final = """Sends SMS, email and webhooks, and reports their delivery status.
 
-Give each notification an id. Repeating a request is then always safe: it is delivered once.
-Errors are problem details (RFC 9457), whose `type` is the path of a page that says what to do."""
+Give each notification an id. Retrying a request is then always safe: it is delivered once.
+Errors are problem details (RFC 9457), whose `type` is the path of a page that says what to do.
+
+Besides the types given here, requests may use `null` or `[]` for an empty map, an integer for an
+`id`, and numbers for label values and text variables."""
 
 
 def build_api(services: Services) -> FastAPI:
@@ -21,6 +33,7 @@ def build_api(services: Services) -> FastAPI:
         title="Notify",
         version="1",
         description=_DESCRIPTION,
+        servers=[{"url": "/", "description": "The server that this document came from."}],
         openapi_url="/v1/openapi.json",
         # These pages would load their scripts from the internet.
         docs_url=None,
@@ -40,5 +53,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(suppressions.router)
     app.include_router(health_router())
     app.include_router(receipts.router)
+    app.webhooks.include_router(callback_schema.router)
     answer_with_problems(app)
+    complete_openapi(app)
     return app

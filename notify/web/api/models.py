@@ -4,26 +4,27 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Annotated, Any, Final
 
-from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
 from notify.core.notification import MAX_LABELS
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
+from notify.web.api.inputs import IsoTime, TimeOrDate, empty_as_map, integer_as_text, number_as_text
 
 MAX_BATCH: Final = 500
+_MAX_FIELDS: Final = 100
 
 
-def _from_iso(value: Any) -> datetime:
-    """pydantic would also take a day for its midnight, and guess the unit of a number."""
-    try:
-        if len(value) > len("2027-03-01"):
-            return datetime.fromisoformat(value)
-    except (TypeError, ValueError):
-        pass
-    raise ValueError("must be a date and time such as 2027-03-01T09:00:00Z")
+def _few_labels(labels: Any) -> Any:
+    if isinstance(labels, dict) and len(labels) > MAX_LABELS:
+        raise ValueError(f"must have at most {MAX_LABELS} labels")
+    return empty_as_map(labels)
 
 
-IsoTime = Annotated[datetime, BeforeValidator(_from_iso)]
+Labels = Annotated[
+    dict[str, Annotated[str, BeforeValidator(number_as_text)]], BeforeValidator(_few_labels)
+]
+Variables = Annotated[dict[str, Any], BeforeValidator(empty_as_map)]
 
 
 class Channel(StrEnum):
@@ -44,6 +45,14 @@ class _Answer(BaseModel):
 
 class _Request(_Answer):
     model_config = ConfigDict(extra="forbid")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _few_fields(cls, fields: Any) -> Any:
+        """pydantic would build an error for each unknown field, at a kilobyte apiece."""
+        if isinstance(fields, dict) and len(fields) > _MAX_FIELDS:
+            raise ValueError(f"has more than {_MAX_FIELDS} fields")
+        return fields
 
 
 # Errors
@@ -90,28 +99,30 @@ class NewNotification(_Request):
 
     channel: Channel
     recipient: str
-    """A phone number, a mail address or a URL."""
-    id: str | None = None
-    """The idempotency key: letters, digits, `_`, `:` and `-`. The application's name is put before
-    it unless it is there: `order-7` is `shop:order-7`, which may have 128 characters."""
+    """A phone number, an email address or a URL."""
+    id: Annotated[str | None, BeforeValidator(integer_as_text)] = None
+    """The idempotency key: letters, digits, `_`, `:` and `-`. It is prefixed with the
+    application's name if necessary: `order-7` becomes `shop:order-7`. The prefix counts towards the
+    128 characters."""
     priority: Priority | None = None
     """By default `normal`; for a key that may not use that, the first of its priorities."""
     subject: str | None = None
-    """Required for a mail."""
+    """Required for an email."""
     body: str | None = None
-    """Plain text."""
+    """Plain text. By default, a whole notification may have 16 KB for SMS, 1 MB for email and
+    256 KB for webhooks."""
     html: str | None = None
-    """For a mail, beside `body` or instead of it."""
+    """For an email, in addition to `body` or instead of it."""
     data: Any = None
     """The JSON that a webhook posts."""
     template: str | None = None
     """The name of a template, instead of `subject`, `body`, `html` and `data`."""
-    variables: dict[str, Any] = Field(default_factory=dict)
+    variables: Variables = Field(default_factory=dict)
     """The template's values."""
     unsubscribe: str | None = None
-    """A mail's https link for unsubscribing."""
-    labels: dict[str, str] = Field(default_factory=dict)
-    """Up to 20 names with values, to find it by. They should hold no personal data."""
+    """An email's https link for unsubscribing."""
+    labels: Labels = Field(default_factory=dict)
+    """Up to 20 names with values, for filtering. They should contain no personal data."""
     expires_at: IsoTime | None = None
     """It is never sent after this time, which needs an offset."""
     send_at: IsoTime | None = None
@@ -231,15 +242,16 @@ class ListQuery(_PageRequest):
     # The names of the labels' parameters are not known beforehand.
     model_config = ConfigDict(extra="ignore")
 
-    state: State | None = None
+    state: list[State] = Field(default_factory=list)
+    """Repeat the parameter to list notifications in any of several states."""
     channel: Channel | None = None
     template: str | None = None
     label: list[str] = Field(default_factory=list, max_length=MAX_LABELS)
     """`NAME=VALUE`. The parameter `label.NAME` does the same."""
-    since: AwareDatetime | None = None
-    """Accepted at this time or later."""
-    until: AwareDatetime | None = None
-    """Accepted before this time."""
+    since: TimeOrDate | None = None
+    """Accepted at this time or later. A date alone stands for its start in UTC."""
+    until: TimeOrDate | None = None
+    """Accepted before this time. A date alone stands for its start in UTC."""
     changed_after: str | None = None
     """Lists in the order of the changes: `0` at first, and then the previous `next`."""
 
@@ -273,7 +285,7 @@ class TemplateList(_Answer):
 
 class PreviewRequest(_Request):
     channel: Channel
-    variables: dict[str, Any] = Field(default_factory=dict, examples=[{"code": "552104"}])
+    variables: Variables = Field(default_factory=dict, examples=[{"code": "552104"}])
 
 
 class TemplatePreview(_Answer):

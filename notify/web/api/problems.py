@@ -5,10 +5,10 @@ A problem names fields, and never quotes a value: the caller's logs must not fil
 
 import logging
 import math
-import re
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from html import escape
+from http import HTTPMethod
 from typing import Any, Final, NamedTuple
 
 from fastapi import APIRouter, FastAPI, Request, Response
@@ -16,21 +16,21 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.responses import HTMLResponse
 from pydantic import ValidationError
 from starlette.exceptions import HTTPException
+from starlette.routing import Match
 
 from notify import errors
-from notify.config.types import describe_error
 from notify.telemetry.logs import recurring
-from notify.web.api.models import FieldError, Problem
+from notify.web.api.field_errors import describe_invalid, field_error
+from notify.web.api.models import Problem
 
 log = logging.getLogger(__name__)
 router = APIRouter(include_in_schema=False)
 
 PROBLEM_JSON: Final = "application/problem+json"
-# Any other name may be personal data that was sent as a key by mistake.
-_FIELD_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,39}|[0-9]{1,3}")
-_MAX_ERRORS: Final = 20
+MAX_ERRORS: Final = 20
 RETRY_AFTER: Final = 5
-_SAFE: Final = "Sending it again with the same id is safe: it is delivered once."
+_SAFE: Final = "Retrying with the same id is safe: the notification is delivered once."
+_FIX: Final = "Nothing was done. Correct the request and send it again."
 
 
 class ProblemType(NamedTuple):
@@ -47,33 +47,33 @@ class ProblemType(NamedTuple):
 
 
 PROBLEM_TYPES: Final = {
-    "malformed": ProblemType(
-        400, "The request cannot be read", "Nothing was done. Correct it, and send it again."
-    ),
+    "malformed": ProblemType(400, "The request cannot be parsed", _FIX),
     "no-key": ProblemType(
         401,
-        "A valid API key is needed",
-        "Nothing was done. Send it again with the header 'Authorization: Bearer KEY'."
-        " An operator makes a key with 'notify api-key create', and then reloads the API.",
+        "A valid API key is required",
+        "Nothing was done. Send the key in the header 'Authorization: Bearer KEY'."
+        " An operator creates keys with 'notify api-key create'.",
     ),
     "not-allowed": ProblemType(
         403,
-        "This key may not do that",
-        "Nothing was done. Ask an operator for a key that may, and send it again with that.",
+        "The API key lacks permission",
+        "Nothing was done. Ask an operator for a key with this permission.",
     ),
     "not-found": ProblemType(
         404,
-        "There is no such thing",
+        "The resource was not found",
         "Check the path against /v1/openapi.json. A key finds only its own application's"
-        " notifications, for as long as they are kept.",
+        " notifications, and only until their records are purged.",
     ),
     "wrong-method": ProblemType(
-        405, "This path does not take that method", "Nothing was done. See /v1/openapi.json."
+        405,
+        "The method is not allowed for this path",
+        "Nothing was done. The Allow header lists the supported methods.",
     ),
     "too-late": ProblemType(
         409,
         "It is too late to cancel",
-        "Look the notification up to see what became of it. Asking again changes nothing.",
+        "Look up the notification to see its state. Retrying will not help.",
     ),
     "too-large": ProblemType(
         413,
@@ -83,54 +83,59 @@ PROBLEM_TYPES: Final = {
     "unsupported-encoding": ProblemType(
         415,
         "The body must be JSON in UTF-8",
-        "Nothing was done. Send it again uncompressed, with 'Content-Type: application/json'.",
+        "Nothing was done. Send the body uncompressed, with 'Content-Type: application/json'.",
     ),
-    "invalid": ProblemType(
-        422, "The request is not valid", "Nothing was done. Correct it, and send it again."
-    ),
+    "invalid": ProblemType(422, "The request is not valid", _FIX),
     "id-reused": ProblemType(
         422,
         "The id belongs to another notification",
-        "The first one stands, and this one was not sent. If both should go out, take a new id.",
+        "The first notification is unchanged, and this one was not sent. To send both, use a new"
+        " id for this one.",
     ),
     "too-fast": ProblemType(
-        429, "The key's rate is used up", "Nothing was done. Send it again after Retry-After."
+        429,
+        "The API key's rate limit is exceeded",
+        "Nothing was done. Retry after the number of seconds in the Retry-After header.",
     ),
     "internal": ProblemType(
-        500, "Something went wrong in Notify", f"Tell an operator, who finds it in the log. {_SAFE}"
+        500, "Notify had an internal error", f"An operator can find the cause in the log. {_SAFE}"
     ),
     "queue-full": ProblemType(
-        503, "The queue takes no more", f"It was not queued. Slow down. {_SAFE}", "queue-grows"
+        503,
+        "The queue is full",
+        f"The notification was not queued. Send more slowly. {_SAFE}",
+        "queue-grows",
     ),
     "broker-unavailable": ProblemType(
-        503, "RabbitMQ takes nothing at the moment", f"Wait a little. {_SAFE}", "publishing-fails"
+        503, "RabbitMQ is not accepting messages", f"Retry later. {_SAFE}", "publishing-fails"
     ),
     "not-declared": ProblemType(
         503,
         "The queue does not exist",
-        f"It was not queued. An operator must run 'notify queues declare'. {_SAFE}",
+        f"The notification was not queued. An operator must run 'notify queues declare'. {_SAFE}",
         "queue-missing",
     ),
     "misconfigured": ProblemType(
         503,
-        "The channel or template has an error",
-        f"It was not queued. An operator finds the error with 'notify config check'. {_SAFE}",
+        "The channel or template is misconfigured",
+        "The notification was not queued. An operator can find the error with"
+        f" 'notify config check'. {_SAFE}",
     ),
     "ledger-unavailable": ProblemType(
         503,
         "Redis is not available",
-        "Repeat the request later, with the same id; that is safe. Sending without send_at works.",
+        "Retry later with the same id; that is safe. Sending without send_at still works.",
         "redis-down",
     ),
     "archive-unavailable": ProblemType(
         503,
         "The archive is not available",
-        "Repeat the request later; that is safe. Sending is not affected.",
+        "Retry later; that is safe. Sending is not affected.",
         "archive-away",
     ),
     "unconfirmed": ProblemType(
         504,
-        "RabbitMQ has not confirmed it in time",
+        "RabbitMQ did not confirm the notification in time",
         f"It may or may not be queued. {_SAFE}",
         "publishing-fails",
     ),
@@ -163,14 +168,14 @@ def problem_of(error: Exception) -> Problem:
             kind, detail = error.kind, str(error)
         case RequestValidationError() | ValidationError():
             kind, source = "invalid", ["body"] if isinstance(error, ValidationError) else []
-            for item in error.errors()[:_MAX_ERRORS]:
-                fields.append(_field_error([*source, *item["loc"]], describe_error(item)))
+            for item in error.errors()[:MAX_ERRORS]:
+                fields.append(field_error([*source, *item["loc"]], describe_invalid(item)))
         case errors.InvalidNotification(field="notification"):
             kind, detail = "too-large", f"The notification {error.problem}"
         case errors.InvalidNotification():
             # Templates count the items of a list from 1, and JSON Pointer from 0.
             path = [int(part) - 1 if part.isdecimal() else part for part in error.field.split(".")]
-            kind, fields = "invalid", [_field_error(["body", *path], error.problem)]
+            kind, fields = "invalid", [field_error(["body", *path], error.problem)]
         case errors.UsageError():
             kind, detail = "invalid", str(error)
         case HTTPException(status_code=status):
@@ -192,21 +197,28 @@ def problem_of(error: Exception) -> Problem:
     )
 
 
-def _field_error(location: Sequence[str | int], detail: str) -> FieldError:
-    source, *path = (str(part) for part in location if _FIELD_NAME.fullmatch(str(part)))
-    if source == "body":
-        return FieldError(pointer="/".join(["#", *path]), detail=detail)
-    return FieldError(parameter=path[0] if path else source, detail=detail)
+def _allowed_methods(request: Request) -> list[str]:
+    """Starlette names only the methods of the first route whose path matches."""
+    return [
+        method
+        for method in HTTPMethod
+        if any(
+            route.matches({**request.scope, "method": method.value})[0] is Match.FULL
+            for route in request.app.routes
+        )
+    ]
 
 
 def answer_with_problems(app: FastAPI) -> None:
     """Makes every error of the application a problem, FastAPI's own and unexpected ones too."""
 
-    async def respond(_: Request, error: Exception) -> Response:
+    async def respond(request: Request, error: Exception) -> Response:
         problem = problem_of(error)
         headers = dict(error.headers or {}) if isinstance(error, HTTPException) else {}
         if problem.status == 401:
             headers["WWW-Authenticate"] = "Bearer"
+        if problem.status == 405:
+            headers["Allow"] = ", ".join(_allowed_methods(request))
         if problem.retryable:
             headers["Retry-After"] = str(math.ceil(getattr(error, "retry_after", RETRY_AFTER)))
         body = problem.model_dump_json(exclude_none=True)
@@ -232,12 +244,12 @@ def documented(kinds: Iterable[str] = ()) -> dict[int | str, dict[str, Any]]:
 @router.get("/problems/{kind}")
 async def explain_problem(kind: str) -> HTMLResponse:
     if kind not in PROBLEM_TYPES:
-        raise ProblemError("not-found", f"The problems are {', '.join(PROBLEM_TYPES)}")
+        raise ProblemError("not-found", f"The problem types are {', '.join(PROBLEM_TYPES)}")
     each = PROBLEM_TYPES[kind]
-    again = "yes, after Retry-After" if each.retryable else "that does no harm, but will not help"
+    again = "yes, after Retry-After" if each.retryable else "no; it is harmless, but will not help"
     paragraphs = [
         f"HTTP status {each.status}. {each.advice}",
-        f"Send the same request again: {again}.",
+        f"Retry the same request: {again}.",
     ]
     if each.runbook:
         paragraphs.append(f"For operators: notify runbook {each.runbook}")

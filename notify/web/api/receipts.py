@@ -22,10 +22,13 @@ from notify.errors import ConfigError, ForgedReceipt, InvalidInput, PublishError
 from notify.providers.receipt_signatures import VendorRequest
 from notify.providers.receipts import authorize, read_events, read_receipt
 from notify.telemetry.logs import recurring
+from notify.web.api.body_limits import RECEIPT_LIMITS
+from notify.web.api.json_outline import outline_of
+from notify.web.api.problems import ProblemError
 from notify.web.services import Services, ServicesDep
 
 log = logging.getLogger(__name__)
-router = APIRouter(include_in_schema=False, max_body_size=1_000_000)
+router = APIRouter(include_in_schema=False, max_body_size=RECEIPT_LIMITS.size)
 
 # Seconds. Twilio and SNS wait 15 for an answer, and Twilio repeats a request only within them.
 _CONFIRM_TIMEOUT: Final = 4.0
@@ -55,6 +58,8 @@ async def take_receipts(name: str, token: str, request: Request, services: Servi
         await run_in_threadpool(_publish, services, sent, scope, provider, spec)
     except ForgedReceipt as error:
         return refuse(f"wrong_{error.part}", error, Response(status_code=403))
+    except ProblemError as error:
+        return refuse("unreadable", error, PlainTextResponse(str(error), 413))
     except InvalidInput as error:
         return refuse("unreadable", error, PlainTextResponse(str(error), 400))
     except (Unavailable, PublishError, ConfigError) as error:
@@ -71,6 +76,8 @@ def _publish(
     spec: ReceiptSpec,
 ) -> None:
     """Returns when all receipts in the request are confirmed, and counts its events."""
+    if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
+        raise ProblemError("too-large", f"the body has more than {exceeded}")
     events = read_events(request, provider, spec)
     results = [read_receipt(event, spec, scope, request.received_at) for event in events]
     messages = [encode_receipt(each) for each in results if isinstance(each, DeliveryReceipt)]

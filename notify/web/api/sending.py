@@ -7,7 +7,8 @@ from pydantic import ValidationError
 
 from notify.errors import NotifyError
 from notify.web.api.accepting import Submission, accept, batch_answer, full_id, id_from_text, submit
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey, require_scope
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
+from notify.web.api.inputs import read_row
 from notify.web.api.models import (
     AcceptedNotification,
     BatchAnswer,
@@ -63,7 +64,6 @@ async def send_notification(
     """
     # Without dependencies: resolving them is a large part of what FastAPI spends on a request.
     key, state = request.auth, request.app.state
-    require_scope(key, "send")
     if id := _id_from_header(request):
         if new.id is not None and full_id(key, new.id) != id:
             raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
@@ -105,7 +105,7 @@ def send_batch(
     items: list[Submission | Problem] = []
     for number, item in enumerate(batch.notifications, start=1):
         try:
-            new = NewNotification.model_validate(item)
+            new = NewNotification.model_validate(read_row(item))
             if prefix and new.id is None:
                 new.id = id_from_text(key, f"{prefix}:{number}")
             items.append(submit(services, key, new))

@@ -37,7 +37,8 @@ def preview_template(
     require_listed("template", name, key.templates)
     if name not in services.templates.names():
         raise ProblemError("not-found", "There is no such template; /v1/templates lists them")
-    content = asdict(services.templates.get(name).render(request.channel, request.variables))
+    template = services.templates.get(name)
+    content = asdict(template.render(request.channel, template.numbers_as_text(request.variables)))
     if request.channel == "sms":
         settings = services.settings.texts
         prepared = prepare_text(content["body"], transliterate=settings.transliterate)

@@ -5,6 +5,7 @@ from dataclasses import asdict
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Path, Query, Request
+from starlette.convertors import PathConvertor, register_url_convertor
 
 from notify.archive.records import RecordFilter
 from notify.config.api_keys import ApiKey
@@ -30,8 +31,21 @@ router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_cla
 
 _LABEL: Final = "label."
 _UNLISTED: Final = (State.SCHEDULED, State.QUEUED, State.SENDING)
+_SINGLE_VALUED: Final = ListQuery.model_fields.keys() - {"state", "label"}
 _LOOKUP_PROBLEMS: Final = ("not-found", "ledger-unavailable", "archive-unavailable")
-NotificationId = Annotated[str, Path(description="With or without the application's name.")]
+NotificationId = Annotated[
+    str,
+    Path(description="The id, with or without the application's name, or the `Idempotency-Key`."),
+]
+
+
+class _IdConvertor(PathConvertor):
+    """An ``Idempotency-Key`` may contain slashes, and %2F is decoded before a route is chosen."""
+
+    regex = ".+"
+
+
+register_url_convertor("notification_id", _IdConvertor())
 
 
 @router.get("", dependencies=[ArchiveSlot], responses=documented(["archive-unavailable"]))
@@ -42,25 +56,36 @@ def list_notifications(
 
     With `changed_after` no change is ever missed, so that it can stand in for callbacks.
     """
+    for name in request.query_params:
+        if name not in ListQuery.model_fields and not name.startswith(_LABEL):
+            raise InvalidInput(f"Unknown parameter; use {', '.join(ListQuery.model_fields)}")
+        if name in _SINGLE_VALUED and len(set(request.query_params.getlist(name))) > 1:
+            raise InvalidInput(f"{name}: must be given only once")
+    for state in query.state:
+        if state in _UNLISTED:
+            raise InvalidInput(f"state: {state} notifications are not listed; look them up by id")
+    if query.cursor is not None and query.changed_after is not None:
+        raise InvalidInput("cursor: cannot be combined with changed_after")
+    return _page(
+        services,
+        key,
+        state=[State(each) for each in query.state] or None,
+        labels=_wanted_labels(query, request),
+        **query.model_dump(exclude={"state", "label"}),
+    )
+
+
+def _wanted_labels(query: ListQuery, request: Request) -> dict[str, str]:
     pairs = list(query.label)
     for name, value in request.query_params.multi_items():
         if name.startswith(_LABEL):
             pairs.append(f"{name.removeprefix(_LABEL)}={value}")
-        elif name not in ListQuery.model_fields:
-            raise InvalidInput(f"A parameter is none of {', '.join(ListQuery.model_fields)}")
     if len(pairs) > MAX_LABELS or not all("=" in pair for pair in pairs):
         raise InvalidInput(f"label: must be NAME=VALUE, at most {MAX_LABELS} times")
-    if query.state in _UNLISTED:
-        raise InvalidInput(f"state: what is {query.state} is not listed yet; look it up by its id")
-    if query.cursor is not None and query.changed_after is not None:
-        raise InvalidInput("cursor: a list of changes goes on with changed_after alone")
-    return _page(
-        services,
-        key,
-        state=query.state and State(query.state),
-        labels=[tuple(pair.split("=", 1)) for pair in pairs],
-        **query.model_dump(exclude={"state", "label"}),
-    )
+    labels = dict(pair.split("=", 1) for pair in pairs)
+    if len(labels) < len(set(pairs)):
+        raise InvalidInput("label: must have only one value for each name")
+    return labels
 
 
 @router.post(
@@ -77,12 +102,16 @@ def search_notifications(
 
 
 def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
+    if key.isolated:
+        return NotificationPage(notifications=[], next=wanted.get("changed_after"))
     page = services.replays.records.find(RecordFilter(application=key.name, **wanted))
     found = [NotificationSummary(**asdict(record)) for record in page.records]
     return NotificationPage(notifications=found, next=page.next)
 
 
-@router.get("/{id}", dependencies=[ArchiveSlot], responses=documented(_LOOKUP_PROBLEMS))
+@router.get(
+    "/{id:notification_id}", dependencies=[ArchiveSlot], responses=documented(_LOOKUP_PROBLEMS)
+)
 def get_notification(
     id: NotificationId,
     key: ReadKey,
@@ -95,6 +124,7 @@ def get_notification(
     """Says what became of a notification, from the moment when it was accepted."""
     if reveal:
         require_scope(key, "reveal")
+    _hide_from_isolated(key)
     story = _find(services, id_from_text(key, id))
     status, archive = _status(story), services.replays.archive
     if reveal:
@@ -106,13 +136,14 @@ def get_notification(
 
 
 @router.delete(
-    "/{id}",
+    "/{id:notification_id}",
     status_code=204,
     response_description="It will not be sent.",
     responses=documented([*_LOOKUP_PROBLEMS, "too-late"]),
 )
 def cancel_notification(id: NotificationId, key: SendKey, services: ServicesDep) -> None:
     """Cancels a notification that is scheduled, queued or waiting. Its id stays used."""
+    _hide_from_isolated(key)
     id, ledger = id_from_text(key, id), services.replays.ledger
     with suppress(NotFound):
         if cancel_one(id, ledger, services.schedules, by=f"API key {key.name}", dry_run=key.test):
@@ -123,10 +154,15 @@ def cancel_notification(id: NotificationId, key: SendKey, services: ServicesDep)
         raise ProblemError("too-late", f"Its state is {state}")
 
 
+def _hide_from_isolated(key: ApiKey) -> None:
+    if key.isolated:
+        raise ProblemError("not-found", "A test key stores nothing and sees no live notifications")
+
+
 def _find(services: Services, id: str) -> Story:
     story = look_up(id, services.replays, services.schedules)
     if story.state is None:
-        raise ProblemError("not-found", "Nothing is known of a notification with this id")
+        raise ProblemError("not-found", "There is no notification with this id")
     return story
 
 

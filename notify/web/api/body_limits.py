@@ -1,0 +1,45 @@
+"""The limits on each route's body. ops/guides/http-api.md states them for callers."""
+
+from typing import Final
+
+from pydantic import BaseModel
+
+from notify.config import Settings
+from notify.web.api.alert_texts import MAX_ALERTS, AlertGroup
+from notify.web.api.bodies import BodyLimits, RowLimits
+from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
+
+MAX_BODY: Final = 10_000_000
+RECEIPT_LIMITS: Final = BodyLimits(size=1_000_000, values=200_000)
+_SMALL: Final = BodyLimits(size=65_536, values=100)
+_ALERT_VALUES: Final = 500_000
+# Lowering ``send.max_bytes`` does not lower the limits, because a request may be larger than its
+# notification: it can be indented, and hold variables that only another channel's text uses.
+_MIN_BASE: Final = 1_048_576
+
+
+def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
+    """Returns the limits of the route whose body is ``model``."""
+    if model in (NewNotification, PreviewRequest):
+        return _notification_limits(settings)
+    if model is NewBatch:
+        rows = RowLimits(
+            field="notifications", count=MAX_BATCH, each=_notification_limits(settings)
+        )
+        return BodyLimits(size=MAX_BODY, values=MAX_BODY // 2, rows=rows)
+    if model is AlertGroup:
+        rows = RowLimits(field="alerts", count=MAX_ALERTS, each=_notification_limits(settings))
+        return BodyLimits(size=MAX_BODY, values=_ALERT_VALUES, rows=rows)
+    return _SMALL
+
+
+def _notification_limits(settings: Settings) -> BodyLimits:
+    """Returns limits that admit every notification within its channel's ``send.max_bytes``."""
+    sizes = {name: channel.send.max_bytes for name, channel in settings.channels.items()}
+    base = max([_MIN_BASE, *sizes.values()])
+    return BodyLimits(
+        # An encoder may write one byte as six: Go writes "<" as \u003c.
+        size=min(6 * base, MAX_BODY),
+        # A value in a webhook's ``data`` takes at least two bytes. The rest is for variables.
+        values=max(sizes.get("webhook", 0) // 2, base // 8),
+    )

@@ -1,0 +1,54 @@
+"""Describes the request that a callback receives, for the OpenAPI document."""
+
+from datetime import datetime
+from typing import Annotated
+
+from fastapi import APIRouter, Header, Response
+from pydantic import BaseModel, ConfigDict, Field
+
+from notify.core.record import State
+
+router = APIRouter(tags=["callbacks"])
+
+
+class NotificationChange(BaseModel):
+    """The new state of a notification. It has no recipient and no content."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str = Field(examples=["shop:order-7"])
+    state: State
+    sequence: int
+    """Increases with every change. Ignore an event unless this is the highest for its `id`."""
+    at: datetime
+    channel: str
+    provider: str | None
+    reason: str | None
+    """Why the notification did not arrive."""
+    code: str | None
+    """The provider's error code."""
+    generation: int
+    """Increases when an operator replays the notification."""
+    labels: dict[str, str]
+
+
+class CallbackBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: str = Field(pattern=r"^notification\.[a-z]+$", examples=["notification.delivered"])
+    timestamp: datetime
+    data: NotificationChange
+
+
+@router.post(
+    "notification-changed",
+    response_class=Response,
+    response_description="Any 2xx status acknowledges the event, and 410 disables the callback.",
+)
+def notification_changed(
+    body: CallbackBody,
+    webhook_id: Annotated[str, Header(description="The same for every retry of an event.")],
+    webhook_timestamp: Annotated[int, Header(description="Seconds since 1970.")],
+    webhook_signature: Annotated[str, Header(description="As defined by Standard Webhooks.")],
+) -> None:
+    """Posted to the application's URL in `callbacks.toml`. Events may repeat, in any order."""

@@ -1,0 +1,61 @@
+"""Field types that accept the ways in which different languages write the same value."""
+
+import math
+import re
+from datetime import datetime
+from typing import Annotated, Any, Final
+
+from pydantic import AwareDatetime, BeforeValidator, ValidatorFunctionWrapHandler, WrapValidator
+
+_DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
+
+
+def read_row(item: Any) -> Any:
+    """Returns a row of a batch or alert group. In a large body, this is when the row is parsed.
+
+    Raises ``ProblemError`` if the row exceeds its limits.
+    """
+    return item() if callable(item) else item
+
+
+def empty_as_map(value: Any) -> Any:
+    """Go and Java write an empty map as ``null``, and PHP and Lua write it as ``[]``."""
+    return {} if value is None or value == [] else value
+
+
+def number_as_text(value: Any) -> Any:
+    if type(value) is int or (type(value) is float and math.isfinite(value)):
+        return str(value)
+    return value
+
+
+def integer_as_text(value: Any) -> Any:
+    """For ids. A float is refused, because it may have been rounded to another id."""
+    return str(value) if type(value) is int else value
+
+
+def _from_iso(value: Any) -> datetime:
+    """pydantic would also take a day for its midnight, and guess the unit of a number."""
+    try:
+        if len(value) > len("2027-03-01"):
+            return datetime.fromisoformat(value)
+    except (TypeError, ValueError):
+        pass
+    raise ValueError("must be a date and time such as 2027-03-01T09:00:00Z")
+
+
+def _time_or_date(value: Any, validate: ValidatorFunctionWrapHandler) -> Any:
+    if isinstance(value, str) and _DATE.fullmatch(value):
+        value += "T00:00:00Z"
+    try:
+        return validate(value)
+    except ValueError:
+        raise ValueError(
+            "must be a date such as 2027-03-01, or a time with an offset such as"
+            " 2027-03-01T09:00:00Z (write + as %2B in a URL)"
+        ) from None
+
+
+IsoTime = Annotated[datetime, BeforeValidator(_from_iso)]
+TimeOrDate = Annotated[AwareDatetime, WrapValidator(_time_or_date)]
+"""A date stands for its start in UTC."""

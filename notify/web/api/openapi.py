@@ -1,0 +1,64 @@
+"""Adds to the OpenAPI document what FastAPI cannot derive from the models.
+
+Lengths and patterns are enforced where a notification is built, with the same messages for every
+way of sending. Here they are only described; a test checks that both agree.
+"""
+
+from typing import Any, Final
+
+from fastapi import FastAPI
+
+from notify.core.notification import CALLBACK_NAME, MAX_LABELS
+
+_ONE_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"
+_RECIPIENT: Final = {"minLength": 1, "maxLength": 2048}
+_CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
+    "NewNotification": {
+        "id": {"minLength": 1, "maxLength": 128, "pattern": "^[A-Za-z0-9_:-]+$"},
+        "recipient": _RECIPIENT,
+        "subject": {"pattern": _ONE_LINE},
+        "template": {"maxLength": 64, "pattern": "^[a-z][a-z0-9_-]*$"},
+        "unsubscribe": {"maxLength": 900, "pattern": "^https://"},
+        "callback": {"maxLength": 23, "pattern": f"^{CALLBACK_NAME.pattern}$"},
+        "labels": {
+            "maxProperties": MAX_LABELS,
+            "propertyNames": {"maxLength": 64, "pattern": "^[A-Za-z0-9][A-Za-z0-9_.-]*$"},
+            "additionalProperties": {"type": "string", "maxLength": 256, "pattern": _ONE_LINE},
+        },
+    },
+    "RecipientSearch": {"recipient": _RECIPIENT},
+    "NewSuppression": {"recipient": _RECIPIENT, "reason": {"minLength": 1, "maxLength": 32}},
+}
+
+
+def complete_openapi(app: FastAPI) -> None:
+    """Makes ``app.openapi`` return the completed document, which is still built on first use."""
+    generate = app.openapi
+
+    def completed() -> dict[str, Any]:
+        if app.openapi_schema is None:
+            _complete(generate())
+        return generate()
+
+    app.openapi = completed  # type: ignore[method-assign]
+
+
+def _complete(document: dict[str, Any]) -> None:
+    schemas = document["components"]["schemas"]
+    for model, fields in _CONSTRAINTS.items():
+        for name, constraints in fields.items():
+            field = schemas[model]["properties"][name]
+            field.get("anyOf", [field])[0].update(constraints)
+
+    for parameter in document["paths"]["/v1/notifications"]["get"]["parameters"]:
+        schema = parameter["schema"]
+        if parameter["name"] == "state":
+            several = {name: schema.pop(name) for name in ("type", "items")}
+            schema["anyOf"] = [several["items"], several]
+        elif parameter["name"] in ("since", "until"):
+            schema["anyOf"].insert(1, {"type": "string", "format": "date"})
+
+    # FastAPI adds its own 422 to the callback, although it is the application that responds.
+    for webhook in document["webhooks"].values():
+        del webhook["post"]["responses"]["422"]
+    del schemas["HTTPValidationError"], schemas["ValidationError"]

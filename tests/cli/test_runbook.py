@@ -29,7 +29,7 @@ def test_a_runbook_is_found_by_name_alert_check_or_reason(
 
 
 def test_the_list_ends_with_the_five_questions(runbook: Callable[..., Ran]) -> None:
-    listed, _, questions = runbook().out.partition("Five questions at night")
+    listed, _, questions = runbook().out.partition("Five common questions")
     assert "provider-down" in listed
     assert questions.count("?**") == 5
 

@@ -31,7 +31,8 @@ from tests.runbooks.test_guides import fenced
 from tests.waiting import eventually
 
 RUNBOOK = RUNBOOKS / "connect-an-application.md"
-FILES = dict(fenced(RUNBOOK, "toml") + fenced(RUNBOOK, "python"))
+GUIDE = ROOT / "ops" / "guides" / "frameworks.md"
+FILES = dict(fenced(RUNBOOK, "toml") + fenced(RUNBOOK, "python") + fenced(GUIDE, "python"))
 URL = "amqp://notify-publisher@127.0.0.1:5672/notify"
 PHONE = "+491701234567"
 

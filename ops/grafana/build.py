@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Writes the dashboards beside this file: overview.json and channel.json.
 
-Import them into Grafana 9 or later; the data source is asked for. Change a dashboard here, not
-there: ``ops/grafana/build.py`` and the tests compare what is here with what was written.
+Import them into Grafana 9 or later, which asks for the data source. To change a dashboard, edit
+this file and run ``ops/grafana/build.py``. A test checks that the JSON files are up to date.
 """
 
 import json
@@ -18,11 +18,15 @@ WIDE, HIGH = 24, 8
 
 @dataclass(frozen=True, kw_only=True)
 class Panel:
-    """``queries`` are expressions and their legends; ``good`` says what good looks like."""
+    """``queries`` are expressions and their legends; ``good`` describes a healthy graph.
+
+    ``note`` explains a metric whose name could mislead.
+    """
 
     title: str
     good: str
     queries: Sequence[tuple[str, str]]
+    note: str = ""
     unit: str = "short"
     kind: str = "timeseries"
 
@@ -42,12 +46,16 @@ def rate(name: str, by: str, where: str = "") -> str:
 LAST_HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
 UNCONFIRMED = rate("notify_publishes_total", "process, outcome", 'outcome!="confirmed"')
 QUEUE = "{{channel}} {{priority}}"
+ACCEPTED = (
+    'In these metrics, "delivered" and "delivery" mean that a provider accepted the message. '
+    "Delivery receipts are counted separately, in notify_receipts_total."
+)
 OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
     (
-        "Does it work?",
+        "Health",
         (
             Panel(
-                title="Alerts that fire",
+                title="Firing alerts",
                 good="Empty.",
                 queries=[
                     (
@@ -58,8 +66,8 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 kind="table",
             ),
             Panel(
-                title="Since the last heartbeat",
-                good="Saw teeth below 90 s for every queue. That of batches may wait behind one.",
+                title="Time since the last heartbeat",
+                good="A sawtooth below 90 s for every queue. Bulk may wait behind a batch.",
                 queries=[
                     (
                         # The timestamp is 0 before the first: count from the exporter's start then.
@@ -72,8 +80,9 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="s",
             ),
             Panel(
-                title="Delivered per second",
-                good="What you publish. It may fall to zero at night: heartbeats go on.",
+                title="Accepted by providers, per second",
+                note=ACCEPTED,
+                good="Matches what you publish. Zero is fine while heartbeats continue.",
                 queries=[
                     (
                         rate("notify_notifications_total", "channel", 'done="delivered"'),
@@ -83,8 +92,9 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="ops",
             ),
             Panel(
-                title="Urgent: from publishing to delivery, p95",
-                good="Around a second, or what the provider takes.",
+                title="Urgent: from publishing to acceptance, p95",
+                note=ACCEPTED,
+                good="About a second, or the provider's response time.",
                 queries=[
                     (
                         quantile("0.95", "notify_delivery_seconds", "channel", 'priority="urgent"'),
@@ -95,13 +105,13 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Dead letters per minute",
-                good="A few per thousand delivered, with reasons about recipients.",
+                good="A few per thousand sent, with reasons that concern recipients.",
                 queries=[
                     ("sum by (reason) (rate(notify_dead_letters_total[5m])) * 60 > 0", "{{reason}}")
                 ],
             ),
             Panel(
-                title="Providers that count as down",
+                title="Providers with an open breaker",
                 good="Zero everywhere.",
                 queries=[
                     (
@@ -117,7 +127,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
         (
             Panel(
                 title="Ready messages",
-                good="Near zero; a hill during a batch that comes down again.",
+                good="Near zero, with a temporary rise during a batch.",
                 queries=[
                     (
                         "max by (channel, priority)"
@@ -139,7 +149,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Waiting for a retry, by delay",
-                good="Few, and on the short delays. Full long delays: a provider fails for hours.",
+                good="Few, in the short delays. Many in the long delays indicate a long outage.",
                 queries=[
                     (
                         'max by (queue) (notify_queue_messages{role="delay",state="ready"}) > 0',
@@ -149,12 +159,12 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Consumers",
-                good="As many as you run workers, for every queue; one or more for notify.dead.",
+                good="One per worker on every queue, and at least one on notify.dead.",
                 queries=[('max by (queue) (notify_queue_consumers{role!="delay"})', "{{queue}}")],
             ),
             Panel(
-                title="Held back, missing",
-                good="Zero: whatever is held back cannot leave its queue.",
+                title="Stuck messages and missing queues",
+                good="Zero. A message that is held back cannot leave its queue.",
                 queries=[
                     (
                         'sum(max by (queue) (notify_queue_messages{state="held_back"}))',
@@ -168,7 +178,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 ],
             ),
             Panel(
-                title="Publishes that were not confirmed, per second",
+                title="Unconfirmed publishes per second",
                 good="Zero.",
                 queries=[
                     (f"sum({UNCONFIRMED})", "all"),
@@ -181,7 +191,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
         "Servers",
         (
             Panel(
-                title="RabbitMQ and Redis answer",
+                title="RabbitMQ and Redis are up",
                 good="One.",
                 queries=[
                     ("max(notify_broker_up)", "RabbitMQ"),
@@ -191,7 +201,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Redis: memory",
-                good="Level over days, and below 70 % of maxmemory if that is set.",
+                good="Stable over days, and below 70 % of maxmemory if that is set.",
                 queries=[
                     ("max(notify_redis_memory_used_bytes)", "used"),
                     ("max(notify_redis_memory_max_bytes > 0)", "maxmemory"),
@@ -200,7 +210,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Redis: keys, evictions, replicas",
-                good="Keys follow what was sent within the retention; no eviction, ever.",
+                good="Keys track the traffic within the retention period. No evictions.",
                 queries=[
                     ("max(notify_redis_keys)", "keys"),
                     (
@@ -224,14 +234,14 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
         "Archive",
         (
             Panel(
-                title="From death to archive, p95",
+                title="From failure to archive, p95",
                 good="Below a second.",
                 queries=[(quantile("0.95", "notify_archive_lag_seconds", "process"), "lag")],
                 unit="s",
             ),
             Panel(
                 title="Waiting to be archived",
-                good="Zero but for moments.",
+                good="Zero, apart from brief spikes.",
                 queries=[
                     ('max(notify_queue_messages{role="dead",state="ready"})', "in notify.dead"),
                     ("max(notify_archive_oldest_waiting_seconds)", "oldest held, seconds"),
@@ -243,14 +253,14 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 ],
             ),
             Panel(
-                title="One commit, p95",
+                title="Commit duration, p95",
                 good="Tens of milliseconds.",
                 queries=[(quantile("0.95", "notify_archive_commit_seconds", "process"), "commit")],
                 unit="s",
             ),
             Panel(
-                title="Letters in a batch, mean",
-                good="One on a quiet day; up to 500 when much dies at once.",
+                title="Dead letters per commit, mean",
+                good="One on a quiet day; up to 500 when many notifications fail at once.",
                 queries=[
                     (
                         "sum(rate(notify_archive_batch_letters_sum[$__rate_interval]))"
@@ -267,11 +277,11 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
         (
             Panel(
                 title="Leading beats",
-                good="One in sum.",
+                good="Exactly one.",
                 queries=[("sum(notify_beat_leading)", "leading")],
             ),
             Panel(
-                title="Late by, p95",
+                title="Schedule lag, p95",
                 good="Below two seconds.",
                 queries=[
                     (quantile("0.95", "notify_schedule_lag_seconds", "job", over="5m"), "lag")
@@ -280,7 +290,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Occurrences per hour",
-                good="As planned, and none that was missed.",
+                good="As planned, with none missed.",
                 queries=[
                     (
                         "sum by (outcome) (increase(notify_schedule_occurrences_total[1h]))",
@@ -300,11 +310,11 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
         (
             Panel(
                 title="Requests per second",
-                good="None from 500 on. Many with 401 or 422 are an application's mistake.",
+                good="No 5xx. Many 401 or 422 responses indicate a faulty application.",
                 queries=[(rate("notify_http_requests_total", "app, status"), "{{app}} {{status}}")],
             ),
             Panel(
-                title="The API answers within, p95",
+                title="API response time, p95",
                 good="Below 100 ms; a batch below a second.",
                 queries=[
                     (
@@ -315,7 +325,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 unit="s",
             ),
             Panel(
-                title="Requests with receipts per second",
+                title="Receipt requests per second",
                 good="All are taken. A wrong signature means that a provider's key has changed.",
                 queries=[
                     (
@@ -325,7 +335,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 ],
             ),
             Panel(
-                title="API keys expire in",
+                title="Time until API keys expire",
                 good="More than two weeks. Keys that never expire have no line.",
                 queries=[
                     (
@@ -346,8 +356,8 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
                 queries=[('up{job="notify"}', "{{process}} {{instance}}")],
             ),
             Panel(
-                title="Starts within an hour",
-                good="Zero, but for deployments.",
+                title="Restarts within an hour",
+                good="Zero, except during deployments.",
                 queries=[
                     (
                         'changes(process_start_time_seconds{job="notify"}[1h])',
@@ -357,7 +367,7 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Memory",
-                good="Level over days, around 100 MB each.",
+                good="Stable over days, around 100 MB each.",
                 queries=[
                     (
                         'process_resident_memory_bytes{job="notify"}',
@@ -379,11 +389,12 @@ OVERVIEW: Sequence[tuple[str, Sequence[Panel]]] = (
 WHERE = 'channel="$channel",priority=~"$priority"'
 CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
     (
-        "How fast",
+        "Latency",
         (
             Panel(
-                title="From publishing to delivery",
-                good="Urgent: about what the provider takes. Normal: more behind a batch.",
+                title="From publishing to acceptance by a provider",
+                note=ACCEPTED,
+                good="Urgent: about the provider's response time. Normal: longer behind a backlog.",
                 queries=[
                     (
                         quantile(share, "notify_delivery_seconds", "priority", WHERE),
@@ -399,7 +410,7 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Wait in the queue, p95",
-                good="Below a second, but for batches.",
+                good="Below a second, except for batches.",
                 queries=[
                     (
                         quantile("0.95", "notify_queue_wait_seconds", "priority", WHERE),
@@ -410,14 +421,14 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Wait for rate limits, p95",
-                good="Near zero, or what your limits ask for during a batch.",
+                good="Near zero, or as long as your limits require during a batch.",
                 queries=[
                     (quantile("0.95", "notify_turn_seconds", "priority", WHERE), "{{priority}}")
                 ],
                 unit="s",
             ),
             Panel(
-                title="One attempt by provider, p95",
+                title="Attempt duration by provider, p95",
                 good="Far below send.deadline.",
                 queries=[
                     (
@@ -443,11 +454,12 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
         ),
     ),
     (
-        "What comes of it",
+        "Outcomes",
         (
             Panel(
-                title="Handled per second",
-                good="Almost all delivered; retries and dead ones a thin line.",
+                title="Handled per second (delivered = accepted by a provider)",
+                note=ACCEPTED,
+                good="Almost all delivered, with few retries and dead letters.",
                 queries=[(rate("notify_notifications_total", "done", WHERE), "{{done}}")],
                 unit="ops",
             ),
@@ -472,7 +484,7 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Dead letters per hour, by reason",
-                good="Few, and none that says that something is broken.",
+                good="Few, and none with a reason that indicates a bug or a broken setup.",
                 queries=[
                     (
                         "sum by (reason)"
@@ -483,7 +495,7 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Claims refused, per second",
-                good="Duplicates only where publishers repeat themselves; no conflicts.",
+                good="Duplicates only when publishers retry; no conflicts.",
                 queries=[(rate("notify_claims_refused_total", "why", WHERE), "{{why}}")],
                 unit="ops",
             ),
@@ -493,19 +505,19 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
         "Workers and queues",
         (
             Panel(
-                title="Sends under way",
-                good="Below the concurrency; at it all the time, raise it.",
+                title="Sends in flight",
+                good="Below the concurrency. If it is always at the limit, raise the concurrency.",
                 queries=[(f"sum by (priority) (notify_sending{{{WHERE}}})", "{{priority}}")],
             ),
             Panel(
-                title="Paused, held, handed back",
+                title="Paused, held, requeued",
                 good="Zero.",
                 queries=[
                     (f"max by (priority) (notify_paused{{{WHERE}}})", "{{priority}} paused"),
                     (f"sum by (priority) (notify_held{{{WHERE}}})", "{{priority}} held"),
                     (
                         f"sum by (priority) (increase(notify_handed_back_total{{{WHERE}}}[5m]))",
-                        "{{priority}} handed back within 5 minutes",
+                        "{{priority}} requeued within 5 minutes",
                     ),
                 ],
             ),
@@ -540,7 +552,7 @@ CHANNEL: Sequence[tuple[str, Sequence[Panel]]] = (
             ),
             Panel(
                 title="Heartbeats published, per minute",
-                good="One for each priority, confirmed, by each exporter.",
+                good="One confirmed heartbeat per priority and exporter.",
                 queries=[
                     (
                         "sum by (priority, outcome)"
@@ -584,7 +596,7 @@ def panel(each: Panel, number: int, where: dict[str, int]) -> dict[str, Any]:
         "id": number,
         "type": each.kind,
         "title": each.title,
-        "description": f"Good: {each.good}",
+        "description": f"Good: {each.good} {each.note}".rstrip(),
         "datasource": SOURCE,
         "fieldConfig": {"defaults": {"unit": each.unit, "min": 0}, "overrides": []},
         "gridPos": where,

@@ -2,7 +2,7 @@
 #
 #     amtool check-config alertmanager.yml
 
-# Put your pager and your ticket system here. Neither may depend on Notify.
+# Configure your pager and your ticket system here. Neither may depend on Notify.
 receivers:
   - name: page
     webhook_configs:
@@ -14,26 +14,26 @@ receivers:
 
 route:
   receiver: ticket
-  # Nine queues without a consumer are one message.
+  # Grouping turns nine queues without a consumer into one message.
   group_by: [alertname]
-  # Two of Prometheus's evaluations: a cause that is found together with its effect still mutes it.
+  # Two evaluation intervals, so that a cause detected together with its effect still inhibits it.
   group_wait: 30s
   group_interval: 5m
   repeat_interval: 4h
   routes:
     - matchers: [alertname="NotifyInhibitor"]
       receiver: nobody
-    # Three signs of a slow channel, of which none causes the others, are one page.
+    # Three independent symptoms of a slow channel are grouped into one page.
     - matchers: [severity="page", alertname=~"Notify(HeartbeatSilent|QueueOld|UrgentLate)"]
       receiver: page
       group_by: [channel]
     - matchers: [severity="page"]
       receiver: page
 
-# The label "cause" is that of NotifyInhibitor, which fires with each page and three minutes longer.
-# So only a page mutes anything, and an effect that is still there after those minutes pages itself.
+# The label "cause" comes from NotifyInhibitor, which fires with each page and for three minutes after.
+# Only a page therefore inhibits other alerts, and an effect that outlasts those minutes pages.
 inhibit_rules:
-  # Without one of the servers nothing is delivered or scheduled, and no worker or beat starts.
+  # While either server is down, nothing is sent or scheduled, and no worker or beat starts.
   - source_matchers: [cause=~"Notify(RedisDown|BrokerDown|BrokerAlarm)"]
     target_matchers:
       - alertname=~"Notify(HeartbeatSilent|UrgentLate|QueueOld|QueueGrows|OutcomesHeld|ScheduleLate)"
@@ -53,7 +53,7 @@ inhibit_rules:
       - cause=~"Notify(RedisDown|BrokerDown|BrokerAlarm|QueueMissing|PublishingFails|ArchiveAway)"
     target_matchers: [alertname=~"Notify(ApiErrors|ApiSlow)"]
 
-  # A queue that stands still explains its own symptoms, and not those of another queue.
+  # A stalled queue explains its own symptoms, but not those of another queue.
   - source_matchers: [cause="NotifyQueueMissing"]
     target_matchers: [alertname="NotifyNoConsumer"]
     equal: [channel, priority]
@@ -68,8 +68,8 @@ inhibit_rules:
     target_matchers: [alertname="NotifyHeartbeatSilent"]
     equal: [channel]
 
-  # Work that nobody does mutes the process that should do it. The other way round, one host that
-  # is down for maintenance would hide that the last worker on another host has gone too.
+  # An alert for undone work inhibits the alert for its process. With the reverse rule, a host that
+  # is down for maintenance would hide that the last worker on another host is down too.
   - source_matchers: [cause="NotifyNoConsumer"]
     target_matchers: [alertname="NotifyProcessDown", process=~"worker.*"]
   - source_matchers: [cause="NotifyNoLeader"]
@@ -77,7 +77,7 @@ inhibit_rules:
   - source_matchers: [cause="NotifyApiDown"]
     target_matchers: [alertname="NotifyProcessDown", process="api"]
 
-  # The exporter publishes the heartbeats. If a site's only host is gone, this is the one page.
+  # The exporter publishes the heartbeats. If the only host is down, this is the only page.
   - source_matchers: [cause="NotifyExporterBlind"]
     target_matchers: [alertname=~"Notify(HeartbeatSilent|ProcessDown|NoLeader|ApiDown)"]
   - source_matchers: [cause="NotifyNothingScraped"]

@@ -1,19 +1,19 @@
-# Alerts about Notify. severity "page" wakes somebody up, "ticket" is for the next working day.
-# ops/runbooks/set-up-alerts.md installs this file, and the runbooks behind "runbook_url".
-# Thresholds carry their reason. A cause has a shorter "for" than its effects, so that
-# alertmanager.yml can mute them before they page.
+# Alerts for Notify. Severity "page" needs an immediate response; "ticket" is for the next working day.
+# ops/runbooks/set-up-alerts.md installs this file, and the runbooks that "runbook_url" links to.
+# Comments explain the thresholds. A cause has a shorter "for" than its effects, so that
+# alertmanager.yml can inhibit them before they page.
 #
 #     promtool check rules notify.rules.yml
 #
-# What all processes of a site show is added up or compared, so that it does not matter on which
-# host a worker, an archiver or an exporter runs. An exporter that does not reach a server leaves
-# out what it would have told: the alert about that server fires, and not twenty others.
+# The rules aggregate over all processes of a deployment, so it does not matter which host runs a worker,
+# an archiver or an exporter. An exporter that cannot reach a server omits that server's metrics, so that
+# only the alert for that server fires. done="delivered" counts messages that a provider accepted.
 groups:
   - name: notify-delivery
     rules:
-      # Published each minute: three missed in a row, and two minutes of patience for a restart.
-      # Behind a large batch a heartbeat waits its turn: where what is not urgent is delivered, the
-      # deliveries are the better sign of life.
+      # One heartbeat per minute: allow three missed in a row, plus two minutes for a restart. A
+      # heartbeat can wait behind a large batch, so on non-urgent queues sent notifications also count
+      # as a sign of life.
       - alert: NotifyHeartbeatSilent
         expr: >-
           time() - max by (channel, priority) (notify_heartbeat_last_success_timestamp_seconds{priority="urgent"}) > 180
@@ -23,16 +23,16 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.channel }} {{ $labels.priority }}: no heartbeat came through"
+          summary: "{{ $labels.channel }} {{ $labels.priority }}: heartbeats are not getting through"
           description: >-
-            Each minute a heartbeat is published to the queue of {{ $labels.channel }}
-            {{ $labels.priority }}; for five minutes none has come through queue, worker, claim and
-            limit. Notifications do not either.
+            No heartbeat has passed through the {{ $labels.channel }} {{ $labels.priority }} queue,
+            worker, claim and rate limit for five minutes. Notifications are not getting through either.
           runbook_url: "{{ $externalURL }}/user/notify/heartbeat-silent.md"
 
-      # More than one in twenty, and more than five: a single slow gateway answer is not a trend.
-      # Lateness is counted on delivery, so what goes out after an outage counts when all is well
-      # again. Hence it only fires while late ones still arrive and urgent ones still wait.
+      # More than 5% and more than five, so that one slow response does not page. Latency is recorded
+      # when a notification is sent, which after an outage is when all is well again. The alert
+      # therefore fires only while late notifications are still being sent and urgent ones are still
+      # waiting.
       - alert: NotifyUrgentLate
         expr: >-
           sum by (channel) (increase(notify_delivery_seconds_count{priority="urgent"}[10m]))
@@ -51,13 +51,13 @@ groups:
         annotations:
           summary: "{{ $labels.channel }}: urgent notifications take more than a minute"
           description: >-
-            Of the urgent notifications of {{ $labels.channel }} delivered within ten minutes,
-            {{ $value | printf "%.0f" }} took longer than a minute since they were published. A code
-            that comes too late is worth nothing.
+            In the last ten minutes, {{ $value | printf "%.0f" }} urgent {{ $labels.channel }}
+            notifications took more than a minute from publishing until a provider accepted them.
+            One-time codes may arrive too late to be used.
           runbook_url: "{{ $externalURL }}/user/notify/urgent-late.md"
 
-      # Urgent ones are taken within a second; normal ones may wait for what a program sends at once.
-      # A text that fails is not tried again when four hours have passed (retry.give_up_after).
+      # Urgent messages are normally taken within a second; normal ones may wait behind a burst. A
+      # failing SMS is not retried after four hours (retry.give_up_after).
       - alert: NotifyQueueOld
         expr: max by (channel, priority) (notify_queue_oldest_age_seconds{role="work",priority="urgent"}) > 120
         for: 3m
@@ -65,8 +65,8 @@ groups:
         annotations: &old
           summary: "{{ $labels.channel }} {{ $labels.priority }}: messages wait for {{ $value | humanizeDuration }}"
           description: >-
-            The message that was taken last from the queue of {{ $labels.channel }}
-            {{ $labels.priority }} had waited for so long, and others stand behind it.
+            The message most recently taken from the {{ $labels.channel }} {{ $labels.priority }} queue
+            had waited this long, and more messages are waiting.
           runbook_url: "{{ $externalURL }}/user/notify/queue-old.md"
       - alert: NotifyQueueOld
         expr: >-
@@ -83,13 +83,13 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value | humanize }} messages wait, and there are more and more"
+          summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value | humanize }} messages are waiting, and the queue is growing"
           description: >-
-            More is published to the queue of {{ $labels.channel }} {{ $labels.priority }} than its
-            workers deliver, for half an hour now.
+            For half an hour, messages have been published to the {{ $labels.channel }}
+            {{ $labels.priority }} queue faster than its workers send them.
           runbook_url: "{{ $externalURL }}/user/notify/queue-grows.md"
 
-      # A restart takes seconds; a worker that is paused says so itself.
+      # A restart takes seconds. Paused workers have their own alert.
       - alert: NotifyNoConsumer
         expr: >-
           max by (channel, priority) (notify_queue_consumers{role="work"}) == 0
@@ -97,13 +97,13 @@ groups:
         for: 3m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.channel }} {{ $labels.priority }}: nobody takes from the queue"
+          summary: "{{ $labels.channel }} {{ $labels.priority }}: the queue has no consumer"
           description: >-
-            No worker consumes the queue of {{ $labels.channel }} {{ $labels.priority }}. What is
-            published is safe there, and is not delivered.
+            No worker consumes the {{ $labels.channel }} {{ $labels.priority }} queue. Its messages are
+            safe, but they are not being sent.
           runbook_url: "{{ $externalURL }}/user/notify/no-consumer.md"
 
-      # Longer than the longest time for which a breaker stays open by default (two minutes).
+      # Longer than a breaker stays open by default (at most two minutes).
       - alert: NotifyWorkerPaused
         expr: min by (channel, priority) (notify_paused) == 1
         for: 3m
@@ -111,8 +111,8 @@ groups:
         annotations:
           summary: "{{ $labels.channel }} {{ $labels.priority }}: all workers are paused"
           description: >-
-            The workers of {{ $labels.channel }} {{ $labels.priority }} take nothing on purpose:
-            Redis does not answer, or no provider of the channel can be used.
+            The {{ $labels.channel }} {{ $labels.priority }} workers have stopped consuming because
+            Redis is unavailable or no provider of the channel can be used.
           runbook_url: "{{ $externalURL }}/user/notify/worker-paused.md"
 
       - alert: NotifyProviderDown
@@ -120,34 +120,34 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.channel }}: provider {{ $labels.provider }} counts as down"
+          summary: "{{ $labels.channel }}: provider {{ $labels.provider }} is down"
           description: >-
-            The breaker of {{ $labels.provider }} has been open or half open for five minutes: most
-            sends to it fail. Other providers of {{ $labels.channel }} have its share, if there are
-            any.
+            The circuit breaker of {{ $labels.provider }} has been open or half-open for five minutes
+            because most sends fail. Traffic fails over to other {{ $labels.channel }} providers, if
+            there are any.
           runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
-      # Retries are not steps that fail: this is Redis or RabbitMQ, seen from the worker.
+      # This indicates a Redis or RabbitMQ problem as seen by the worker, not provider retries.
       - alert: NotifyOutcomesHeld
         expr: min_over_time(notify_held[5m]) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value }} outcomes cannot be written"
+          summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value }} outcomes cannot be stored"
           description: >-
-            A worker holds messages whose outcome is known and can neither be written to Redis nor
-            published to RabbitMQ. When all of its threads do, it delivers nothing.
+            A worker is holding messages whose outcome it can neither write to Redis nor publish to
+            RabbitMQ. When all its threads are holding one, it sends nothing.
           runbook_url: "{{ $externalURL }}/user/notify/outcomes-held.md"
 
-      # A text more or less is an accident; six in a quarter of an hour are a cause.
+      # A single unknown outcome is chance; six in 15 minutes have a common cause.
       - alert: NotifyUnknownOutcomes
         expr: sum by (channel) (increase(notify_attempts_total{outcome="unknown"}[15m])) > 5
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.channel }}: {{ $value | printf \"%.0f\" }} sends with an unknown outcome"
           description: >-
-            Requests to providers of {{ $labels.channel }} ended without an answer: they may have
-            arrived. What follows is the channel's send.unknown.
+            Requests to {{ $labels.channel }} providers ended without a response, so the notifications
+            may have arrived. The channel's send.unknown setting decides what happens next.
           runbook_url: "{{ $externalURL }}/user/notify/unknown-outcomes.md"
 
   - name: notify-dead-letters
@@ -159,10 +159,11 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "nobody archives dead letters"
+          summary: "no archiver is running"
           description: >-
-            Nothing consumes the queue notify.dead. Dead letters are safe there, cannot be found or
-            sent again, and fill RabbitMQ's disk.
+            The queue notify.dead has no consumer. Dead letters wait in RabbitMQ and cannot be searched
+            or replayed. Receipts and callbacks are stalled too, and records are dropped beyond
+            archive.max_backlog.
           runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
 
       - alert: NotifyArchiveAway
@@ -170,13 +171,14 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "the archive cannot be used"
+          summary: "the archive is unavailable"
           description: >-
-            The archiver cannot write to its database. Dead letters stay in RabbitMQ until it can;
-            nothing is lost, and nothing can be looked up or sent again.
+            The archiver cannot write to its database. Dead letters wait in RabbitMQ, and nothing can be
+            searched or replayed. Receipts and callbacks are stalled too, and records are dropped beyond
+            archive.max_backlog.
           runbook_url: "{{ $externalURL }}/user/notify/archive-away.md"
 
-      # A batch takes less than a second, and a thousand letters a second pass.
+      # A commit normally takes less than a second, at about a thousand dead letters per second.
       - alert: NotifyArchiverLate
         expr: >-
           max(notify_archive_oldest_waiting_seconds) > 300
@@ -184,14 +186,14 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "dead letters or receipts wait to be archived"
+          summary: "dead letters or receipts are waiting to be archived"
           description: >-
-            The archiver is more than five minutes or 5,000 letters behind: its database is slow,
-            or more dies than it can store.
+            The archiver is more than five minutes or 5,000 messages behind. Its database is slow, or
+            notifications fail faster than it can store them.
           runbook_url: "{{ $externalURL }}/user/notify/archiver-late.md"
 
-      # The archiver empties the stream five times a second. Records that wait while it moves none
-      # are stuck, however few they are; 20,000 are a tenth of the room that they have as shipped.
+      # The archiver drains the stream five times a second, so any records that wait while it moves none
+      # are stuck. 20,000 is a tenth of the default archive.max_backlog.
       - alert: NotifyRecordsWait
         expr: >-
           max(notify_records_waiting) > 20000
@@ -199,24 +201,24 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "records wait to be archived"
+          summary: "records are waiting to be archived"
           description: >-
-            What was sent is not found by its recipient yet, and its receipts and callbacks wait.
-            Sending goes on.
+            Recently sent notifications cannot be found by recipient yet, and their receipts and
+            callbacks are delayed. Sending continues.
           runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
 
       - alert: NotifyRecordsDropped
         expr: sum(increase(notify_records_dropped_total[15m])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "records of sent notifications are lost"
+          summary: "records of sent notifications were dropped"
           description: >-
-            More records waited for the archiver than archive.max_backlog allows. Those notifications
-            were sent, but will not be found by their recipients, and get no receipts or callbacks.
+            More records were waiting for the archiver than archive.max_backlog allows. Those
+            notifications were sent, but cannot be found by recipient and get no receipts or callbacks.
           runbook_url: "{{ $externalURL }}/user/notify/records-wait.md"
 
-      # A provider that reports nothing but bounces may be silent for good reasons. The offset
-      # gives the receipts of a sudden batch time to come.
+      # A provider that reports only bounces can be silent for good reasons. The offset gives the
+      # receipts for a sudden batch time to arrive.
       - alert: NotifyReceiptsSilent
         expr: >-
           sum by (channel, provider) (increase(notify_attempts_total{outcome="sent"}[50m] offset 10m)) > 20
@@ -227,23 +229,23 @@ groups:
         annotations:
           summary: "no receipts from {{ $labels.provider }}"
           description: >-
-            The provider takes notifications and has reported nothing about them for an hour. Either
-            its receipts do not reach us, or it does not deliver.
+            The provider accepts notifications but has sent no receipt for an hour. Either its receipts
+            are not reaching Notify, or it is not delivering.
           runbook_url: "{{ $externalURL }}/user/notify/receipts-silent.md"
 
-      # A callback is published within a second.
+      # A callback is normally published within a second.
       - alert: NotifyCallbacksWait
         expr: max(notify_callbacks_oldest_waiting_seconds) > 900
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "callbacks are not published"
+          summary: "callbacks are not being published"
           description: >-
-            An application is not told what became of its notifications: callbacks.toml lacks its
-            name or has an error, or RabbitMQ does not take the callbacks.
+            An application is not told the results of its notifications. Its name is missing from
+            callbacks.toml, that file has an error, or RabbitMQ does not accept the callbacks.
           runbook_url: "{{ $externalURL }}/user/notify/callbacks-wait.md"
 
-      # Recipients who want nothing are no failure, and neither is what somebody cancelled.
+      # Suppressed recipients and cancellations are not failures.
       - alert: NotifyDeadLetters
         expr: >-
           sum by (channel) (increase(notify_dead_letters_total{reason!~"suppressed|endpoint_disabled|cancelled"}[15m])) > 20
@@ -254,11 +256,11 @@ groups:
         annotations:
           summary: "{{ $labels.channel }}: {{ $value | printf \"%.0f\" }} dead letters in 15 minutes"
           description: >-
-            More than one in twenty notifications of {{ $labels.channel }} could not be delivered.
-            "notify dead count --by reason" says why.
+            More than 5% of {{ $labels.channel }} notifications failed permanently. "notify dead count
+            --by reason" shows why.
           runbook_url: "{{ $externalURL }}/user/notify/dead-letters.md"
 
-      # Each of these says that something is broken or that somebody publishes what he should not.
+      # Each of these reasons indicates a bug, a broken setup or a misbehaving publisher.
       - alert: NotifyUnexpectedLetters
         expr: >-
           sum by (reason) (increase(notify_dead_letters_total{reason=~"conflict|poison|unroutable|unparseable|invalid|internal_error|delivery_limit|ledger_lost|other"}[1h])) > 0
@@ -266,13 +268,13 @@ groups:
         annotations:
           summary: "dead letters with the reason {{ $labels.reason }}"
           description: >-
-            Within an hour letters were archived that should not exist. Their reason,
-            {{ $labels.reason }}, has a paragraph in the runbook.
+            During the last hour, dead letters were archived with the unexpected reason
+            {{ $labels.reason }}. The runbook explains it.
           runbook_url: "{{ $externalURL }}/user/notify/unexpected-letters.md"
 
   - name: notify-servers
     rules:
-      # Full, Redis refuses writes, and without a claim nothing is sent.
+      # A full Redis rejects writes, and nothing is sent without a claim.
       - alert: NotifyRedisMemory
         expr: max(notify_redis_memory_used_bytes / (notify_redis_memory_max_bytes > 0)) > 0.7 <= 0.9
         for: 5m
@@ -280,7 +282,7 @@ groups:
         annotations: &memory
           summary: "Redis has used {{ $value | humanizePercentage }} of its memory"
           description: >-
-            The ledger fills Redis's memory. At 100 % Redis takes no writes, and no notification is
+            The ledger is filling Redis's memory. At 100%, Redis rejects writes and no notification is
             sent.
           runbook_url: "{{ $externalURL }}/user/notify/redis-memory.md"
       - alert: NotifyRedisMemory
@@ -293,10 +295,10 @@ groups:
         expr: sum(increase(notify_redis_evicted_keys_total[15m])) > 0
         labels: {severity: page}
         annotations:
-          summary: "Redis throws keys away"
+          summary: "Redis is evicting keys"
           description: >-
-            Redis has evicted keys, so its maxmemory-policy is not noeviction. The ledger may have
-            forgotten deliveries: repeats are possible.
+            Redis has evicted keys, so its maxmemory-policy is not noeviction. The ledger may have lost
+            entries, and duplicates are possible.
           runbook_url: "{{ $externalURL }}/user/notify/redis-evicts.md"
 
       - alert: NotifyRedisDown
@@ -304,20 +306,19 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Redis does not answer"
+          summary: "Redis is down"
           description: >-
-            No exporter reaches Redis. Without claims nothing is sent; messages wait in RabbitMQ.
+            No exporter can reach Redis. Nothing is sent without a claim, so messages wait in RabbitMQ.
           runbook_url: "{{ $externalURL }}/user/notify/redis-down.md"
 
       - alert: NotifyLedgerLostKeys
         expr: sum(increase(notify_ledger_losses_total[1h])) > 0
         labels: {severity: page}
         annotations:
-          summary: "the ledger has lost records"
+          summary: "the ledger has lost entries"
           description: >-
-            Redis does not have all that it had acknowledged: it was flushed, restored, or failed
-            over to a replica that lagged. Notifications delivered before may be delivered again if
-            somebody publishes them again.
+            Redis has lost acknowledged writes: it was flushed, restored, or failed over to a lagging
+            replica. Notifications that were already sent may be sent again if they are republished.
           runbook_url: "{{ $externalURL }}/user/notify/ledger-lost-keys.md"
 
       - alert: NotifyBrokerDown
@@ -325,10 +326,10 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "RabbitMQ does not answer"
+          summary: "RabbitMQ is down"
           description: >-
-            No exporter reaches the management API of any RabbitMQ node. If RabbitMQ is down, nothing
-            can be published or delivered.
+            No exporter can reach the management API of any RabbitMQ node. If AMQP is down too, nothing
+            can be published or sent.
           runbook_url: "{{ $externalURL }}/user/notify/broker-down.md"
 
       - alert: NotifyBrokerAlarm
@@ -338,11 +339,12 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: {{ $labels.kind }} alarm"
           description: >-
-            RabbitMQ is short of {{ $labels.kind }} on {{ $labels.node }} and reads from no publisher
-            until that is over. Retries and dead letters cannot be published either.
+            RabbitMQ is low on {{ $labels.kind }} on {{ $labels.node }} and blocks all publishers until
+            the alarm clears. Retries and dead letters cannot be published either.
           runbook_url: "{{ $externalURL }}/user/notify/broker-alarm.md"
 
-      # The short window ends it soon after the last failure; a heartbeat is tried every minute.
+      # The short window resolves the alert soon after the last failure. A heartbeat is published every
+      # minute.
       - alert: NotifyPublishingFails
         expr: >-
           sum by (outcome) (increase(notify_publishes_total{outcome!="confirmed"}[5m])) > 5
@@ -350,23 +352,22 @@ groups:
         for: 3m
         labels: {severity: page}
         annotations:
-          summary: "publishes end as {{ $labels.outcome }}"
+          summary: "publishes are failing: {{ $labels.outcome }}"
           description: >-
-            Notify's own processes publish retries, dead letters, heartbeats and schedules that
-            RabbitMQ does not confirm: {{ $labels.outcome }}.
+            RabbitMQ does not confirm the retries, dead letters, heartbeats and scheduled notifications
+            that Notify's own processes publish. The outcome is {{ $labels.outcome }}.
           runbook_url: "{{ $externalURL }}/user/notify/publishing-fails.md"
 
-      # A message that moves on is held back for milliseconds.
+      # A message is normally held back for only milliseconds.
       - alert: NotifyDelayQueueStuck
         expr: max by (queue) (min_over_time(notify_queue_messages{state="held_back"}[5m])) > 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.queue }}: {{ $value }} messages cannot leave"
+          summary: "{{ $labels.queue }}: {{ $value }} messages are stuck"
           description: >-
-            RabbitMQ cannot dead-letter messages of {{ $labels.queue }} to where they belong: an
-            exchange, a binding or a queue is missing or full. On the delay queues these are
-            retries that do not come back.
+            RabbitMQ cannot dead-letter messages from {{ $labels.queue }} because an exchange, binding
+            or queue is missing or full. In a delay queue, these are retries that do not return.
           runbook_url: "{{ $externalURL }}/user/notify/delay-queue-stuck.md"
 
       - alert: NotifyQueueMissing
@@ -376,8 +377,8 @@ groups:
         annotations:
           summary: "{{ $labels.queue }} does not exist"
           description: >-
-            A queue of the topology is missing. Publishes to it are refused; "notify queues
-            declare" creates it.
+            One of Notify's queues is missing, and publishing to it fails. "notify queues declare"
+            creates it.
           runbook_url: "{{ $externalURL }}/user/notify/queue-missing.md"
 
   - name: notify-schedules
@@ -387,24 +388,24 @@ groups:
         for: 3m
         labels: {severity: page}
         annotations:
-          summary: "no beat leads"
+          summary: "no beat is the leader"
           description: >-
-            No schedule fires. Either no beat runs, or none gets the lock in Redis.
+            No schedule fires. Either no beat is running, or none can get the lock in Redis.
           runbook_url: "{{ $externalURL }}/user/notify/beat-without-leader.md"
 
-      # While the lead changes hands both may show it for a moment.
+      # During a handover, both beats may briefly report being the leader.
       - alert: NotifyTwoLeaders
         expr: sum(notify_beat_leading) > 1
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} beats lead at once"
+          summary: "{{ $value }} beats are leaders at the same time"
           description: >-
-            Each of them fires every schedule. The ids of occurrences keep them from being
-            delivered twice; whatever lets two hold one lock may do other harm.
+            Each of them fires every schedule. Occurrence ids prevent duplicates, but whatever lets two
+            beats hold the lock may cause other problems.
           runbook_url: "{{ $externalURL }}/user/notify/two-leaders.md"
 
-      # An hour, so that what a beat counts at once after a long absence is seen as an increase.
+      # The window is an hour, so that a beat catching up after a long outage shows as an increase.
       - alert: NotifyScheduleLate
         expr: >-
           sum(increase(notify_schedule_lag_seconds_count[1h]))
@@ -413,36 +414,36 @@ groups:
         annotations:
           summary: "schedules fire more than a minute late"
           description: >-
-            {{ $value | printf "%.0f" }} occurrences within an hour were published more than a minute
-            after their planned instant.
+            In the last hour, {{ $value | printf "%.0f" }} occurrences were published more than a minute
+            after their planned time.
           runbook_url: "{{ $externalURL }}/user/notify/schedule-late.md"
 
       - alert: NotifyScheduleMisfired
         expr: sum by (outcome) (increase(notify_schedule_occurrences_total{outcome=~"missed|failed"}[1h])) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "occurrences of schedules: {{ $labels.outcome }}"
+          summary: "scheduled occurrences: {{ $labels.outcome }}"
           description: >-
-            Planned instants within the last hour have passed without a notification.
+            During the last hour, planned times passed without a notification.
           runbook_url: "{{ $externalURL }}/user/notify/schedule-misfired.md"
 
       - alert: NotifyScheduleQuarantined
         expr: max(notify_schedules{state="quarantined"}) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} schedules are set aside"
+          summary: "{{ $value }} schedules are quarantined"
           description: >-
-            Schedules that cannot be used fire no more, so that they do not stop the others.
+            Unusable schedules have been stopped so that they do not block the others.
           runbook_url: "{{ $externalURL }}/user/notify/schedule-quarantined.md"
 
-      # What the copy has and Redis has not, where Redis does not know that copy any more.
+      # Schedules that are in the backup copy but not in Redis, when Redis no longer knows that copy.
       - alert: NotifySchedulesLost
         expr: max(notify_schedules{state="lost"}) > 0
         labels: {severity: page}
         annotations:
           summary: "Redis has lost {{ $value }} schedules"
           description: >-
-            They fire no more. On the host of the beat: notify schedule apply --copy --yes
+            They no longer fire. On the beat's host, run: notify schedule apply --copy --yes
           runbook_url: "{{ $externalURL }}/user/notify/schedules.md"
 
       - alert: NotifyClockSkew
@@ -452,25 +453,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the clock differs from Redis's by {{ $value | humanizeDuration }}"
           description: >-
-            Schedules fire by the beat's clock and leases end by Redis's. One of both is wrong.
+            Schedules fire by the beat's clock, and leases expire by Redis's. One of the two is wrong.
           runbook_url: "{{ $externalURL }}/user/notify/clock-skew.md"
 
   - name: notify-api
     rules:
-      # While one host's API answers, the others are left to NotifyProcessDown.
+      # While any host's API is up, NotifyProcessDown covers the others.
       - alert: NotifyApiDown
         expr: max(up{job="notify",process="api"}) == 0
         for: 3m
         labels: {severity: page}
         annotations:
-          summary: "no HTTP API answers"
+          summary: "the HTTP API is down"
           description: >-
-            Applications cannot send by HTTP, providers cannot post their receipts, and the console
-            is away. What was accepted before is still delivered.
+            Applications cannot send over HTTP, providers cannot post receipts, and the console is
+            unavailable. Notifications that were already accepted are still sent.
           runbook_url: "{{ $externalURL }}/user/notify/api-down.md"
 
-      # One in twenty, and more than five. By route, so that many lookups do not hide that every
-      # send fails. The short window ends it soon after the last failure.
+      # More than 5% and more than five. Grouped by route, so that many successful lookups cannot hide
+      # failing sends. The short window resolves the alert soon after the last failure.
       - alert: NotifyApiErrors
         expr: >-
           sum by (method, route) (increase(notify_http_requests_total{app="api",route!="/health",status=~"5.."}[10m])) > 5
@@ -479,13 +480,13 @@ groups:
         for: 6m
         labels: {severity: page}
         annotations:
-          summary: "the API fails {{ $labels.method }} {{ $labels.route }}"
+          summary: "the API returns errors for {{ $labels.method }} {{ $labels.route }}"
           description: >-
-            Within ten minutes the API answered {{ $value | printf "%.0f" }} such requests with a
-            status from 500 on. What their senders do not send again may never go out.
+            In the last ten minutes, {{ $value | printf "%.0f" }} such requests got a status of 500 or
+            above. Their notifications may never be sent unless the applications retry.
           runbook_url: "{{ $externalURL }}/user/notify/api-errors.md"
 
-      # An answer takes milliseconds, and that to a full batch less than a second.
+      # A response normally takes milliseconds, and less than a second for a full batch.
       - alert: NotifyApiSlow
         expr: >-
           sum by (route) (increase(notify_http_request_seconds_count{app="api"}[10m]))
@@ -496,33 +497,32 @@ groups:
         annotations:
           summary: "the API takes more than a second for {{ $labels.route }}"
           description: >-
-            More than one in twenty such requests were slow, {{ $value | printf "%.0f" }} within ten
-            minutes. Applications wait, and some providers give up on a receipt sooner.
+            More than 5% of such requests were slow, {{ $value | printf "%.0f" }} in the last ten
+            minutes. Applications have to wait, and some providers time out when they post receipts.
           runbook_url: "{{ $externalURL }}/user/notify/api-errors.md"
 
-      # Two weeks are enough to get a new key into an application. The doctor warns as early.
+      # Two weeks is enough to deploy a new key. The doctor warns equally early.
       - alert: NotifyApiKeyExpires
         expr: min by (application) (notify_api_key_expiry_timestamp_seconds) - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
           summary: "an API key of {{ $labels.application }} expires within two weeks, or has expired"
           description: >-
-            From then on the API refuses every request with that key. The alert ends when the key
-            is revoked.
+            The API rejects every request with an expired key. The alert resolves when the key is
+            revoked.
           runbook_url: "{{ $externalURL }}/user/notify/api-key-expires.md"
 
   - name: notify-processes
     rules:
-      # If no other process does its work, the alert about that work comes first and mutes this one.
+      # If no other process does its work, the alert for that work fires first and inhibits this one.
       - alert: NotifyProcessDown
         expr: up{job="notify"} == 0
         for: 4m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.process }} on {{ $labels.instance }} does not answer"
+          summary: "{{ $labels.process }} on {{ $labels.instance }} is down"
           description: >-
-            Prometheus cannot scrape this process: it does not run, hangs, or its port is taken by
-            another.
+            Prometheus cannot scrape this process. It is not running, it hangs, or its port is in use.
           runbook_url: "{{ $externalURL }}/user/notify/process-down.md"
 
       - alert: NotifyNothingScraped
@@ -530,23 +530,23 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Prometheus has no target of Notify"
+          summary: "Prometheus has no Notify targets"
           description: >-
-            There is no target with the job "notify": all other alerts are blind.
+            No target has the job "notify", so all other alerts have no data.
           runbook_url: "{{ $externalURL }}/user/notify/nothing-scraped.md"
 
-      # The watchdog ends what does not deliver, and systemd starts it again: once is its job.
+      # A single restart is normal: the watchdog stops a stuck process, and systemd restarts it.
       - alert: NotifyProcessRestarts
         expr: changes(process_start_time_seconds{job="notify"}[15m]) > 2
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.process }} on {{ $labels.instance }} starts again and again"
+          summary: "{{ $labels.process }} on {{ $labels.instance }} keeps restarting"
           description: >-
-            It was started {{ $value }} times more within 15 minutes. Its log says whether it
-            crashed, or gave itself up because it could not deliver.
+            It has restarted {{ $value }} times in 15 minutes. Its log shows whether it crashed or
+            exited because it could not send.
           runbook_url: "{{ $externalURL }}/user/notify/process-restarts.md"
 
-      # A rolling deployment is over in half an hour.
+      # A rolling deployment finishes within half an hour.
       - alert: NotifyVersionsDiffer
         expr: count(count by (version, config) (notify_build_info)) > 1
         for: 30m
@@ -554,8 +554,8 @@ groups:
         annotations:
           summary: "processes run {{ $value }} different versions or configurations"
           description: >-
-            Version, channels or retry delays differ between processes: a deployment did not reach all of
-            them, or a configuration was changed and not loaded everywhere.
+            The version, channels or retry delays differ between processes. A deployment did not reach
+            all of them, or a changed configuration was not loaded everywhere.
           runbook_url: "{{ $externalURL }}/user/notify/versions-differ.md"
 
       - alert: NotifyExporterBlind
@@ -563,16 +563,16 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "no exporter looks at RabbitMQ and Redis"
+          summary: "no exporter is polling RabbitMQ and Redis"
           description: >-
-            No exporter has looked for four minutes: the alerts about queues, heartbeats, RabbitMQ
-            and Redis are blind, and no heartbeat is published.
+            No exporter has polled for four minutes. The alerts for queues, heartbeats, RabbitMQ and
+            Redis have no data, and no heartbeats are published.
           runbook_url: "{{ $externalURL }}/user/notify/exporter-blind.md"
 
   - name: notify-inhibition
     rules:
-      # Effects outlast their cause: after an outage the next heartbeat takes up to two minutes to
-      # show. If the cause itself muted them, they would page just when all is well again.
+      # Effects outlast their cause: after an outage, the next heartbeat takes up to two minutes to
+      # appear. If the cause itself inhibited them, they would page just after the recovery.
       - alert: NotifyInhibitor
         expr: >-
           max by (cause, channel, priority) (label_replace(
@@ -580,8 +580,8 @@ groups:
           "cause", "$1", "alertname", "(.+)"))
         labels: {severity: none}
         annotations:
-          summary: "the effects of {{ $labels.cause }} are muted"
+          summary: "the effects of {{ $labels.cause }} are inhibited"
           description: >-
-            This alert is for Alertmanager's inhibition rules and should reach nobody. It fires
-            with each page, and for three minutes longer.
+            This alert exists for Alertmanager's inhibition rules and should reach nobody. It fires with
+            each page, and for three minutes afterwards.
           runbook_url: "{{ $externalURL }}/user/notify/set-up-alerts.md"

@@ -1,7 +1,7 @@
-# How Prometheus finds the processes of Notify. Take the parts that you need into your own file.
+# Scrape configuration for Notify's processes. Copy the parts that you need into your own file.
 global:
   scrape_interval: 15s
-  # Not rarer than alerts are patient.
+  # The intervals must be shorter than the alerts' "for" durations.
   evaluation_interval: 15s
 
 rule_files:
@@ -13,10 +13,10 @@ alerting:
         - targets: ["127.0.0.1:9093"]
 
 scrape_configs:
-  # The alerts count on the job's name, and on the label "process", which their texts show.
+  # The alerts depend on the job's name and on the label "process", which appears in their texts.
   # The ports follow metrics.first_port of notify.toml; a second worker of a kind on a host
-  # ("notify-worker@urgent.2") is 20 ports further on. Processes show their metrics on 127.0.0.1
-  # (metrics.address): run Prometheus beside them, or set an address that it reaches.
+  # ("notify-worker@urgent.2") uses that port plus 20. Processes serve their metrics on 127.0.0.1
+  # (metrics.address): run Prometheus on the same host, or set an address that it can reach.
   - job_name: notify
     static_configs:
       - targets: ["127.0.0.1:9464"]
@@ -32,7 +32,7 @@ scrape_configs:
       # Leave this out for a host that runs no API.
       - targets: ["127.0.0.1:9475"]
         labels: {process: api}
-      # Workers for single channels, where a site splits: 9469 for sms-urgent, then sms-normal,
+      # If you run separate workers for each channel: 9469 for sms-urgent, then sms-normal,
       # email-urgent, email-normal, webhook-urgent and webhook-normal.
       # - targets: ["127.0.0.1:9469"]
       #   labels: {process: worker-sms-urgent}

@@ -10,7 +10,10 @@ ROOT = Path(__file__).parents[2]
 RUNBOOKS = ROOT / "ops" / "runbooks"
 INDEX = RUNBOOKS / "README.md"
 ALL = sorted(RUNBOOKS.glob("*.md"))
-GUIDES = [ROOT / "README.md", *sorted((ROOT / "ops" / "guides").glob("*.md"))]
+MANUAL = ROOT / "ops" / "guides" / "README.md"
+GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
+# The index and the pages that only explain.
+WITHOUT_COMMANDS = [MANUAL, MANUAL.with_name("choosing.md"), MANUAL.with_name("glossary.md")]
 PAGES = [*ALL, *GUIDES]
 
 _CODE = re.compile(r" {4,}\S")

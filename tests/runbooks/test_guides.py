@@ -15,7 +15,7 @@ from tests.batches.letters import die
 from tests.cli.conftest import Ran, shell_of
 from tests.deployment import Deployment, sms
 from tests.runbooks.programs import NOTIFY_NOT_RUN
-from tests.runbooks.reading import GUIDES, ROOT, commands
+from tests.runbooks.reading import ALL, GUIDES, MANUAL, ROOT, WITHOUT_COMMANDS, commands
 
 ANSWERS = (0, 1, 5)  # no, and in part, are answers too
 GATEWAYS = "".join(
@@ -60,7 +60,9 @@ def shell(
 
 @pytest.mark.broker
 @pytest.mark.redis
-@pages
+@pytest.mark.parametrize(
+    "page", [page for page in GUIDES if page not in WITHOUT_COMMANDS], ids=lambda path: path.stem
+)
 def test_commands_and_programs_run(
     page: Path, shell: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -78,8 +80,11 @@ def test_commands_and_programs_run(
         if ran.code not in ANSWERS or not (ran.out or ran.err):
             wrong.append(f"{command.line}: {ran.code}: {ran.err or ran.out}")
     assert not wrong, "\n".join(wrong)
-    for _, program in fenced(page, "python"):
-        exec(compile(program, str(page), "exec"), {"__name__": page.stem})
+    for name, program in fenced(page, "python"):
+        code = compile(program, str(page), "exec")
+        # A named block is part of the reader's application: see test_application.py.
+        if not name:
+            exec(code, {"__name__": page.stem})
 
 
 @pages
@@ -94,7 +99,9 @@ def test_each_part_of_the_configuration_is_valid(page: Path, tmp_path: Path) -> 
     assert load_settings(config, environ={}).problems == []
 
 
-@pytest.mark.parametrize("page", [*GUIDES, *OTHERS], ids=lambda path: str(path.relative_to(ROOT)))
+@pytest.mark.parametrize(
+    "page", [*GUIDES, *ALL, *OTHERS], ids=lambda path: str(path.relative_to(ROOT))
+)
 def test_each_link_leads_somewhere(page: Path) -> None:
     text = page.read_text(encoding="utf-8")
     for target, section in re.findall(r"\]\((?!https:)([^)#]*)#?([^)]*)\)", text):
@@ -105,7 +112,12 @@ def test_each_link_leads_somewhere(page: Path) -> None:
             assert section in {each.lower().replace(" ", "-") for each in headings}
 
 
-def test_readme_is_read_in_three_minutes_and_leads_to_every_guide() -> None:
+def test_the_readme_has_at_most_150_lines() -> None:
     text = (ROOT / "README.md").read_text(encoding="utf-8")
     assert len(text.splitlines()) <= 150
-    assert [page.name for page in GUIDES[1:] if f"(ops/guides/{page.name})" not in text] == []
+
+
+def test_the_index_links_to_every_guide() -> None:
+    text = MANUAL.read_text(encoding="utf-8")
+    guides = [page.name for page in GUIDES[1:] if page != MANUAL]
+    assert [name for name in guides if f"]({name})" not in text] == []

@@ -11,7 +11,7 @@ import pytest
 
 from notify.cli.main import cli
 from tests.runbooks.programs import NOT_RUN
-from tests.runbooks.reading import PAGES, ROOT, Command, commands, mentioned
+from tests.runbooks.reading import PAGES, ROOT, WITHOUT_COMMANDS, Command, commands, mentioned
 
 RABBITMQ = sorted(name for name in NOT_RUN if name.startswith("rabbitmq"))
 
@@ -59,7 +59,7 @@ def problem(command: Command, *, whole: bool = True) -> str:
 @pytest.mark.parametrize("page", PAGES, ids=lambda path: f"{path.parent.name}-{path.stem}")
 def test_each_command_of_ours_exists_with_its_options(page: Path) -> None:
     ours = [each for each in commands(page) if each.words[0] == "notify"]
-    assert ours
+    assert bool(ours) == (page not in WITHOUT_COMMANDS)
     assert [found for each in ours if (found := problem(each))] == []
 
 

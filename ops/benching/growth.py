@@ -1,4 +1,4 @@
-"""What one text costs on one host and on three: the numbers of ops/guides/growth.md.
+"""Measures what one SMS costs on one host and on three, for ops/performance.md.
 
     PYTHONPATH=ops .venv/bin/python -m benching.growth
 

@@ -17,6 +17,7 @@ from click.core import ParameterSource
 
 from notify.cli.caller import Caller
 from notify.config import Settings, load_settings, settings_directory
+from notify.config.shipped import require_config
 from notify.config.types import parse_duration
 from notify.core.message import read_json
 from notify.errors import (
@@ -88,8 +89,7 @@ class Context:
         from notify.templates import Templates
 
         directory = self.templates_directory
-        if not directory.parent.is_dir():
-            raise ConfigError([f"{directory.parent}: there is no such directory"])
+        require_config(directory.parent, main_file=False)
         return Templates(directory)
 
     def ledger(self) -> "closing[Ledger]":

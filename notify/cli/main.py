@@ -47,6 +47,7 @@ _SECTIONS: Final = {
         "privacy": ("privacy", "Show or erase what is stored about one person."),
     },
     "Setting up": {
+        "init": ("init", "Write the default configuration to ./config."),
         "config": ("config", "Check the configuration, or look up its keys."),
         "api-key": ("api_key", "Make, list and revoke the keys of the HTTP API."),
         "console-user": ("console_user", "Manage who may log in to the console."),

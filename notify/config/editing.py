@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from notify.config.folders import private_file
+from notify.config.shipped import require_config
 from notify.errors import ConfigError
 
 
@@ -20,6 +21,7 @@ def set_table(directory: Path, file: str, name: str, values: Mapping[str, Any] |
     Returns whether it was there before. The file gets the owner and the group of ``notify.toml``,
     and nobody else may read it. Raises ``ConfigError`` and ``OSError``.
     """
+    require_config(directory)
     path = (directory / file).resolve()
     header = f"[{name if re.fullmatch('[0-9A-Za-z_-]+', name) else json.dumps(name)}]"
     with (directory / "notify.toml").open() as main:

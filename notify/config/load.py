@@ -20,6 +20,7 @@ from notify.config.profiles import MailProfile, Profile, shipped_names
 from notify.config.providers import PROVIDER_TYPES, ProfileProvider, SmtpProvider
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
+from notify.config.shipped import require_config
 from notify.config.types import Strict, describe_error, root_causes
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE, CHANNELS
 from notify.errors import ConfigError
@@ -42,6 +43,8 @@ ENVIRONMENT_KEYS = {
     "NOTIFY_CONSOLE_LISTEN": ("console", "listen"),
 }
 """Single keys from the environment, for services whose addresses are known at start only."""
+WEBHOOK_SANDBOX = "NOTIFY_WEBHOOK_SANDBOX"
+"""The variable that sets the key ``sandbox`` of every webhook provider; ``notify up`` uses it."""
 MODELS: Mapping[str, type[ChannelSettings]] = {
     "sms": SmsSettings,
     "email": EmailSettings,
@@ -64,6 +67,16 @@ def load_settings(
     """
     environment = os.environ if environ is None else environ
     return _Loader(settings_directory(directory, environment), environment).load()
+
+
+def load_api_keys(directory: Path) -> tuple[dict[str, ApiKey] | None, list[str]]:
+    """Reads ``api-keys.toml`` alone, and returns its valid keys by id, and its problems.
+
+    The keys are None if the file exists but cannot be read or parsed.
+    """
+    loader = _Loader(directory, os.environ)
+    keys = loader.read_api_keys()
+    return keys, loader.problems[directory / KEYS_FILE]
 
 
 def settings_directory(
@@ -96,11 +109,7 @@ class _Loader:
         self.profiles: dict[str, Profile | MailProfile | None] = {}
 
     def load(self) -> Settings:
-        try:
-            if not self.root.is_dir():
-                raise ConfigError([f"{self.root}: there is no such directory"])
-        except OSError as error:
-            raise ConfigError([f"{self.root}: cannot be read: {error.strerror}"]) from None
+        require_config(self.root)
         main, folder = self.root / "notify.toml", self.root / "channels"
         settings = self._validate(Settings, self._with_environment(self._read(main) or {}), main)
         self.profiles = dict(self._read_profiles())
@@ -118,7 +127,8 @@ class _Loader:
         if callbacks and (webhook := channels.get("webhook")):
             providers = (*webhook.providers, *(v.provider(k) for k, v in callbacks.items()))
             channels["webhook"] = webhook.model_copy(update={"providers": providers})
-        api_keys = dict(self._read_api_keys(callbacks))
+        api_keys = self.read_api_keys() or {}
+        self._check_callbacks_of(api_keys, callbacks)
         if settings is None or main in self.problems or folder in self.problems:
             raise ConfigError([line for found in self.problems.values() for line in found])
         problems = {
@@ -167,24 +177,35 @@ class _Loader:
             elif callback := self._validate(CallbackSettings, values, path, name):
                 yield name, callback
 
-    def _read_api_keys(self, callbacks: Container[str]) -> Iterator[tuple[str, ApiKey]]:
-        """Yields the valid tables of ``api-keys.toml``, which need not exist."""
+    def read_api_keys(self) -> dict[str, ApiKey] | None:
+        """Returns the valid tables of ``api-keys.toml``, or None if it exists but is unreadable."""
         path = self.root / KEYS_FILE
         if self.for_application or not os.path.lexists(path):
-            return
-        callbacks_valid = self.root / CALLBACKS_FILE not in self.problems
-        for id, values in (self._read(path) or {}).items():
+            return {}
+        if (tables := self._read(path)) is None:
+            return None
+        keys = {}
+        for id, values in tables.items():
             if not KEY_ID.fullmatch(id) or not isinstance(values, dict):
                 # Somebody may have pasted a whole key here.
                 self._add_problem(path, f"{id[:20]}: must be a table with a key's id as its name")
             elif key := self._validate(ApiKey, values, path, id):
-                if key.callback and key.callback not in callbacks and callbacks_valid:
-                    self._add_problem(path, f"{id}.callback: is not a name in {CALLBACKS_FILE}")
-                yield id, key
+                keys[id] = key
+        return keys
+
+    def _check_callbacks_of(self, keys: Mapping[str, ApiKey], callbacks: Container[str]) -> None:
+        if self.root / CALLBACKS_FILE in self.problems:
+            return
+        for id, key in keys.items():
+            if key.callback and key.callback not in callbacks:
+                problem = f"{id}.callback: is not a name in {CALLBACKS_FILE}"
+                self._add_problem(self.root / KEYS_FILE, problem)
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
         values = {} if self.for_application and not path.exists() else self._read(path)
+        if values and path.stem == "webhook":
+            self._add_sandbox(values.get("providers"))
         channel = None if values is None else self._validate(MODELS[path.stem], values, path)
         if channel is None or self.for_application:
             return None if path in self.problems else channel
@@ -204,6 +225,12 @@ class _Loader:
         if report is not None and not path.with_name(f"{report}.toml").exists():
             self._add_problem(path, f"endpoints.report_channel: channel {report} is not configured")
         return None if path in self.problems else channel
+
+    def _add_sandbox(self, providers: Any) -> None:
+        if (url := self.environ.get(WEBHOOK_SANDBOX)) and isinstance(providers, list):
+            for provider in providers:
+                if isinstance(provider, dict) and provider.get("type") == "profile":
+                    provider["sandbox"] = url
 
     def _check_providers(self, path: Path, channel: ChannelSettings) -> None:
         kinds = PROVIDER_TYPES[path.stem]

@@ -136,6 +136,9 @@ class ProfileProvider(AnyProvider):
     """Where URLs of recipients may lead."""
     schemes: tuple[Literal["https", "http"], ...] = Field(default=("https", "http"), min_length=1)
     """Which URLs of recipients are taken."""
+    sandbox: HttpUrl | None = None
+    """For development: the URL of a sandbox that receives the webhooks for other machines, instead
+    of their recipients. "notify up" sets it for every provider, with NOTIFY_WEBHOOK_SANDBOX."""
     # May contain a password.
     proxy: ProxyUrl = Field(default=None, repr=False)
     """An HTTP proxy, perhaps with user and password."""

@@ -10,12 +10,12 @@ import re
 import time
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from time import monotonic
 from typing import Any, Final
-from urllib.parse import parse_qsl, quote, urlencode, urlsplit
+from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from notify.config.profiles import (
     OF_RECIPIENT,
@@ -27,6 +27,7 @@ from notify.config.profiles import (
 )
 from notify.config.providers import HTTP, ProfileProvider
 from notify.config.receipts import ReceiptAddress
+from notify.config.types import is_loopback
 from notify.core.notification import Notification
 from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt, TemporaryFailure
 from notify.core.segments import count
@@ -81,11 +82,14 @@ class HttpProvider:
         self._secrets = tuple(_configured_secrets(settings))
         # Only URLs that publishers choose need the guard; the operator's own are trusted.
         guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
+        publishers_url = settings.to_recipient and settings.url_file is None
         self._client = HttpClient(
-            guard=guard if settings.to_recipient and settings.url_file is None else None,
+            guard=guard if publishers_url else None,
             proxy=settings.proxy,
             certificates=settings.ca_file,
         )
+        self._sandbox = settings.sandbox if publishers_url else None
+        self._sandbox_client = HttpClient() if self._sandbox else self._client
         self._tokens: TokenCache | None = None
         if (endpoint := settings.profile.token) is not None:
             given = settings.given
@@ -151,7 +155,7 @@ class HttpProvider:
         remaining = ends - monotonic()
         if remaining <= 0:
             raise TemporaryFailure(Reason.CONNECTION_FAILED, "no time was left to send")
-        response = self._client.send(request, remaining)
+        response = self._send(request, remaining)
         parsed = read_body(response, self._answers)
         private = partial(self._private, notification, *tokens, receipts_to=receipts_to)
         failure = classify(
@@ -171,6 +175,18 @@ class HttpProvider:
             failure.suppress |= gone and self._to_recipient
             outcome = failure
         return HttpAttempt(outcome=outcome, response=response, private=private)
+
+    def _send(self, request: Request, deadline: float) -> Response:
+        """Send a request, or give it to the sandbox as ``/hook/HOST/PATH`` if there is one."""
+        if self._sandbox:
+            self._client.check(request)
+            url = urlsplit(request.url)
+            if not is_loopback(url.hostname or ""):
+                # Quoted, so that ".." in the path cannot lead to another route of the sandbox.
+                target = quote(f"{url.netloc.rpartition('@')[2]}{unquote(url.path)}", safe="")
+                diverted = replace(request, url=f"{self._sandbox.rstrip('/')}/hook/{target}")
+                return self._sandbox_client.send(diverted, deadline)
+        return self._client.send(request, deadline)
 
     def _private(
         self, notification: Notification, *tokens: str, receipts_to: ReceiptAddress | None = None

@@ -234,7 +234,8 @@ def test_the_reference_shows_keys_for_people_and_for_programs(offline: Callable[
 def test_a_directory_that_is_not_there_is_exit_code_3(offline: Callable[..., Ran]) -> None:
     ran = offline("--config", "/no/such", "config", "check")
     assert ran.code == 3
-    assert ran.err == "notify: /no/such: there is no such directory\n"
+    advice = 'run "notify init /no/such" to create a configuration'
+    assert ran.err == f"notify: /no/such: there is no such directory; {advice}\n"
 
 
 UNAVAILABLE = [

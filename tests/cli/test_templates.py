@@ -123,7 +123,8 @@ def test_a_check_reports_configuration_and_templates_at_once(
 
 def test_a_missing_directory_is_said(offline: Callable[..., Ran]) -> None:
     ran = offline("--config", "/no/such", "template", "list")
-    assert (ran.code, ran.err) == (3, "notify: /no/such: there is no such directory\n")
+    advice = 'run "notify init /no/such" to create a configuration'
+    assert (ran.code, ran.err) == (3, f"notify: /no/such: there is no such directory; {advice}\n")
 
 
 @pytest.mark.broker

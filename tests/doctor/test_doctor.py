@@ -180,4 +180,6 @@ def test_a_directory_that_is_not_there(
 ) -> None:
     monkeypatch.setenv("NOTIFY_CONFIG", "/nonexistent")
     ran = offline("doctor", "--json")
-    assert examined(ran)["config-valid"][1] == ["/nonexistent: there is no such directory"]
+    advice = 'run "notify init /nonexistent" to create a configuration'
+    problem = f"/nonexistent: there is no such directory; {advice}"
+    assert examined(ran)["config-valid"][1] == [problem]

@@ -281,7 +281,7 @@ def test_files_that_are_not_there(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="channels: no channel is configured"):
         load_settings(tmp_path, {})
     (tmp_path / MAIN).unlink()
-    with pytest.raises(ConfigError, match=r"notify\.toml: cannot be read: No such file"):
+    with pytest.raises(ConfigError, match=r"notify\.toml: there is no such file; run .notify init"):
         load_settings(tmp_path, {})
 
 

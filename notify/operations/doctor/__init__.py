@@ -141,6 +141,8 @@ def _check_settings_for_go_live(settings: Settings) -> Iterator[Finding]:
             # A mail server on this machine may be a relay to real recipients.
             if hostname and is_loopback(hostname) and provider.type != "smtp":
                 problems.append(f"{name} leads to this machine, as a sandbox does")
+            elif getattr(provider, "sandbox", None):
+                problems.append(f"{name} sends to a sandbox instead of the recipients")
             elif any(network.is_loopback for network in getattr(provider, "allow", ())):
                 problems.append(f"{name} may send to this machine itself")
     findings = (critical("providers-real", problem) for problem in problems)

@@ -1,0 +1,31 @@
+"""``notify init``: writes a configuration to edit."""
+
+import shlex
+from pathlib import Path
+
+import click
+from click.core import ParameterSource
+
+from notify.cli.context import Context, echo, pass_context
+from notify.config.shipped import DEFAULT_DIRECTORY, copy_shipped_config
+
+
+@click.command()
+@click.argument("directory", required=False, type=click.Path(file_okay=False, path_type=Path))
+@pass_context
+@click.pass_context
+def init(command: click.Context, context: Context, directory: Path | None) -> None:
+    """Write the default configuration to DIRECTORY (default: ./config), for you to edit.
+
+    Existing files are never overwritten; missing ones are added. The default providers send SMS and
+    email to the sandbox of "notify up".
+    """
+    context.caller.refuse_if_restricted("init")
+    # NOTIFY_CONFIG does not count: in a terminal set up for "notify up", it is that command's copy.
+    if command.find_root().get_parameter_source("directory") is ParameterSource.COMMANDLINE:
+        directory = directory or context.directory
+    directory = directory or DEFAULT_DIRECTORY
+    for path, written in copy_shipped_config(directory):
+        echo(f"created {path}" if written else f"kept    {path} (already exists)")
+    option = "" if directory == DEFAULT_DIRECTORY else f" --config {shlex.quote(str(directory))}"
+    echo(f'\nEdit the files, then run "notify{option} config check" and "notify{option} up".')

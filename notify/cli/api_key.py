@@ -8,13 +8,14 @@ import click
 from notify.cli.context import Context, by_option, echo, json_option, pass_context, seconds
 from notify.cli.tables import show_rows
 from notify.config import settings_directory
-from notify.config.api_keys import KEY_ID, Scope
+from notify.config.api_keys import KEY_ID, KEYS_FILE, Scope
+from notify.config.shipped import require_config
 from notify.core.notification import CHANNELS, PRIORITIES
-from notify.errors import NotFound, UsageError
-from notify.operations.api_keys import create_key, revoke_key
+from notify.errors import ConfigError, NotFound, StoreUnavailable, UsageError
+from notify.operations.api_keys import check_name_is_free, create_key, revoke_key
 
 _COLUMNS: Final = ("id", "name", "state", "scopes", "channels", "priorities", "rate", "expires")
-_RELOAD: Final = '"systemctl reload notify-api" (SIGHUP) on each host that serves the API'
+_OTHER_HOSTS: Final = f"If other hosts serve the API, copy {KEYS_FILE} to them."
 _MAX_DAYS: Final = 3660
 
 
@@ -69,6 +70,8 @@ def create(context: Context, /, name: str, like: str | None, **options: Any) -> 
     one with --like, give it to the application, and then revoke the first.
     """
     context.caller.refuse_if_restricted("api-key create")
+    directory = settings_directory(context.directory)
+    require_config(directory)
     values = {field: value for field, value in options.items() if value} | {"name": name}
     if like is not None:
         if like not in context.settings.api_keys:
@@ -84,9 +87,15 @@ def create(context: Context, /, name: str, like: str | None, **options: Any) -> 
         raise UsageError("--callback: there is none of this name in callbacks.toml")
     for template in options["templates"]:
         context.templates.get(template)
-    id, token = create_key(settings_directory(context.directory), **values)
+    try:
+        check_name_is_free(context.settings, name)
+    except (ConfigError, StoreUnavailable) as error:
+        # Keys can be created before the archive is set up, and while it is down.
+        echo(f'notify: warning: cannot check whether a batch is named "{name}": {error}', err=True)
+    id, token = create_key(directory, **values)
     echo(token)
-    echo(f"Key {id} of {name} is shown only this once. It works after {_RELOAD}.", err=True)
+    shown = f"Key {id} of {name} is shown only this once. It works within 5 seconds."
+    echo(f"{shown} {_OTHER_HOSTS}", err=True)
 
 
 @api_key.command("list")
@@ -109,4 +118,4 @@ def revoke(context: Context, id: str) -> None:
     """Remove a key. What it has sent is still delivered."""
     context.caller.refuse_if_restricted("api-key revoke")
     revoke_key(settings_directory(context.directory), id)
-    echo(f"Key {id} is removed, but works until {_RELOAD}.")
+    echo(f"Key {id} is revoked, and stops working within 5 seconds. {_OTHER_HOSTS}")

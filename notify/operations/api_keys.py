@@ -1,14 +1,40 @@
 """``notify api-key``: adds keys to ``api-keys.toml`` and removes them, and keeps all other text."""
 
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
 
+from notify.archive import migrations
+from notify.batches.store import BatchStore
+from notify.config import Settings
 from notify.config.api_keys import KEYS_FILE, ApiKey, new_token, token_hash
 from notify.config.editing import set_table
 from notify.config.types import describe_error
 from notify.errors import NotFound, UsageError
+from notify.operations.doctor.archive import sqlite_path
+
+
+def check_name_is_free(settings: Settings, name: str) -> None:
+    """Raises ``UsageError`` if a new application of this name could read a batch's notifications.
+
+    The ids of both begin with "NAME:". An existing application can always get another key. Raises
+    ``StoreUnavailable``.
+    """
+    if any(key.name == name for key in settings.api_keys.values()):
+        return
+    # On an installed host this runs as root, which must not become the owner of a new archive.
+    if (file := sqlite_path(settings)) and not file.exists():
+        return
+    with closing(BatchStore(settings.archive.url)) as batches:
+        with batches.reading() as connection:
+            has_tables = migrations.version(connection) is not None
+        if has_tables and batches.find(name):
+            raise UsageError(
+                f'name: a batch is named "{name}", and a key of that name could read its'
+                " notifications; choose another name"
+            )
 
 
 def create_key(directory: Path, **values: Any) -> tuple[str, str]:

@@ -1,8 +1,8 @@
 """``notify api``: serves the API and the console with uvicorn.
 
 Each has a thread with its own event loop, and so its own pool of threads for handlers: slow pages
-cannot take the threads that sending needs. The main thread takes the signals, and feeds systemd's
-watchdog while every loop runs.
+cannot take the threads that sending needs. The main thread takes the signals, follows the file of
+API keys, and feeds systemd's watchdog while every loop runs.
 """
 
 import asyncio
@@ -20,13 +20,13 @@ from starlette.types import ASGIApp
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from notify.config import Settings
-from notify.config.api_keys import KEYS_FILE
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.web.api.app import build_api
 from notify.web.console.app import build_console
+from notify.web.key_file import KeyFile, with_current_keys
 from notify.web.monitoring import RequestMonitor
 from notify.web.services import open_services
 from notify.web.sockets import address_of, open_sockets
@@ -54,12 +54,21 @@ def run_api(settings: Settings) -> None:
     with open_sockets(settings) as sockets:
         addresses = {name: address_of(listener) for name, listener in sockets.items()}
         with open_services(_listening_at(addresses, settings)) as services:
+            # A reload runs in a thread of its own, and must not bring back a revoked key.
+            key_file, replacing_settings = KeyFile(settings.directory), threading.Lock()
 
             def adopt(old: Settings, new: Settings) -> Settings:
-                new = _adoptable(old, new)
-                services.adopt(_listening_at(addresses, new))
+                with replacing_settings:
+                    new = with_current_keys(_adoptable(services.settings, new))
+                    services.adopt(_listening_at(addresses, new))
                 adopt_log(old, new)
                 return _listening_at({"api": old.api.listen, "console": old.console.listen}, new)
+
+            def update_keys() -> None:
+                with replacing_settings:
+                    updated = with_current_keys(services.settings)
+                    if updated is not services.settings:
+                        services.adopt(updated)
 
             sections = list(Settings.model_fields)
             Reloader(settings, adopt=adopt, sections=sections, then=reporter.resumed).watch()
@@ -77,6 +86,8 @@ def run_api(settings: Settings) -> None:
                 while not stop.is_set() and not wait(running, 0.2, FIRST_COMPLETED).done:
                     if all(time.monotonic() - each.last_tick < 1 for each in servers.values()):
                         reporter.alive()
+                    if key_file.changed():
+                        update_keys()
                 tell_stopping("answering the last requests")
                 for server in servers.values():
                     server.should_exit = True
@@ -86,14 +97,11 @@ def run_api(settings: Settings) -> None:
 
 
 def _adoptable(old: Settings, new: Settings) -> Settings:
-    """Returns ``new``, but with ``old`` for what needs a restart, and for what is broken now."""
-    kept = {name: getattr(old, name) for name in _NEED_RESTART}
+    """Returns ``new``, but with ``old`` for API keys, what needs a restart and what is broken."""
+    kept = {name: getattr(old, name) for name in (*_NEED_RESTART, "api_keys")}
     if new.problems:
         kept["channels"] = old.channels | new.channels
         kept["callbacks"] = {**old.callbacks, **new.callbacks}
-    # Keys are never merged: a mistake elsewhere must not keep a revoked one alive.
-    if not new.api_keys and any(f"{KEYS_FILE}: " in problem for problem in new.problems):
-        kept["api_keys"] = old.api_keys
     return new.model_copy(update=kept)
 
 

@@ -3,10 +3,13 @@
 import json
 import os
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from notify.batches import Batch
+from notify.batches.store import BatchStore
 from notify.config import load_settings
 from notify.config.api_keys import find_key
 from tests.cli.conftest import Ran
@@ -47,6 +50,29 @@ def test_a_wrong_option_is_named(offline: Callable[..., Ran], arguments: str, na
     ran = offline("api-key", "create", "--scope", "send", *arguments.split())
     assert (ran.code, ran.out, keys_file().exists()) == (2, "", False)
     assert named in ran.err
+
+
+def test_a_new_application_cannot_take_the_name_of_a_batch(offline):
+    assert offline(*CREATE, "--scope", "send").code == 0
+    assert not keys_file().with_name("archive.sqlite3").exists()
+    with closing(BatchStore(os.environ["NOTIFY_ARCHIVE_URL"])) as batches:
+        batches.create()
+        for name in ("billing", "shop"):
+            batches.add(Batch(name=name, rate=1, total=1))
+    before = keys_file().read_text()
+    ran = offline("api-key", "create", "billing", "--scope", "read")
+    assert (ran.code, ran.out, keys_file().read_text()) == (2, "", before)
+    assert 'a batch is named "billing"' in ran.err
+    # An application that exists can still rotate its key.
+    assert offline(*CREATE, "--scope", "send").code == 0
+    assert offline("api-key", "create", "bill", "--scope", "read").code == 0
+
+
+def test_a_key_is_created_with_a_warning_while_the_archive_is_down(offline, monkeypatch):
+    monkeypatch.setenv("NOTIFY_ARCHIVE_URL", "postgresql://notify@127.0.0.1:1/notify")
+    ran = offline(*CREATE, "--scope", "send")
+    assert ran.code == 0 and find_key(load_settings().api_keys, ran.out.strip())
+    assert 'cannot check whether a batch is named "shop"' in ran.err
 
 
 def test_an_error_in_the_file_stops_no_channel_and_no_other_key(

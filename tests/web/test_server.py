@@ -61,6 +61,33 @@ def reload(process: Process) -> None:
     eventually(lambda: reloads() > before, "the reload")
 
 
+def test_keys_are_created_and_revoked_without_a_reload(deployment: Deployment) -> None:
+    process, file = deployment.api(), deployment.directory / "config/api-keys.toml"
+    first, second = new_key(deployment), new_key(deployment)
+    eventually(lambda: send(deployment, second) == 202, "the new key")
+    assert send(deployment, first) == 202
+
+    def revoke(key: dict[str, str]) -> None:
+        assert deployment.cli("api-key", "revoke", key["Authorization"].split("_")[2]).stdout
+        eventually(lambda: send(deployment, key) == 401, "the revocation")
+
+    revoke(first)
+    valid = file.read_text()
+    file.write_text("[broken")
+    deployment.until_logged(process, "API keys not updated")
+    assert (send(deployment, first), send(deployment, second)) == (401, 202)
+
+    # An invalid table does not keep the last valid key alive.
+    file.write_text(f'{valid}\n[Ab12Cd34]\nname = "other"\n')
+    revoke(second)
+
+    third = new_key(deployment)
+    eventually(lambda: send(deployment, third) == 202, "the third key")
+    file.unlink()
+    eventually(lambda: send(deployment, third) == 401, "the removal of the file")
+    assert "read again" not in process.text()
+
+
 def test_a_reload_takes_keys_and_templates_and_survives_mistakes(deployment: Deployment) -> None:
     first = first_of(len(PROCESSES))
     deployment.environ["NOTIFY_METRICS_FIRST_PORT"] = str(first)
@@ -68,8 +95,8 @@ def test_a_reload_takes_keys_and_templates_and_survives_mistakes(deployment: Dep
     shutil.copytree(ROOT / "config/templates", config / "templates")
     process = deployment.api(console=True)
     assert requests.get(f"{deployment.console_url}/v1/openapi.json", timeout=30).status_code == 404
+    assert send(deployment, {"Authorization": "Bearer wrong"}) == 401
     key = new_key(deployment, "--expires", "1d")
-    assert send(deployment, key) == 401
     reload(process)
     assert send(deployment, key, template="code", variables={"code": "1"}) == 202
     shown = samples(port_of(first, "api"))

@@ -77,12 +77,16 @@ def api(context: Context) -> None:
     show_default=True,
     help="Keep data and logs in this directory.",
 )
-def up(data: Path) -> None:
+@click.option(
+    "--real-webhooks", is_flag=True, help="Send webhooks to their URLs instead of the sandbox."
+)
+def up(data: Path, real_webhooks: bool) -> None:
     """Run RabbitMQ, Redis, sandbox gateways and Notify's services in the foreground.
 
-    Prints a curl command for the HTTP API, and the address of the console. A process that ends is
-    started again.
+    Uses ./config, or the default configuration if there is none. Prints a curl command for the HTTP
+    API, and the address of the console. A process that exits is restarted. Webhooks go to the
+    sandbox unless their URL is on this machine.
     """
     from notify.testing.up import run_up
 
-    run_up(data, echo)
+    run_up(data, echo, real_webhooks=real_webhooks)

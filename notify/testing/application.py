@@ -17,7 +17,7 @@ from notify.config.folders import private_file
 from notify.core.notification import PRIORITIES, Notification
 from notify.errors import NotifyError, Unavailable
 from notify.operations.api_keys import create_key
-from notify.testing.local.ports import LOOPBACK, choose, is_free
+from notify.testing.local.ports import LOOPBACK, choose
 from notify.testing.local.process import START_SECONDS
 from notify.testing.sandbox import Received, Sandbox
 
@@ -105,10 +105,9 @@ class SampleApplication:
             raise Unavailable(f"the API does not answer at {self.url}: {error}") from error
 
 
-def free_address(preferred: str = "") -> str:
-    """Return HOST:PORT on loopback, with the port of ``preferred`` if it has one that is free."""
-    port = preferred.rpartition(":")[2]
-    return f"{LOOPBACK}:{port if port.isdecimal() and is_free(int(port)) else choose(['p'])['p']}"
+def free_address() -> str:
+    """Return HOST:PORT on loopback, with a port that is free."""
+    return f"{LOOPBACK}:{choose(['port'])['port']}"
 
 
 def callback_events(received: Iterable[Received]) -> list[dict[str, Any]]:

@@ -33,6 +33,7 @@ from notify.batches.replay import open_replays
 from notify.batches.replay_rules import ReplayRequest
 from notify.client import Client
 from notify.config import Settings, load_settings
+from notify.config.load import WEBHOOK_SANDBOX
 from notify.core.notification import Notification
 from notify.core.record import State
 from notify.delivery import provision
@@ -47,6 +48,7 @@ from notify.testing.application import (
     callback_events,
     free_address,
 )
+from notify.testing.linked_config import LINKED_CONFIG, link_config
 from notify.testing.local import PrivateServers, servers_from_environment
 from notify.testing.processes import (
     Supervisor,
@@ -58,7 +60,7 @@ from notify.testing.processes import (
     wait_until_consumed,
 )
 from notify.testing.sandbox import Answer, Received, Sandbox
-from notify.testing.up import LINKED_CONFIG, link_config, write_instructions
+from notify.testing.second_terminal import forget_earlier_run, write_instructions
 
 # The recipients in demo.csv whose gateways fail.
 BUSY = "+491709999503"
@@ -106,6 +108,7 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
     """
     with _DemoScreen(as_json=as_json) as screen, ExitStack() as stack:
         announce = screen.announce
+        forget_earlier_run()
         servers = servers_from_environment() or stack.enter_context(
             PrivateServers(directory / "servers", progress=announce, fresh=True)
         )
@@ -127,6 +130,7 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
             "NOTIFY_RETRY_PRESET": "quick",
             "NOTIFY_LOG_FORMAT": "json",
             "NOTIFY_CONSOLE_LISTEN": free_address(),
+            WEBHOOK_SANDBOX: sandbox.http_url,
             **shop.environ,
         }
         settings = load_settings(environ=environ)

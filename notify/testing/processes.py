@@ -14,6 +14,7 @@ from notify.broker import consumers
 from notify.broker.management import Management
 from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
+from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.delivery.provision import declare_all, shared_redis
 from notify.errors import Unavailable
 from notify.ledger.connection import translated
@@ -197,9 +198,10 @@ def wait_until_consumed(settings: Settings) -> None:
 
 
 def find_config(environ: Mapping[str, str]) -> Path:
-    """The configuration to use: ``NOTIFY_CONFIG``, ``config`` here, or the one shipped."""
+    """The configuration to use: ``NOTIFY_CONFIG``, ``./config``, or the shipped one."""
     given = environ.get("NOTIFY_CONFIG")
     if given:
         return Path(given)
-    here = Path("config")
-    return here if here.is_dir() else Path(__file__).parents[2] / "config"
+    # Many projects have a directory "config" of their own.
+    is_ours = any((DEFAULT_DIRECTORY / name).exists() for name in (MAIN_FILE, "channels"))
+    return DEFAULT_DIRECTORY if is_ours else shipped_config()

@@ -1,12 +1,10 @@
 """``notify up``: everything on this machine in the foreground, for development."""
 
-import json
 import os
-import shlex
+import secrets
 import signal
-import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from itertools import cycle
 from pathlib import Path
@@ -15,14 +13,20 @@ from typing import Final
 from rich.console import Console
 from rich.text import Text
 
-from notify.config import Settings, load_settings
-from notify.config.api_keys import KEYS_FILE
+from notify.config import PROCESSES, Settings, load_settings
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.folders import private_file
+from notify.config.load import WEBHOOK_SANDBOX
 from notify.config.providers import ProfileProvider
+from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.delivery import provision
-from notify.testing.application import SampleApplication, free_address
-from notify.testing.local import PrivateServers, servers_from_environment
+from notify.errors import ConfigError
+from notify.templates import check_templates
+from notify.testing.application import SampleApplication
+from notify.testing.linked_config import LINKED_CONFIG, link_config, sync_api_keys
+from notify.testing.local import PrivateServers, Servers, servers_from_environment
+from notify.testing.local.ports import LOOPBACK, reserve
+from notify.testing.local.servers import lock_directory
 from notify.testing.processes import (
     Supervisor,
     commands,
@@ -32,39 +36,48 @@ from notify.testing.processes import (
     notify,
 )
 from notify.testing.sandbox import Sandbox
+from notify.testing.second_terminal import forget_earlier_run, write_instructions
 
-LINKED_CONFIG: Final = "linked-config"
 _NAME: Final = "notify-up"
 _APPLICATION: Final = "dev"
 _CONSOLE: Final = "127.0.0.1:8461"
+# Stand-ins for checking the configuration before the servers have addresses. Nothing connects.
+_NOT_STARTED: Final = Servers(
+    broker_urls=(f"amqp://notify:notify@{LOOPBACK}:1/",),
+    management_url=f"http://notify:notify@{LOOPBACK}:1",
+    redis_url=f"redis://{LOOPBACK}:1/0",
+)
 _POLL_SECONDS: Final = 0.2
-_PATIENCE: Final = 60.0
+_PATIENCE: Final = 120.0
 _COLOURS: Final = ("cyan", "yellow", "green", "magenta", "blue", "bright_red")
 
 
-def run_up(directory: Path, announce: Callable[[str], None]) -> None:
+def run_up(
+    directory: Path, announce: Callable[[str], None], *, real_webhooks: bool = False
+) -> None:
     """Runs until SIGINT or SIGTERM.
 
-    Raises ``Unavailable`` with one line that says what does not start.
+    Raises ``ConfigError`` before any server is started, or ``Unavailable`` with one line that says
+    what does not start.
     """
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    forget_earlier_run()
     with ExitStack() as stack, suppress(KeyboardInterrupt):
-        servers = servers_from_environment() or stack.enter_context(
-            PrivateServers(directory / "servers", progress=announce)
-        )
-        directory.mkdir(parents=True, exist_ok=True)
+        config = directory / LINKED_CONFIG
+        source = _checked_source(config, announce)
+        if servers := servers_from_environment():
+            stack.enter_context(lock_directory(directory / "servers"))
+        else:
+            servers = stack.enter_context(PrivateServers(directory / "servers", progress=announce))
         sandbox = stack.enter_context(Sandbox(directory / "received.jsonl"))
         environ = {"NOTIFY_LOG_FORMAT": "text", **os.environ}
-        environ |= environment(servers, sandbox, directory, _NAME)
-        source, config = find_config(os.environ), directory / LINKED_CONFIG
-        if (
-            source.resolve() == config.resolve()
-        ):  # This terminal has the variables of an earlier run.
-            source = (config / "notify.toml").readlink().parent
+        environ |= environment(servers, sandbox, directory, _namespace(directory))
+        environ[WEBHOOK_SANDBOX] = "" if real_webhooks else sandbox.http_url
         settings = load_settings(source, environ)
         provision.declare_all(settings)
 
         link_config(source, config)
+        sync_api_keys(source, config)
         if (source / CALLBACKS_FILE).exists():
             with private_file(config / CALLBACKS_FILE) as copy:
                 copy.write((source / CALLBACKS_FILE).read_bytes())
@@ -72,12 +85,15 @@ def run_up(directory: Path, announce: Callable[[str], None]) -> None:
         application = SampleApplication(
             _APPLICATION,
             config,
-            free_address(settings.api.listen),
+            _reserve_address(settings.api.listen, stack),
             callbacks_to=sandbox if needs_callback else None,
             receipts=_needs_local_receipts(settings, sandbox),
         )
         environ |= application.environ
-        environ["NOTIFY_CONSOLE_LISTEN"] = free_address(settings.console.listen or _CONSOLE)
+        console = settings.console.listen or _CONSOLE
+        environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
+        if first_port := settings.metrics.first_port:
+            environ["NOTIFY_METRICS_FIRST_PORT"] = str(reserve(first_port, len(PROCESSES), stack))
         wanted = commands() | {"exporter": notify("exporter"), "api": notify("api")}
         logs = directory / "log"
         stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, announce=announce))
@@ -91,44 +107,51 @@ def run_up(directory: Path, announce: Callable[[str], None]) -> None:
                 break
         next(following)
         announce(write_instructions(directory, environ, application))
-        while True:
-            next(following)
+        reported = ""
+        for _ in following:
+            try:
+                sync_api_keys(source, config)
+            except ConfigError as error:
+                if str(error) != reported:
+                    reported = str(error)
+                    announce(f"cannot copy the API keys of {source}: {reported}")
 
 
-def link_config(source: Path, config: Path) -> None:
-    """Fill ``config`` with links to what it lacks of ``source``, except API keys and callbacks.
+def _checked_source(config: Path, announce: Callable[[str], None]) -> Path:
+    """Returns the configuration that ``config`` is to link to. Raises ``ConfigError``."""
+    source = find_config(os.environ)
+    if source.resolve() == config.resolve():
+        source = (config / MAIN_FILE).readlink().parent
+    with Sandbox() as sandbox:
+        settings = load_settings(source, environment(_NOT_STARTED, sandbox, config.parent, _NAME))
+    if settings.problems:
+        raise ConfigError(settings.problems)
+    settings.console.check_login()
+    if source != DEFAULT_DIRECTORY and source == shipped_config():
+        announce('configuration: the default one; "notify init" writes a copy to edit')
+    else:
+        announce(f"configuration: {source}")
+    # An invalid template affects only the notifications that use it.
+    for problem in check_templates(settings.templates) if settings.templates.is_dir() else ():
+        announce(f"warning: {problem}")
+    return source
 
-    So keys and callbacks can be added without touching ``source``, and its edits still count.
-    """
-    config.mkdir(exist_ok=True)
-    for path in config.iterdir():
-        if path.is_symlink() or path.name == CALLBACKS_FILE:
-            path.unlink()
-    for path in source.absolute().iterdir():
-        if path.name not in (KEYS_FILE, CALLBACKS_FILE) and not (config / path.name).exists():
-            (config / path.name).symlink_to(path)
+
+def _namespace(directory: Path) -> str:
+    """Returns this directory's own virtual host and Redis prefix, so runs can share servers."""
+    path = directory / "namespace"
+    if not path.exists():
+        # The data of earlier releases is under the plain name.
+        is_new = not (directory / "archive.sqlite3").exists()
+        with private_file(path) as file:
+            file.write((f"{_NAME}-{secrets.token_hex(4)}" if is_new else _NAME).encode())
+    return path.read_text(encoding="utf-8").strip()
 
 
-def write_instructions(
-    directory: Path, environ: Mapping[str, str], application: SampleApplication
-) -> str:
-    """Write the variables for another terminal to a file, and return what a person can try."""
-    variables = {name: value for name, value in environ.items() if name.startswith("NOTIFY_")}
-    variables |= {"API": f"{application.url}/v1", "KEY": application.key}
-    lines = [f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()]
-    lines.append(f'export PATH={shlex.quote(str(Path(sys.executable).parent))}:"$PATH"\n')
-    with private_file(directory / "env") as file:
-        file.write("".join(lines).encode())
-    text = {"channel": "sms", "recipient": "+491701234567", "body": "Your code is 5521"}
-    return (
-        "\nNotify runs until Ctrl-C. In another terminal, send a text and look it up:\n\n"
-        f"  curl {application.url}/v1/notifications \\\n"
-        f"    --oauth2-bearer {application.key} \\\n"
-        f"    --json '{json.dumps(text)}'\n"
-        f"  . {shlex.quote(str(directory.absolute() / 'env'))}\n"
-        f"  notify find {text['recipient']}\n\n"
-        f"The console: http://{environ['NOTIFY_CONSOLE_LISTEN']}/"
-    )
+def _reserve_address(preferred: str, held: ExitStack) -> str:
+    """Returns HOST:PORT on loopback, with the port of ``preferred`` if it has one that is free."""
+    port = preferred.rpartition(":")[2]
+    return f"{LOOPBACK}:{reserve(int(port) if port.isdecimal() else 0, 1, held)}"
 
 
 def _needs_local_receipts(settings: Settings, sandbox: Sandbox) -> bool:

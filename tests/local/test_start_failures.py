@@ -37,8 +37,8 @@ def test_missing_programs_are_named_with_their_packages(
     monkeypatch.setattr(programs, "SYSTEM_PATH", "")
     monkeypatch.setattr(programs, "RABBITMQ_PATTERNS", ())
     message = refusal(tmp_path)
-    assert "not installed: rabbitmq-server, redis-server; run ops/setup" in message
-    assert "apt-get install rabbitmq-server redis-server" in message
+    assert "not installed: rabbitmq-server, redis-server;" in message
+    assert "sudo apt-get install rabbitmq-server redis-server" in message
     assert "rabbitmq" not in refusal(tmp_path, rabbitmq=False)
 
 

@@ -1,69 +1,28 @@
-"""``notify up``: everything runs until somebody stops it, and what it prints can be pasted."""
+"""The parts of ``notify up`` that need no servers; ``test_installed`` runs the whole command."""
 
-import json
 import os
-import re
+import shutil
 import signal
 import subprocess
 import sys
-from functools import partial
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-import requests
 
 from notify.config import load_settings
 from notify.config.api_keys import find_key
-from notify.testing.application import SampleApplication, free_address
-from notify.testing.local import Servers
-from notify.testing.local.process import GuardedProcess
+from notify.config.shipped import shipped_config
+from notify.errors import ConfigError
+from notify.operations.api_keys import create_key, revoke_key
+from notify.testing.application import SampleApplication
+from notify.testing.linked_config import link_config, sync_api_keys
+from notify.testing.local.ports import reserve
+from notify.testing.processes import find_config
 from notify.testing.sandbox import Sandbox
-from notify.testing.up import link_config
-from tests.waiting import eventually
-
-
-def shell(lines: str) -> str:
-    return subprocess.check_output(["sh", "-ec", lines], text=True, timeout=60)
-
-
-@pytest.mark.slow
-@pytest.mark.broker
-@pytest.mark.redis
-def test_a_text_by_curl_is_found_as_delivered_and_a_process_that_ends_is_started_again(
-    servers: Servers, tmp_path: Path
-) -> None:
-    output = tmp_path / "output"
-    command = [sys.executable, "-m", "notify", "up", "--data", str(tmp_path / "up")]
-    environ = dict(os.environ) | servers.environment()
-    environ |= {"NOTIFY_API_LISTEN": free_address(), "NOTIFY_CONSOLE_LISTEN": free_address()}
-    running = GuardedProcess(command, log=output, cwd=Path.cwd(), env=environ)
-
-    def ready(worker: str) -> list[str]:
-        return re.findall(rf"^{worker} +\| .* ready .*pid=(\d+)", output.read_text(), re.MULTILINE)
-
-    try:
-        for worker in ("urgent", "normal"):
-            eventually(partial(ready, worker), f"{worker}, ready", 90)
-        pattern = r"(?s)(  curl .*)\n(  \. .*  notify find \S+)\n\nThe console: (\S+)\n"
-        printed = eventually(lambda: re.search(pattern, output.read_text()), "instructions", 90)
-        curl, find, console = printed.groups()
-
-        id = json.loads(shell(curl))["id"]
-        received = tmp_path / "up" / "received.jsonl"
-        eventually(lambda: "notification.delivered" in received.read_text(), "its callback", 60)
-        found = shell(find)
-        assert re.search(rf"receipt says\s+.*{id}.* delivered .*:\d\d +delivered", found), found
-        assert id in requests.get(f"{console}notifications/{id}", timeout=30).text
-
-        (first,) = ready("urgent")
-        os.kill(int(first), signal.SIGKILL)
-        eventually(lambda: len(ready("urgent")) == 2, "the urgent worker again", 90)
-        pids = [int(pid) for worker in ("urgent", "normal") for pid in ready(worker)]
-    finally:
-        running.stop(60)
-        # `notify up` keeps its queues for its next run; here they would only slow the broker.
-        requests.delete(f"{servers.management_url}/api/vhosts/notify-up", timeout=30)
-    assert [pid for pid in pids if Path(f"/proc/{pid}").exists()] == []
+from notify.testing.second_terminal import write_instructions
+from notify.testing.up import run_up
+from tests.deployment import ROOT
 
 
 def test_its_key_lasts_and_the_configuration_in_use_is_not_touched(
@@ -73,6 +32,7 @@ def test_its_key_lasts_and_the_configuration_in_use_is_not_touched(
     before = {path: path.stat().st_mtime for path in source.rglob("*")}
     for _ in range(2):
         link_config(source, tmp_path)
+        sync_api_keys(source, tmp_path)
         dev = SampleApplication("dev", tmp_path, "127.0.0.1:1", callbacks_to=sandbox, receipts=True)
         settings = load_settings(environ=dev.environ)
         assert settings.problems == []
@@ -80,3 +40,67 @@ def test_its_key_lasts_and_the_configuration_in_use_is_not_touched(
         keys.add(dev.key)
     assert len(keys) == 1
     assert {path: path.stat().st_mtime for path in source.rglob("*")} == before
+
+
+def test_it_follows_the_users_keys_and_keeps_its_own_changes(tmp_path):
+    source, linked = shutil.copytree(ROOT / "config", tmp_path / "config"), tmp_path / "linked"
+    file = source / "api-keys.toml"
+
+    def synced():
+        link_config(source, linked)
+        sync_api_keys(source, linked)
+        return {key.name for key in load_settings(linked, {}).api_keys.values()}
+
+    ids = {name: create_key(source, name=name, scopes=["send"])[0] for name in ("a", "b", "c")}
+    file.write_text(f"{file.read_text()}expires = 2040-01-01T00:00:00Z\n")
+    assert synced() == {"a", "b", "c"}
+    create_key(linked, name="own", scopes=["send"])
+    revoke_key(source, ids["a"])
+    revoke_key(linked, ids["b"])
+    assert synced() == {"c", "own"}
+    file.write_text("[broken")
+    assert synced() == {"c", "own"}
+    file.unlink()
+    assert synced() == {"own"}
+
+
+@pytest.mark.parametrize("file", ["notify.toml", "channels/sms.toml"])
+def test_an_invalid_configuration_is_reported_before_anything_starts(file, tmp_path, monkeypatch):
+    shutil.copytree(ROOT / "config", tmp_path / "config")
+    (tmp_path / "config" / file).write_text("misspelt = 1")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    with pytest.raises(ConfigError, match=f"{file}: misspelt: unknown key"):
+        run_up(Path("var/up"), pytest.fail)
+    assert not Path("var").exists()
+
+
+def test_the_config_directory_of_another_program_is_not_used(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("config").mkdir()
+    Path("config/settings.py").touch()
+    assert find_config({}) == shipped_config()
+
+
+def test_a_reserved_port_is_not_given_out_again_although_nothing_listens():
+    with ExitStack() as held:
+        first = reserve(0, 3, held)
+        other = reserve(first + 2, 1, held)
+        assert other not in range(first, first + 3)
+        assert reserve(65_535, 2, held) != 65_535
+
+
+def test_a_new_run_forgets_the_variables_of_an_earlier_one(tmp_path, monkeypatch):
+    monkeypatch.setenv("NOTIFY_LOG_LEVEL", "DEBUG")
+    shutil.copy(ROOT / "config/notify.toml", tmp_path)
+    dev = SampleApplication("dev", tmp_path, "127.0.0.1:1", callbacks_to=None, receipts=False)
+    environ = dev.environ | {"NOTIFY_LOG_LEVEL": "INFO", "NOTIFY_CONSOLE_LISTEN": "127.0.0.1:2"}
+    write_instructions(tmp_path, environ, dev)
+    program = (
+        "import os; from notify.testing.second_terminal import forget_earlier_run as forget;"
+        " forget(); names = 'CONFIG', 'LOG_LEVEL', 'API_LISTEN';"
+        " print(*(os.environ.get(f'NOTIFY_{name}') for name in names))"
+    )
+    script = f'. {tmp_path}/env; NOTIFY_API_LISTEN=mine {sys.executable} -c "{program}"'
+    printed = subprocess.check_output(["sh", "-ec", script], text=True, env=os.environ)
+    assert printed.split() == ["None", "DEBUG", "mine"]

@@ -9,11 +9,14 @@ import random
 import socket
 from collections.abc import Iterable
 from contextlib import ExitStack
+from itertools import chain
 from pathlib import Path
 
 LOOPBACK = "127.0.0.1"
 LOWEST = 10_000
 EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
+_HIGHEST = 65_535
+_TRIES = 100
 
 
 def is_free(port: int) -> bool:
@@ -38,6 +41,32 @@ def choose(names: Iterable[str]) -> dict[str, int]:
             else:
                 raise OSError("no free port on 127.0.0.1")
     return chosen
+
+
+def reserve(preferred: int, count: int, held: ExitStack) -> int:
+    """Returns the first of ``count`` free ports in a row: ``preferred`` if possible and not 0.
+
+    The ports stay unbound, for child processes. Until ``held`` closes, no other call on this
+    machine returns any of them.
+    """
+    others = (choose(["first"])["first"] for _ in range(_TRIES))
+    for first in filter(None, chain([preferred], others)):
+        with ExitStack() as attempt:
+            ports = range(first, first + count)
+            if all(port <= _HIGHEST and _lock(port, attempt) and is_free(port) for port in ports):
+                held.enter_context(attempt.pop_all())
+                return first
+    raise OSError(f"no {count} free ports in a row on {LOOPBACK}")
+
+
+def _lock(port: int, held: ExitStack) -> bool:
+    """Takes an abstract socket named after the port. The kernel frees it when the process ends."""
+    lock = held.enter_context(socket.socket(socket.AF_UNIX))
+    try:
+        lock.bind(f"\0notify-port-{port}")
+    except OSError:
+        return False
+    return True
 
 
 def _bind(port: int, held: ExitStack) -> int | None:

@@ -44,6 +44,7 @@ daemonize no
 appendonly yes
 appendfsync everysec
 save ""
+maxmemory {maxmemory}
 maxmemory-policy noeviction
 """
 
@@ -185,9 +186,12 @@ def redis_program(executable: Path, directory: Path, identity: Identity) -> Prog
     """Write Redis's configuration into ``directory``, and return how to run it there."""
     directory.mkdir(parents=True, exist_ok=True)
     config, port = directory / "redis.conf", identity.ports["redis"]
-    write_secret(
-        config, REDIS_CONFIG.format(host=identity.address, port=port, password=identity.password)
+    # With a limit, a full Redis refuses writes; without one, the kernel kills it.
+    half_of_memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 2
+    text = REDIS_CONFIG.format(
+        host=identity.address, port=port, password=identity.password, maxmemory=half_of_memory
     )
+    write_secret(config, text)
     return Program(
         name="Redis",
         command=(str(executable), str(config)),
@@ -266,9 +270,9 @@ def find_executables(*, rabbitmq: bool, redis: bool) -> Executables:
         missing.append("redis-server")
     if missing:
         raise Unavailable(
-            f"not installed: {', '.join(missing)}; run ops/setup or install it yourself "
-            f"(Debian: apt-get install {' '.join(missing)}), or set NOTIFY_BROKER_URLS and "
-            "NOTIFY_REDIS_URL to use servers that you have"
+            f"not installed: {', '.join(missing)}; on Debian or Ubuntu, run"
+            f' "sudo apt-get install {" ".join(missing)}", or set NOTIFY_BROKER_URLS and'
+            " NOTIFY_REDIS_URL to use existing servers"
         )
     return found
 

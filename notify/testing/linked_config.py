@@ -1,0 +1,59 @@
+"""The configuration that ``notify up`` and the demo run with: links to the user's own.
+
+They can add API keys and callbacks to it without changing the user's files.
+"""
+
+import json
+import tomllib
+from pathlib import Path
+from typing import Any, Final
+
+from notify.config.api_keys import KEYS_FILE
+from notify.config.callbacks import CALLBACKS_FILE
+from notify.config.editing import set_table
+from notify.config.folders import private_file
+
+LINKED_CONFIG: Final = "linked-config"
+_COPIED_KEYS: Final = ".copied-api-keys.json"
+
+
+def link_config(source: Path, config: Path) -> None:
+    """Fills ``config`` with links to what it lacks of ``source``, except API keys and callbacks."""
+    config.mkdir(exist_ok=True)
+    for path in config.iterdir():
+        if path.is_symlink() or path.name == CALLBACKS_FILE:
+            path.unlink()
+    for path in source.absolute().iterdir():
+        if path.name not in (KEYS_FILE, CALLBACKS_FILE) and not (config / path.name).exists():
+            (config / path.name).symlink_to(path)
+
+
+def sync_api_keys(source: Path, config: Path) -> None:
+    """Applies to ``config`` what has changed in the API keys of ``source`` since the last call.
+
+    Keys that were created or revoked in ``config`` itself stay so. While the file in ``source``
+    cannot be parsed, nothing changes. Raises ``ConfigError`` and ``OSError`` for ``config``.
+    """
+    current = _read_keys(source / KEYS_FILE)
+    state = config / _COPIED_KEYS
+    copied = json.loads(state.read_bytes()) if state.exists() else {}
+    if current is None or current == copied:
+        return
+    for id in sorted(current.keys() | copied.keys()):
+        if current.get(id) != copied.get(id):
+            set_table(config, KEYS_FILE, id, current.get(id))
+    with private_file(state) as file:
+        file.write(json.dumps(current).encode())
+
+
+def _read_keys(path: Path) -> dict[str, Any] | None:
+    """Returns the file's tables as JSON values, or None if it cannot be read."""
+    try:
+        tables = tomllib.loads(path.read_text(encoding="utf-8"))
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError):
+        return None
+    # An expiry time may be a TOML datetime.
+    plain = json.loads(json.dumps(tables, default=str))
+    return {id: values for id, values in plain.items() if isinstance(values, dict)}

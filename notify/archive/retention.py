@@ -31,7 +31,14 @@ _STOP_TIMEOUT: Final = 5.0
 def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
     """Return one purge for each configured limit."""
     open_before = now - timedelta(seconds=settings.keep_open)
-    purges = []
+    purges = [
+        Purge(
+            filter=Filter(reason=each.reason, channel=each.channel),
+            before=now - timedelta(seconds=each.keep),
+            open_before=open_before,
+        )
+        for each in settings.keep_less
+    ]
     if settings.keep is not None:
         before = now - timedelta(seconds=settings.keep)
         purges.append(Purge(filter=Filter(), before=before, open_before=open_before))

@@ -68,7 +68,9 @@ class RetrySettings(Strict):
     """standard (the defaults below), or quick: three retries after 5, 10 and 20 seconds. What is
     set beside it counts more."""
     first: Duration = 5.0
-    """How long to wait after the first temporary failure; twice as long after each further one."""
+    """How long to wait after the first temporary failure."""
+    factor: Number = Field(default=2.0, ge=1.0, le=10.0)
+    """Each further wait is this many times as long as the one before."""
     cap: Duration = 3600.0
     """The longest time between two attempts."""
     jitter: Number = Field(default=0.2, ge=0.0, le=0.9)
@@ -182,6 +184,7 @@ class ChannelSettings(Strict):
         retry = self.retry
         return RetryPolicy(
             first=retry.first,
+            factor=retry.factor,
             cap=retry.cap,
             jitter=retry.jitter,
             max_retries=retry.max_retries,

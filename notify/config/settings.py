@@ -37,7 +37,7 @@ from notify.config.types import (
 )
 from notify.config.web import ApiSettings, ConsoleSettings
 from notify.core.notification import CHANNELS, PRIORITIES
-from notify.core.outcomes import DEFAULT_RETRY_DELAYS
+from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
 from notify.errors import ConfigError
 
 ChannelName = Literal["sms", "email", "webhook"]
@@ -165,6 +165,23 @@ ArchiveUrl = Annotated[str, AfterValidator(_check_database_url)]
 Age = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_check_age)]
 
 
+class KeepLess(Strict):
+    """A shorter retention for the dead letters of one reason, one channel, or both."""
+
+    reason: Reason | None = None
+    """The reason of the dead letters, such as "suppressed"."""
+    channel: ChannelName | None = None
+    """Their channel."""
+    keep: Age
+    """How long they are kept, if that is shorter than archive.keep. keep_open still applies."""
+
+    @model_validator(mode="after")
+    def _check_selection(self) -> Self:
+        if self.reason is None and self.channel is None:
+            raise ValueError("needs a reason or a channel; for all dead letters set archive.keep")
+        return self
+
+
 class ArchiveSettings(Strict):
     """Records and dead letters. The archiver deletes for good what is too old or too much."""
 
@@ -177,6 +194,7 @@ class ArchiveSettings(Strict):
     """How long letters are kept; without it and keep_most until "notify dead purge"."""
     keep_most: Whole | None = Field(default=None, ge=1000)
     """The most letters that are kept."""
+    keep_less: tuple[KeepLess, ...] = ()
     keep_open: Age = 30 * _DAY
     """Letters that nobody has sent again yet stay so long in any case."""
     keep_sent: Annotated[float, BeforeValidator(_read_age_or_zero)] = 7 * _DAY
@@ -195,7 +213,7 @@ class ArchiveSettings(Strict):
     @property
     def limited(self) -> bool:
         """Whether anything is ever purged."""
-        return self.keep is not None or self.keep_most is not None
+        return self.keep is not None or self.keep_most is not None or bool(self.keep_less)
 
 
 class LogSettings(Strict):
@@ -282,11 +300,13 @@ class Settings(Strict):
         """The errors in files of channels and profiles. Files without errors are in use."""
         return [problem for found in self._problems.values() for problem in found]
 
-    def read_from(self, directory: Path, problems: Mapping[str, Sequence[str]]) -> Self:
+    def read_from(
+        self, directory: Path, problems: Mapping[str, Sequence[str]] | None = None
+    ) -> Self:
         """A copy that records its directory, and the problems of each channel or file."""
         settings = self.model_copy()
         settings._directory = directory.absolute()
-        settings._problems = problems
+        settings._problems = problems or {}
         return settings
 
     def channel(self, name: str) -> ChannelSettings:

@@ -23,6 +23,9 @@ route:
   routes:
     - matchers: [alertname="NotifyInhibitor"]
       receiver: nobody
+    # The former name of NotifyDelayQueueStuck, which fires with it.
+    - matchers: [alertname="NotifyRungStuck"]
+      receiver: nobody
     # Three independent symptoms of a slow channel are grouped into one page.
     - matchers: [severity="page", alertname=~"Notify(HeartbeatSilent|QueueOld|UrgentLate)"]
       receiver: page

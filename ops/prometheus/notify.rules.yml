@@ -370,6 +370,16 @@ groups:
             or queue is missing or full. In a delay queue, these are retries that do not return.
           runbook_url: "{{ $externalURL }}/user/notify/delay-queue-stuck.md"
 
+      # The former name of the alert above, for Alertmanager routes that were written for it.
+      - alert: NotifyRungStuck
+        expr: max by (queue) (min_over_time(notify_queue_messages{state="held_back"}[5m])) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.queue }}: {{ $value }} messages are stuck"
+          description: This name is deprecated. Route the alert NotifyDelayQueueStuck instead.
+          runbook_url: "{{ $externalURL }}/user/notify/delay-queue-stuck.md"
+
       - alert: NotifyQueueMissing
         expr: max by (queue, channel, priority) (notify_queue_missing) == 1
         for: 2m

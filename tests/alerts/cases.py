@@ -141,11 +141,14 @@ _PAIRS: dict[str, Pair] = {
         silent="0x9 2x10",
         labels=_page(outcome="unconfirmed"),
     ),
-    "NotifyDelayQueueStuck": Pair(
-        series=f'notify_queue_messages{{{DELAY_QUEUE},state="held_back"}}',
-        fires="4x20",
-        silent="4x3 0 4x3 0 4x3 0x7",
-        labels=_ticket(queue="notify.delay.normal.5s"),
+    **dict.fromkeys(
+        ("NotifyDelayQueueStuck", "NotifyRungStuck"),
+        Pair(
+            series=f'notify_queue_messages{{{DELAY_QUEUE},state="held_back"}}',
+            fires="4x20",
+            silent="4x3 0 4x3 0 4x3 0x7",
+            labels=_ticket(queue="notify.delay.normal.5s"),
+        ),
     ),
     "NotifyQueueMissing": Pair(
         series=f"notify_queue_missing{{{WORK}}}",

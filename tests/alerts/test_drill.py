@@ -372,7 +372,7 @@ def the_topology_is_damaged(stage: Stage) -> list[str]:
     finally:
         drop(connection)
     stage.hook("busy", Answer(status=503), count=4)
-    return ["NotifyDelayQueueStuck", "NotifyQueueMissing"]
+    return ["NotifyDelayQueueStuck", "NotifyRungStuck", "NotifyQueueMissing"]
 
 
 @contextmanager

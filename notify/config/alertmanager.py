@@ -18,7 +18,7 @@ class AlertRecipient(Strict):
     recipient: str | None = Field(default=None, repr=False)
     """A phone number with its country code, an address or a URL."""
     recipient_file: SecretFile | None = None
-    """In place of recipient, for a URL that holds a token."""
+    """A file that contains the recipient, for a URL that includes a token."""
 
     @model_validator(mode="after")
     def _check_recipient(self) -> Self:
@@ -42,13 +42,13 @@ class AlertReceiver(Strict):
     """What is done with the alerts that are posted to /v1/alertmanager/NAME."""
 
     to: tuple[AlertRecipient, ...] = Field(min_length=1, max_length=100)
-    """Each of them gets one notification for each group of alerts."""
+    """The recipients. Each gets one notification per group of alerts."""
     keys: tuple[str, ...] | None = Field(default=None, min_length=1)
     """The API keys that may post here, by name or id. By default, any key with the scope send."""
     priority: Literal["urgent", "normal"] | None = None
-    """Without this key urgent, if the API key may use that."""
+    """The priority. The default is urgent, if the API key is allowed to use it."""
     template: str | None = None
-    """A template in place of the built-in texts, on the channels that it has."""
+    """A template that replaces the built-in wording on the channels that it covers."""
     duplicate_window: Duration = Field(default=180.0, ge=1, le=86400)
-    """For so long the same alerts count as a retry, or as the copy of another Alertmanager; later
-    they are a reminder. It must be shorter than Alertmanager's repeat_interval."""
+    """Within this time, the same alerts count as a retry or as another Alertmanager's copy; later
+    they count as a reminder. It must be shorter than Alertmanager's repeat_interval."""

@@ -48,25 +48,28 @@ class ApiKey(Strict):
     """One key; its table is named after its id."""
 
     name: Annotated[str, AfterValidator(_check_name)]
-    """The application, whose ids begin with "NAME:". Keys of one name share their notifications."""
+    """The application's name. Its ids begin with "NAME:", and keys with the same name share their
+    notifications."""
     sha256: str = Field(pattern=r"^[0-9a-f]{64}$", repr=False)
     """The hash of the key, as "notify api-key create" writes it."""
     scopes: tuple[Scope, ...] = Field(min_length=1)
-    """What it may do: send (and cancel), read, reveal (a dead letter's recipient), suppress."""
+    """The key's permissions: send (and cancel), read, reveal (a dead letter's recipient),
+    suppress."""
     channels: tuple[Literal["sms", "email", "webhook"], ...] | None = None
-    """The channels on which it may send and suppress; without this key, all."""
+    """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)
-    """The priorities that it may ask for."""
+    """The priorities that the key may use."""
     templates: tuple[str, ...] | None = None
-    """With this key, it may send these templates only, and no content of its own."""
+    """If set, the key may send only these templates, and no content of its own."""
     rate: Annotated[str, AfterValidator(_check_rate)] | None = None
-    """How many notifications it may send. With "600/m": 600 at once, then ten a second."""
+    """The key's rate limit for notifications. "600/m" allows a burst of 600, then ten per
+    second."""
     callback: str | None = None
-    """The callback that is told what becomes of its notifications."""
+    """The callback that receives the results of the key's notifications."""
     expires: AwareDatetime | None = None
-    """From this time on it is refused."""
+    """The time at which the key stops working."""
     test: bool = False
-    """A test key gets the same checks and answers, but sends and changes nothing."""
+    """A test key gets the same validation and responses, but sends and changes nothing."""
     isolated: bool = False
     """The key cannot look up, list or cancel live notifications. New test keys have this set."""
 

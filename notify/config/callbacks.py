@@ -25,20 +25,20 @@ class CallbackSettings(Strict):
     """One table of the file. Notifications choose it by its name."""
 
     url: Annotated[HttpUrl, AfterValidator(_literal)] = Field(repr=False)
-    """Where the events are posted. It may be in a private network."""
+    """The URL to which events are posted. It may be in a private network."""
     secret_file: SigningSecret
-    """The key that signs them (Standard Webhooks), as "openssl rand -base64 32" makes one."""
+    """The signing key (Standard Webhooks). Generate one with "openssl rand -base64 32"."""
     previous_file: SigningSecret | None = None
-    """The key before it, while the application changes from one to the other."""
+    """The previous signing key, during a rotation."""
     events: tuple[EventName, ...] = ("delivered", "undelivered", "failed", "unknown")
-    """The states that are reported. There are also "cancelled", and "sent", which costs a webhook
-    for each notification."""
+    """The statuses to report. You can also add "cancelled" and "sent"; "sent" costs one webhook per
+    notification."""
     channels: tuple[Literal["sms", "email", "webhook"], ...] = ("sms", "email", "webhook")
     """The channels whose notifications are reported."""
     proxy: ProxyUrl = Field(default=None, repr=False)
-    """An HTTP proxy, perhaps with user and password."""
+    """An HTTP proxy, optionally with a user and password."""
     ca_file: CertificateFile | None = Field(default=None, repr=False)
-    """Certificates (PEM) that are trusted instead of what this machine trusts."""
+    """CA certificates (PEM) to trust instead of the system's."""
 
     def provider(self, name: str) -> CallbackProvider:
         """The provider of channel webhook that signs this callback's events and posts them."""

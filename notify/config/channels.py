@@ -29,10 +29,11 @@ class QueueSettings(Strict):
     """A worker's resources for one channel and priority."""
 
     concurrency: Whole = Field(default=8, ge=1, le=1000)
-    """The most sends under way at once. A gateway that takes 0.2 s gets 40 a second from 8. What
-    batches send has half as many as what is normal, besides."""
+    """The maximum number of concurrent sends per worker. With a provider that responds in 0.2 s, 8
+    gives 40 per second. Batches get additional threads, half as many as normal notifications."""
     nice: Whole = Field(default=0, ge=0, le=19)
-    """The higher, the more the worker leaves the processors to others where they are short."""
+    """The CPU nice value. With a higher value, the worker yields more to other processes when the
+    CPU is busy."""
 
 
 class Queues(Strict):
@@ -52,9 +53,9 @@ class GiveUpAfter(Strict):
     """How long after it was first queued a notification is tried."""
 
     urgent: Duration = 86400.0
-    """How long urgent notifications are tried."""
+    """How long an urgent notification is retried, counted from when it was first queued."""
     normal: Duration = 86400.0
-    """How long the others are tried."""
+    """The same for normal and bulk notifications."""
 
     @property
     def bulk(self) -> float:
@@ -65,19 +66,19 @@ class RetrySettings(Strict):
     """Backoff; ``preset = "quick"`` is three retries after 5, 10 and 20 seconds."""
 
     preset: Literal["standard", "quick"] = "standard"
-    """standard (the defaults below), or quick: three retries after 5, 10 and 20 seconds. What is
-    set beside it counts more."""
+    """standard (the defaults of the other retry keys), or quick (three retries, after 5, 10 and 20
+    seconds). Keys that you set explicitly override the preset."""
     first: Duration = 5.0
-    """How long to wait after the first temporary failure."""
+    """The backoff after the first temporary failure. It doubles after each further failure."""
     factor: Number = Field(default=2.0, ge=1.0, le=10.0)
     """Each further wait is this many times as long as the one before."""
     cap: Duration = 3600.0
-    """The longest time between two attempts."""
+    """The maximum backoff between two attempts."""
     jitter: Number = Field(default=0.2, ge=0.0, le=0.9)
-    """How far each wait is spread: 0.2 is up to a fifth more or less."""
+    """The random variation of each backoff: 0.2 means up to 20% longer or shorter."""
     max_retries: Whole | None = Field(default=None, ge=0, le=10000)
-    """The most retries; without it only give_up_after ends them. An attempt that ended because
-    somebody gets too much (429 and the like) uses up none."""
+    """The maximum number of retries. By default, only give_up_after limits them. A rate-limited
+    attempt (429 or similar) does not count."""
     give_up_after: GiveUpAfter = GiveUpAfter()
 
     @model_validator(mode="before")
@@ -98,15 +99,15 @@ class SendSettings(Strict):
     """One attempt: how long it may take, and what an unknown outcome means."""
 
     deadline: Duration = 10.0
-    """The longest that one attempt may take, everything included."""
+    """The time limit for one whole attempt."""
     unknown: Literal["resend", "archive"] = "archive"
-    """When nobody knows whether it arrived: resend with the same id, which is right where the
-    receiver recognises that, or archive for a person to decide."""
+    """What to do if the outcome is unknown. resend sends again with the same id, which suits
+    receivers that deduplicate. archive leaves the decision to a person."""
     # RabbitMQ 4 takes 16 MiB as it comes (max_message_size), the history of attempts included.
     max_bytes: Whole = Field(default=262_144, ge=256, le=15_728_640)
-    """The largest notification that is taken, in bytes of JSON; attachments do not count."""
+    """The maximum size of a notification, in bytes of JSON, excluding attachments."""
     retention: Duration = 7 * 86400.0
-    """How long an id is remembered, so that a repeated publish is recognised."""
+    """How long an id is remembered for deduplication."""
 
     @cached_property
     def lease(self) -> float:
@@ -209,12 +210,13 @@ class TextSettings(Strict):
     """How phone numbers are read and texts are rewritten; for channel sms only."""
 
     default_region: Region | None = None
-    """Where numbers without a country code are, such as DE; without it they need one."""
+    """The country of numbers without a country code, such as DE. If this is unset, every number
+    needs its code."""
     max_segments: Annotated[Whole, Field(ge=1, le=255)] = 6
-    """A text that takes more segments is refused: each of them is paid for."""
+    """An SMS with more segments than this is rejected, because each segment is billed."""
     transliterate: bool = False
-    """Whether typographic quotes, dashes and the like are written in plain characters where the
-    whole text then has 160 characters a segment instead of 70."""
+    """Whether to replace typographic quotes, dashes and similar characters with plain ones, if that
+    lets the whole SMS use 160 characters per segment instead of 70."""
 
 
 class SmsSettings(ChannelSettings):
@@ -248,10 +250,12 @@ class AttachmentSettings(Strict):
     """Folders by the name that notifications use, and the most that one email may carry."""
 
     folders: dict[FolderName, Folder] = Field(default_factory=dict)
-    """Folders by the names that notifications use: { invoices = "/var/lib/invoices" }. They must be
-    where mails are published, and where the workers are."""
+    """Directories from which files may be attached, under the names that notifications use: {
+    invoices = "/var/lib/invoices" }. They must exist on both the publishers' and the workers'
+    hosts."""
     max_bytes: Whole = Field(default=10_485_760, ge=1, le=104_857_600)
-    """The most that one mail may carry, all files together; in the mail they are a third larger."""
+    """The maximum total size of one email's attachments. Encoding makes them a third larger in the
+    email."""
 
 
 class EmailSettings(ChannelSettings):
@@ -271,14 +275,14 @@ class EndpointSettings(Strict):
     """An endpoint that only fails is disabled, and reported through another channel."""
 
     give_up_after: Duration = 5 * 86400.0
-    """An endpoint with nothing but failures for so long is disabled, one that answers 410 at once;
-    what is meant for it is archived as endpoint_disabled."""
+    """An endpoint that fails continuously for this long is disabled; one that returns 410 is
+    disabled immediately. Its notifications are then archived as endpoint_disabled."""
     minimum_failures: Whole = Field(default=10, ge=1, le=1_000_000)
-    """With fewer failures it is not."""
+    """An endpoint with fewer failures than this is not disabled."""
     report_channel: Literal["sms", "email"] | None = None
-    """Through which channel somebody is told."""
+    """The channel through which a disabled endpoint is reported."""
     report_recipient: str | None = Field(default=None, repr=False)
-    """Who is told."""
+    """The recipient of that report."""
 
     @model_validator(mode="after")
     def _check_report(self) -> Self:

@@ -77,9 +77,9 @@ class DkimSettings(Strict):
     """The domain that signs mails, and its key."""
 
     domain: Domain
-    """The domain that signs."""
+    """The signing domain."""
     selector: Selector
-    """The public half of the key is published as TXT of SELECTOR._domainkey.DOMAIN."""
+    """The selector. Publish the public key as a TXT record at SELECTOR._domainkey.DOMAIN."""
     key_file: KeyFile
     """The private key: RSA of at least 1024 bits (2048 are usual) or Ed25519, in PEM."""
 

@@ -40,20 +40,21 @@ class LimitSettings(Strict):
     """Limits of one provider, shared by all workers; what is not set is not limited."""
 
     rate: Rate | None = None
-    """Such as 50/s, 20/m or 1000/h, evenly spaced. Waiting for a turn is no attempt."""
+    """The rate limit, such as 50/s, 20/m or 1000/h. Sends are evenly spaced. Waiting for the limit
+    does not use up a retry."""
     unit: Literal["messages", "segments", "bytes"] = "messages"
     """What rate and daily count: messages, segments (sms only) or bytes."""
     burst: Whole = Field(default=0, ge=0, le=10_000_000)
     """How much may be sent at once after a pause."""
     concurrency: Whole | None = Field(default=None, ge=1, le=10_000)
-    """The most sends under way at once."""
+    """The maximum number of concurrent sends, across all workers."""
     daily: Whole | None = Field(default=None, ge=1)
-    """The most in a day."""
+    """The daily cap."""
     daily_zone: Zone = "UTC"
-    """The time zone whose midnight begins that day."""
+    """The time zone in which the daily cap resets at midnight."""
     urgent_share: Number = Field(default=0.2, ge=0.0, le=0.9)
-    """The share of concurrency and daily that normal notifications leave to urgent ones, which have
-    the next turn in the rate anyway."""
+    """The share of concurrency and daily that is reserved for urgent notifications. They always get
+    the next slot in the rate limit."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -80,17 +81,18 @@ class BreakerSettings(Strict):
     """When a provider counts as down, and how it is tried again."""
 
     enabled: bool = True
-    """Whether a provider that is down gets nothing but, after a while, one message on trial."""
+    """Whether to use a circuit breaker, which stops traffic to a failing provider and later sends
+    one message as a probe."""
     window: Duration = 30.0
-    """The time that is looked at."""
+    """The period over which the error rate is measured."""
     minimum: Whole = Field(default=10, ge=1, le=100_000)
-    """With fewer sends in the window nothing is concluded."""
+    """The breaker does not open with fewer sends than this in the window."""
     error_rate: Number = Field(default=0.5, gt=0.0, le=1.0)
-    """The share of sends that failed, and were its fault, from which on it counts as down."""
+    """The breaker opens when this share of sends fails through the provider's fault."""
     open_for: Duration = 10.0
-    """How long until the first trial; doubled after each that fails."""
+    """The time until the first probe. It doubles after each failed probe."""
     longest: Duration = 120.0
-    """The longest time between two trials."""
+    """The maximum time between two probes."""
 
     @model_validator(mode="after")
     def _check_order(self) -> Self:
@@ -103,16 +105,16 @@ class Window(Strict):
     """A sliding window: at most ``messages`` in any ``per`` seconds."""
 
     messages: Whole = Field(ge=1, le=10_000)
-    """How many messages."""
+    """The maximum number of messages."""
     per: Duration
-    """In any stretch of this length."""
+    """The length of the sliding window."""
 
 
 class ThrottleSettings(Strict):
     """How many messages one recipient gets, whoever sends them."""
 
     per_recipient: tuple[Window, ...] = Field(default=(), max_length=5)
-    """Of messages for one recipient: [{ messages = 100, per = "1h" }]. One that is too many waits,
-    and that is no attempt."""
+    """Limits on the messages to one recipient, such as [{ messages = 100, per = "1h" }]. Excess
+    messages are delayed without using up a retry."""
     same_content: tuple[Window, ...] = Field(default=(), max_length=5)
-    """The same for messages with equal content."""
+    """The same limits, for messages to one recipient with identical content."""

@@ -85,13 +85,13 @@ class Match(Strict):
     """
 
     host: Host
-    """"hooks.example.com", or "*.example.com" for all below."""
+    """"hooks.example.com", or "*.example.com" for all subdomains."""
     scheme: Literal["https", "http"] = "https"
     """"https" or "http"."""
     path: str = Field(default="/", pattern=r"^/")
-    """How the path begins."""
+    """A prefix of the path."""
     query: dict[str, str] = Field(default_factory=dict)
-    """Names in the query, and how their values begin."""
+    """Query parameters, each with a prefix of its value."""
 
     def holds(self, url: str) -> bool:
         parts = urlsplit(url)
@@ -235,7 +235,7 @@ class OutcomeRule(Strict):
     outcome: Literal["sent", "temporary", "permanent", "unknown"]
     """"sent", "temporary", "permanent" or "unknown"."""
     reason: Reason | None = None
-    """One of the reasons that go with that outcome."""
+    """A failure reason that is valid for that outcome."""
 
     @model_validator(mode="after")
     def _check_reason(self) -> Self:
@@ -253,15 +253,15 @@ class CodeRule(OutcomeRule):
     status: Status | None = None
     """The HTTP status, such as 429 or "4xx"."""
     contains: tuple[Annotated[str, Field(min_length=1)], ...] = ()
-    """One of these stands in the provider's message, in upper or lower case."""
+    """Strings of which one must occur in the provider's message, ignoring case."""
     means: str = Field(default="", max_length=200)
-    """What people are told of it."""
+    """An explanation for people."""
     action: Action | None = None
-    """What to do besides, such as "slow_down" or "suppress"."""
+    """An additional action, such as "slow_down" or "suppress"."""
     wait: Duration | None = None
-    """How long to wait where the answer does not say it."""
+    """How long to wait if the response does not say."""
     source: Page | None = None
-    """The page that says so."""
+    """The documentation page that this is based on."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -285,21 +285,21 @@ class ResponseSpec(Strict):
     format: Literal["json", "text"] = "json"
     """"json" or "text"."""
     id: str | None = Field(default=None, min_length=1)
-    """Where in the JSON the provider's id of the message is."""
+    """The JSON path of the provider's message id."""
     code: Paths = ()
-    """Where its code is; the code of a text is all of it."""
+    """The JSON path of the provider's code. With the format "text", the whole body is the code."""
     message: Paths = ()
-    """Where its message for people is."""
+    """The JSON path of the provider's error message."""
     retry_after: str | None = Field(default=None, min_length=1)
-    """Where the seconds are that it asks us to wait, if no header says it."""
+    """The JSON path of the number of seconds to wait, used if no header gives it."""
     retry_after_header: HeaderName | None = None
-    """The only header that says it, where others are not to be believed."""
+    """The only header to trust for that delay."""
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)
-    """The codes of a success."""
+    """The codes that mean success."""
     otherwise: OutcomeRule = OutcomeRule(outcome="permanent")
-    """What a 2xx means with a code that is not listed."""
+    """The meaning of a 2xx response with an unlisted code."""
     codes: tuple[CodeRule, ...] = ()
-    """What the provider's codes mean."""
+    """Rules that classify the provider's responses."""
 
     def after(self, own: "ResponseSpec") -> "ResponseSpec":
         """A copy in which the keys set in ``own`` win, and the codes of ``own`` come first."""

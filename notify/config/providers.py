@@ -66,7 +66,8 @@ class AnyProvider(Strict):
     name: ProviderName
     """A name for logs, the archive and metrics."""
     weight: Number | None = Field(default=None, ge=0.0, le=1000.0)
-    """Share of the notifications, where several providers have one; those without stand by."""
+    """The provider's share of the traffic, relative to the other weights. Providers without a
+    weight are standbys."""
     limits: LimitSettings = LimitSettings()
     breaker: BreakerSettings = BreakerSettings()
 
@@ -114,36 +115,36 @@ class ProfileProvider(AnyProvider):
     type: Literal["profile"]
     """"profile", "smtp" or "python"."""
     profile: Annotated[Profile, BeforeValidator(profile_named)] = Field(repr=False)
-    """What it is spoken to with: a profile, shipped or one's own."""
+    """The name of a built-in or custom profile."""
     values: dict[str, str] = Field(default_factory=dict)
-    """What the profile asks for."""
+    """The values that the profile requires."""
     secrets: dict[str, SecretFile] = Field(default_factory=dict)
-    """What the profile asks for as files."""
+    """The secrets that the profile requires, as files."""
     match: tuple[Match, ...] | None = Field(default=None, min_length=1)
-    """Which URLs it is for, instead of the profile's own."""
+    """The recipient URLs that the provider handles. This overrides the profile's match."""
     takes_idempotency_key: bool = False
-    """Whether it recognises a repeated message by its id. Without this key the profile says it."""
+    """Whether the provider deduplicates messages by id. The default comes from the profile."""
     answers: ResponseSpec = ResponseSpec()
-    """How answers are read, where the profile does not know it."""
+    """Additions and overrides for how the profile reads responses."""
     url_file: SecretFile | None = None
-    """Where requests go, instead of to the recipient."""
+    """A file with the URL to which requests go, instead of the recipient's URL."""
     allow: Networks = ()
-    """Networks of ours where URLs of recipients may lead, there on every port. Others that are not
-    public are refused."""
+    """Private networks that recipient URLs may point to, on any port. All other non-public
+    addresses are rejected."""
     ports: tuple[Annotated[Whole, Field(ge=1, le=65535)], ...] = Field(
         default=(80, 443), min_length=1
     )
-    """Where URLs of recipients may lead."""
+    """The ports allowed in recipient URLs."""
     schemes: tuple[Literal["https", "http"], ...] = Field(default=("https", "http"), min_length=1)
-    """Which URLs of recipients are taken."""
+    """The schemes allowed in recipient URLs."""
     sandbox: HttpUrl | None = None
     """For development: the URL of a sandbox that receives the webhooks for other machines, instead
     of their recipients. "notify up" sets it for every provider, with NOTIFY_WEBHOOK_SANDBOX."""
     # May contain a password.
     proxy: ProxyUrl = Field(default=None, repr=False)
-    """An HTTP proxy, perhaps with user and password."""
+    """An HTTP proxy, optionally with a user and password."""
     ca_file: CertificateFile | None = Field(default=None, repr=False)
-    """Certificates (PEM) that are trusted instead of what this machine trusts."""
+    """CA certificates (PEM) to trust instead of the system's."""
 
     @model_validator(mode="before")
     @classmethod
@@ -279,17 +280,17 @@ class OAuth2Settings(Strict):
     command: tuple[str, ...] | None = Field(default=None, min_length=1, repr=False)
     """A program that prints the token."""
     token_file: Path | None = None
-    """A file with the token that somebody else keeps fresh."""
+    """A file that contains the token, which another program keeps up to date."""
     token_url: HttpUrl | None = None
-    """A server that gives a token for client credentials."""
+    """The token endpoint for the client credentials grant."""
     client_id: str | None = None
-    """The application's id there."""
+    """The OAuth client id."""
     client_secret_file: SecretFile | None = None
-    """The application's secret there."""
+    """The OAuth client secret."""
     scope: str | None = None
-    """What the token is for."""
+    """The OAuth scope."""
     lifetime: Duration = Field(default=300.0, ge=1.0)
-    """How long a token is kept where nobody says when it ends."""
+    """How long a token is cached if its expiry is not known."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -317,13 +318,13 @@ class SmtpProvider(AnyProvider):
     host: str = Field(min_length=1)
     """The mail server."""
     port: Annotated[Whole, Field(ge=1, le=65535)] = 25
-    """Its port."""
+    """The mail server's port."""
     security: Literal["none", "starttls", "tls"] = "starttls"
-    """"none" is for a server on this machine."""
+    """"starttls" or "tls". Use "none" only for a server on this machine."""
     ca_file: CertificateFile | None = Field(default=None, repr=False)
-    """Certificates (PEM) that are trusted instead of what this machine trusts."""
+    """CA certificates (PEM) to trust instead of the system's."""
     username: str | None = None
-    """Who logs in, with password_file or oauth2."""
+    """The user name, used with password_file or oauth2."""
     password_file: SecretFile | None = None
     """The password."""
     oauth2: OAuth2Settings | None = None
@@ -331,22 +332,23 @@ class SmtpProvider(AnyProvider):
     sender: str = Field(pattern=r"^[^@\s]+@[^@\s]+$")
     """The From address."""
     sender_name: str | None = None
-    """The name that is shown with it."""
+    """The display name of the From address."""
     reply_to: Mailbox | None = None
-    """Where answers go, if not to the sender."""
+    """The Reply-To address."""
     unsubscribe_mailto: Mailbox | None = None
-    """Where a mail unsubscribes too, beside the URL of a notification."""
+    """An email address for unsubscribing, offered in addition to a notification's unsubscribe
+    URL."""
     dkim: DkimSettings | None = None
-    """Signs every mail."""
+    """Signs every email with DKIM."""
     receipts: Annotated[MailProfile | None, BeforeValidator(mail_profile_named)] = Field(
         default=None, repr=False
     )
-    """How it reports what became of a mail: "ses", "mailgun", "postmark", "resend", "dsn" for
-    bounces by mail, or a profile of one's own."""
+    """How the provider reports delivery: "ses", "mailgun", "postmark", "resend", "dsn" for bounce
+    emails, or a custom profile."""
     receipts_secret_file: SecretFile | None = None
-    """The key with which the vendor signs its receipts."""
+    """The key with which the provider signs its receipts."""
     receipts_topics: tuple[TopicArn, ...] = ()
-    """The ARNs of the topics of Amazon SNS from which receipts are taken."""
+    """The ARNs of the Amazon SNS topics from which receipts are accepted."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -428,15 +430,15 @@ class PythonProvider(AnyProvider):
     class_name: Annotated[str, AfterValidator(_loadable)] = Field(alias="class")
     """"package.module:Class", or an entry point of notify.providers."""
     values: dict[str, Any] = Field(default_factory=dict)
-    """What the class gets."""
+    """The values that are passed to the class."""
     secrets: dict[Annotated[str, Field(pattern=r"_file$")], SecretFile] = Field(
         default_factory=dict
     )
-    """What the class gets of files."""
+    """The secrets that are passed to the class, as files."""
     takes_idempotency_key: bool = False
-    """Whether it recognises a repeated message by its id."""
+    """Whether the provider deduplicates messages by id."""
     match: tuple[Match, ...] = ()
-    """Which URLs it is for."""
+    """The recipient URLs that the provider handles."""
 
     @cached_property
     def matches(self) -> Sequence[Match]:

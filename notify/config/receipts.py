@@ -62,12 +62,13 @@ class ReceiptSettings(Strict):
     """Delivery receipts. Without these keys no provider is asked for any, and none is taken."""
 
     url: Annotated[HttpUrl, AfterValidator(_check_base)] | None = None
-    """Where providers reach the path /receipts of "notify api", such as
-    https://notify.example.com/receipts. Bounces by mail need none."""
+    """The public URL of the path /receipts of "notify api", such as
+    https://notify.example.com/receipts. Bounce emails do not need it."""
     secret_file: _Secret | None = None
-    """A random text, the same on all hosts, from which the secret part of each URL is made."""
+    """A random secret, identical on all hosts, from which the secret part of each receipt URL is
+    derived."""
     previous_secret_file: _Secret | None = None
-    """The secret before the last change. Receipts that were asked for with it are still taken."""
+    """The previous secret, during a rotation. Receipt URLs derived from it are still accepted."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:

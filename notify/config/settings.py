@@ -78,28 +78,30 @@ class BrokerSettings(Strict):
     urls: tuple[AmqpUrl, ...] = Field(
         default=("amqp://guest:guest@127.0.0.1:5672/notify",), min_length=1, repr=False
     )
-    """Tried in this order. The path is the virtual host, which is Notify's own."""
+    """The RabbitMQ nodes, tried in this order. The path is the virtual host, which only Notify
+    should use."""
     management_url: HttpUrls = Field(default="http://guest:guest@127.0.0.1:15672", repr=False)
-    """The management API; of several, separated by commas, the first that answers is asked. The
-    user needs the tag "monitoring", and to declare the topology "policymaker", or "administrator"
-    where the virtual host is missing."""
+    """The management API. If you list several, separated by commas, the first that responds is
+    used. The user needs the tag "monitoring". To declare the topology it needs "policymaker", or
+    "administrator" if the virtual host does not exist yet."""
     password_file: SecretFile | None = None
     """The password for urls and management_url."""
     management_password_file: SecretFile | None = None
-    """Where the user of management_url has another password."""
+    """The password for management_url, if it differs from password_file."""
     ca_file: CertificateFile | None = Field(default=None, repr=False)
-    """For amqps:// and https://: certificates (PEM) that are trusted instead of this machine's."""
+    """For amqps:// and https://: CA certificates (PEM) to trust instead of the system's."""
     heartbeat: Whole = Field(default=10, ge=2, le=60)
-    """In seconds: a silent connection is noticed after about twice this."""
+    """The AMQP heartbeat interval in seconds. A dead connection is detected after about twice this
+    time."""
     connect_timeout: Duration = 3.0
     """How long to wait for a connection."""
     confirm_timeout: Duration = 10.0
     """How long to wait until RabbitMQ confirms a publish."""
     retry_delays: RetryDelays = DEFAULT_RETRY_DELAYS
-    """The delay queues, in seconds: a retry waits in the shortest that is long enough. A change
-    needs "notify queues declare", then a restart of the workers."""
+    """The delays of the delay queues, in seconds. A retry waits in the shortest one that is long
+    enough. After a change, run "notify queues declare" and restart the workers."""
     delivery_limit: Whole = Field(default=10, ge=1, le=1000)
-    """A message that is handed back more often than this is dead-lettered."""
+    """A message that is redelivered more often than this is dead-lettered."""
 
     @model_validator(mode="after")
     def _check_password(self) -> Self:
@@ -118,20 +120,21 @@ class RedisSettings(Strict):
     """Redis: the ledger of what happened to each notification, and the schedules."""
 
     url: RedisUrl = Field(default="redis://127.0.0.1:6379/0", repr=False)
-    """It must have maxmemory-policy noeviction and an append-only file. With sentinels, which call
-    the master "main": redis+sentinel://10.0.0.1:26379,10.0.0.2:26379/main/0, or rediss+sentinel."""
+    """The Redis server, which must have maxmemory-policy noeviction and an append-only file. With
+    sentinels and a primary named "main", use redis+sentinel://10.0.0.1:26379,10.0.0.2:26379/main/0,
+    or rediss+sentinel for TLS."""
     password_file: SecretFile | None = None
     """The password of the user in url, such as "default"."""
     sentinel_password_file: SecretFile | None = None
     """The password of the sentinels."""
     prefix: str = Field(default="notify", pattern=r"^[a-z0-9_-]{1,32}$")
-    """Every key starts with this."""
+    """The prefix of every Redis key."""
     timeout: Duration = 2.0
     """How long to wait for Redis."""
     replicas: Whole | None = Field(default=None, ge=0, le=5)
-    """How many replicas must have a claim before anything is sent under it; while fewer do,
-    workers pause. Outcomes, schedules and suppressions wait for as many. Without this key one,
-    while the server has any replica."""
+    """How many replicas must confirm a claim before the notification is sent. Workers pause while
+    fewer do. Outcomes, schedules and suppressions wait for the same number. The default is one if
+    the server has any replica."""
 
     @model_validator(mode="after")
     def _check_sentinels(self) -> Self:
@@ -186,23 +189,24 @@ class ArchiveSettings(Strict):
     """Records and dead letters. The archiver deletes for good what is too old or too much."""
 
     url: ArchiveUrl = Field(default="sqlite:///var/archive.sqlite3", repr=False)
-    """A file of SQLite (three slashes and a path), or PostgreSQL where several hosts archive:
+    """A SQLite file (three slashes and a path), or PostgreSQL if you have several hosts:
     postgresql://notify@db.internal/notify?sslmode=verify-full."""
     password_file: SecretFile | None = None
-    """The password of PostgreSQL's user."""
+    """The password of the PostgreSQL user."""
     keep: Age | None = None
-    """How long letters are kept; without it and keep_most until "notify dead purge"."""
+    """How long dead letters are kept. Without this key and keep_most, they stay until you run
+    "notify dead purge"."""
     keep_most: Whole | None = Field(default=None, ge=1000)
-    """The most letters that are kept."""
+    """The maximum number of dead letters to keep."""
     keep_less: tuple[KeepLess, ...] = ()
     keep_open: Age = 30 * _DAY
-    """Letters that nobody has sent again yet stay so long in any case."""
+    """Open dead letters are kept at least this long, regardless of keep and keep_most."""
     keep_sent: Annotated[float, BeforeValidator(_read_age_or_zero)] = 7 * _DAY
-    """How long the record of a sent notification is kept. With 0 workers write none, so that only
-    dead letters are found by their recipient, and receipts find nothing to belong to."""
+    """How long the record of a sent notification is kept. With 0, workers write no such records:
+    only dead letters can be found by recipient, and receipts cannot be used."""
     max_backlog: Whole = Field(default=200_000, ge=1000, le=10**9)
-    """The most records that wait in Redis for the archiver, at about 300 bytes each. Beyond that
-    the oldest are dropped and counted, because a full Redis would stop all sending."""
+    """The maximum number of records that wait in Redis for the archiver, at about 300 bytes each.
+    Beyond that, the oldest are dropped and counted, because a full Redis would stop all sending."""
 
     @model_validator(mode="after")
     def _check_password(self) -> Self:
@@ -222,24 +226,24 @@ class LogSettings(Strict):
     level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
     """DEBUG, INFO, WARNING or ERROR."""
     format: Literal["auto", "json", "text"] = "auto"
-    """json, text, or auto: text on a terminal and in the journal, else JSON."""
+    """json, text or auto. auto uses text on a terminal and in the journal, and JSON elsewhere."""
 
 
 class MetricsSettings(Strict):
     """Prometheus metrics: each process on a port of its own, from the first one on."""
 
     address: str = "127.0.0.1"
-    """Where each process answers GET /metrics."""
+    """The address on which each process serves GET /metrics."""
     first_port: Whole = Field(default=9464, ge=0, le=65000)
-    """The port of "worker urgent"; worker normal, archiver, beat and exporter follow, then the
-    workers for single channels, then the API. 0 is none."""
+    """The port of "worker urgent". The next ports go to worker normal, the archiver, the beat, the
+    exporter, the single-channel workers and the API, in that order. 0 disables metrics."""
     # The exporter's watchdog waits for a look, and the alert about silence for two heartbeats.
     look_every: Duration = Field(default=15.0, le=60)
-    """How often the exporter looks at RabbitMQ and Redis."""
+    """How often the exporter polls RabbitMQ and Redis."""
     heartbeats: bool = True
     """Whether the exporter publishes a heartbeat to each queue."""
     heartbeat_every: Duration = Field(default=60.0, ge=1, le=90)
-    """How often it does. The alerts count on a minute."""
+    """The interval between heartbeats. The alerts assume one minute."""
 
     def port(self, *process: str, copy: int = 1) -> int:
         """The port of a process, which is named as in ``PROCESSES``; 0 if it has none.
@@ -256,8 +260,8 @@ class ApplicationSettings(Strict):
     """Only for the configuration of an application, which publishes and delivers nothing."""
 
     channels: tuple[ChannelName, ...] = ()
-    """In an application's own configuration: the channels that it sends to. They need no file and
-    have no providers, so no worker starts with this key."""
+    """Only for an application's own configuration: the channels that it sends to. They need no
+    files and have no providers, so a worker does not start if this key is set."""
 
 
 class Settings(Strict):

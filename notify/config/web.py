@@ -39,21 +39,22 @@ class ApiSettings(Strict):
     """The HTTP API, which also takes the providers' receipts."""
 
     listen: Listen = "127.0.0.1:8460"
-    """HOST:PORT, or the path of a Unix socket. A socket from systemd is used instead. Notify
-    speaks no TLS: for other hosts, put a proxy before it."""
+    """HOST:PORT, or the path of a Unix socket. A socket passed by systemd takes precedence. Notify
+    does not terminate TLS, so use a reverse proxy for other hosts."""
 
 
 class ConsoleSettings(Strict):
     """The console for support and operators."""
 
     listen: Listen | None = None
-    """HOST:PORT, or the path of a Unix socket; without it there is no console. It has an address of
-    its own, so that a proxy that makes the API public does not make the console public too."""
+    """HOST:PORT, or the path of a Unix socket. If this is unset, the console is disabled. It has
+    its own address so that a proxy that exposes the API does not also expose the console."""
     login: Literal["none", "users", "proxy"] = "none"
-    """none, on loopback or a Unix socket only: whoever can connect is an operator. users: those of
-    "notify console-user". proxy: whom a proxy has logged in, and names in its headers."""
+    """none: anyone who can connect is an operator (loopback or a Unix socket only). users: the
+    users of "notify console-user". proxy: users whom a proxy has authenticated and names in its
+    headers."""
     trusted_proxies: Networks = ()
-    """The addresses from which these headers are believed. A Unix socket needs none."""
+    """The addresses from which the proxy's headers are trusted. A Unix socket needs none."""
     user_header: str = Field(default="X-Forwarded-User", pattern=_HEADER_NAME)
     """The proxy's header with the user's name."""
     groups_header: str = Field(default="X-Forwarded-Groups", pattern=_HEADER_NAME)

@@ -59,13 +59,13 @@ class ProcessMetrics:
         self.registry = CollectorRegistry()
         SandboxedProcessCollector(registry=self.registry)
         self.publishes = self._counter(
-            "notify_publishes", "Messages given to RabbitMQ, by its answer", "outcome"
+            "notify_publishes", "Messages published to RabbitMQ, by outcome", "outcome"
         )
         for outcome in PUBLISH_OUTCOMES:
             self.publishes.labels(outcome)
         self._build = self._gauge(
             "notify_build_info",
-            "Always 1; config is the same where channels and retry delays are",
+            "Always 1; config is a hash of the channels and retry delays",
             "version",
             "config",
         )
@@ -107,7 +107,7 @@ class WorkerMetrics(ProcessMetrics):
         super().__init__()
         self.attempts = self._counter(
             "notify_attempts",
-            "Notifications offered to a provider, by what came of it",
+            "Send attempts, by provider and outcome",
             *_QUEUE,
             "provider",
             "outcome",
@@ -115,66 +115,70 @@ class WorkerMetrics(ProcessMetrics):
         )
         self.notifications = self._counter(
             "notify_notifications",
-            "Messages handled, by what was done with the notification",
+            "Messages handled, by result; delivered means accepted by a provider, not confirmed"
+            " by a receipt",
             *_QUEUE,
             "done",
             "reason",
         )
         self.claims_refused = self._counter(
             "notify_claims_refused",
-            "Messages that were not sent because the ledger knew better",
+            "Messages not sent because the ledger refused the claim, such as duplicates",
             *_QUEUE,
             "why",
         )
         self.handed_back = self._counter(
             "notify_handed_back",
-            "Messages given back to their queue, which RabbitMQ counts against them",
+            "Messages requeued; each requeue counts toward the delivery limit",
             *_QUEUE,
         )
         self.heartbeats = self._counter(
             "notify_heartbeats",
-            "Heartbeats taken from the queue, by what was done with them",
+            "Heartbeats consumed, by result",
             *_QUEUE,
             "done",
         )
 
         self.attempt_seconds = self._histogram(
             "notify_attempt_seconds",
-            "How long one attempt took",
+            "Duration of one attempt",
             "channel",
             "provider",
             buckets=_UP_TO_A_MINUTE,
         )
         self.delivery_seconds = self._histogram(
             "notify_delivery_seconds",
-            "From publishing (or replaying) a notification until a provider took it",
+            "Time from publishing or replaying a notification until a provider accepted it",
             *_QUEUE,
             buckets=_DELIVERY,
         )
         self.queue_wait_seconds = self._histogram(
             "notify_queue_wait_seconds",
-            "From publishing (or replaying) a notification until a worker first took it",
+            "Time from publishing or replaying a notification until a worker first received it",
             *_QUEUE,
             buckets=_DELIVERY,
         )
         self.turn_seconds = self._histogram(
             "notify_turn_seconds",
-            "How long notifications waited for their turn with a provider",
+            "Time spent waiting for a provider's rate limits",
             *_QUEUE,
             buckets=_RESERVATION,
         )
 
-        self.sending = self._gauge("notify_sending", "Sends under way", *_QUEUE)
+        self.sending = self._gauge("notify_sending", "Sends in flight", *_QUEUE)
         self.held = self._gauge(
             "notify_held",
-            "Messages held because what was decided cannot be written or published",
+            "Messages held because their outcome cannot be written or published",
             *_QUEUE,
         )
         self.paused = self._gauge(
-            "notify_paused", "1 while nothing is consumed on purpose", *_QUEUE
+            "notify_paused", "1 while the worker has paused this queue", *_QUEUE
         )
         self.breaker_open = self._gauge(
-            "notify_breaker_open", "1 while a provider counts as down", "channel", "provider"
+            "notify_breaker_open",
+            "1 while a provider's breaker is open or half-open",
+            "channel",
+            "provider",
         )
 
     def begin(self, channel: str, priority: str, providers: Iterable[str]) -> None:
@@ -201,31 +205,31 @@ class WebMetrics(ProcessMetrics):
     def __init__(self) -> None:
         super().__init__()
         self.requests = self._counter(
-            "notify_http_requests", "Requests, by their answer", "app", "method", "route", "status"
+            "notify_http_requests", "Requests, by status", "app", "method", "route", "status"
         )
         self.request_seconds = self._histogram(
             "notify_http_request_seconds",
-            "From a request's headers until its answer",
+            "Time from receiving a request's headers until the response",
             "app",
             "route",
             buckets=_COMMIT,
         )
         self.receipt_requests = self._counter(
             "notify_receipt_requests",
-            "Requests to /receipts: taken, or why not",
+            "Requests to /receipts, by result: taken, or the reason for rejection",
             "provider",
             "result",
         )
         self.receipt_events = self._counter(
             "notify_receipt_events",
-            "Events in the requests that were taken: their state, or why they are ignored",
+            "Events in accepted receipt requests, by state or the reason for ignoring them",
             "channel",
             "provider",
             "state",
         )
         self.key_expiry = self._gauge(
             "notify_api_key_expiry_timestamp_seconds",
-            "When the first of an application's keys expires",
+            "The earliest expiry time among an application's API keys",
             "application",
         )
 
@@ -244,7 +248,7 @@ class ArchiverMetrics(ProcessMetrics):
         super().__init__()
         self.letters = self._counter(
             "notify_dead_letters",
-            "Dead letters committed to the archive, repeats included",
+            "Dead letters committed to the archive, including duplicates",
             "channel",
             "reason",
         )
@@ -253,7 +257,7 @@ class ArchiverMetrics(ProcessMetrics):
                 self.letters.labels(channel, reason)
         self.commit_seconds = self._histogram(
             "notify_archive_commit_seconds",
-            "How long storing one batch of dead letters took",
+            "Duration of committing one batch of dead letters",
             buckets=_COMMIT,
         )
         self.batch_letters = self._histogram(
@@ -261,47 +265,45 @@ class ArchiverMetrics(ProcessMetrics):
         )
         self.lag_seconds = self._histogram(
             "notify_archive_lag_seconds",
-            "From the death of a letter until it was archived",
+            "Time from a notification's failure until its dead letter was archived",
             buckets=_ARCHIVE_LAG,
         )
         self.oldest_seconds = self._gauge(
             "notify_archive_oldest_waiting_seconds",
-            "Age of the oldest letter that the archiver holds and has not stored; 0 without one",
+            "Age of the oldest dead letter that the archiver holds and has not stored, or 0",
         )
         self.failures = self._counter(
             "notify_archive_failures",
-            "Batches that could not be stored; their letters are in RabbitMQ",
+            "Failed commits; their dead letters stay in RabbitMQ",
         )
-        self.up = self._gauge(
-            "notify_archive_up", "1 while the archive can be used, as far as the last try tells"
-        )
+        self.up = self._gauge("notify_archive_up", "1 if the last access to the archive succeeded")
         self.purged = self._counter(
-            "notify_purged_letters", "Dead letters that were deleted because their time was over"
+            "notify_purged_letters", "Dead letters deleted by the retention limits"
         )
         self.records_moved = self._counter(
-            "notify_records_moved", "Records that were moved from Redis into the archive"
+            "notify_records_moved", "Records moved from Redis to the archive"
         )
         self.receipts = self._counter(
             "notify_receipts",
-            "Delivery receipts committed to the archive, repeats included",
+            "Delivery receipts committed to the archive, including duplicates",
             "channel",
             "provider",
             "state",
         )
         self.receipts_unused = self._counter(
             "notify_receipts_unused",
-            "Receipts that were repeated, unreadable, or stray: without a record after 5 minutes",
+            "Receipts that were repeated, unreadable, or stray (no record after 5 minutes)",
             "reason",
         )
         for reason in ("repeated", "unreadable", "stray"):
             self.receipts_unused.labels(reason)
         self.callback_seconds = self._gauge(
             "notify_callbacks_oldest_waiting_seconds",
-            "Age of the oldest callback that has not been published; 0 without one",
+            "Age of the oldest unpublished callback, or 0",
         )
         self.heartbeats_dropped = self._counter(
             "notify_heartbeats_dropped",
-            "Heartbeats that came to the queue of the dead, and were not archived",
+            "Heartbeats discarded from the dead-letter queue",
         )
 
 
@@ -310,35 +312,35 @@ class BeatMetrics(ProcessMetrics):
 
     def __init__(self) -> None:
         super().__init__()
-        self.leading = self._gauge("notify_beat_leading", "1 while this beat fires the schedules")
+        self.leading = self._gauge("notify_beat_leading", "1 while this beat is the leader")
         self.lag_seconds = self._histogram(
             "notify_schedule_lag_seconds",
-            "From the planned instant of an occurrence until RabbitMQ had it",
+            "Time from an occurrence's planned time until RabbitMQ confirmed it",
             buckets=_SCHEDULE_LAG,
         )
         self.occurrences = self._counter(
             "notify_schedule_occurrences",
-            "Planned instants that are over, by what came of them",
+            "Past occurrences, by outcome",
             "outcome",
         )
         for outcome in ("fired", "skipped", "missed", "failed"):
             self.occurrences.labels(outcome)
         self.schedules = self._gauge(
             "notify_schedules",
-            "Schedules by state, as the leading beat last counted them; lost: since the last copy",
+            "Schedules by state; lost means in the backup copy but missing from Redis",
             "state",
         )
         self.quarantined = self._counter(
-            "notify_schedules_quarantined", "Schedules that could not be used and were set aside"
+            "notify_schedules_quarantined", "Schedules put into quarantine"
         )
         self.tick_seconds = self._histogram(
             "notify_beat_tick_seconds",
-            "How long one look at the schedules took, publishing included",
+            "Duration of one pass over the schedules, including publishing",
             buckets=_UP_TO_A_MINUTE,
         )
         self.clock_skew_seconds = self._gauge(
             "notify_beat_clock_skew_seconds",
-            "By how much this machine's clock is ahead of that of Redis",
+            "How far this machine's clock is ahead of Redis's",
         )
 
 
@@ -359,69 +361,69 @@ class ExporterMetrics(ProcessMetrics):
         self.consumers = self._gauge("notify_queue_consumers", "Consumers of a queue", *_ANY_QUEUE)
         self.oldest = self._gauge(
             "notify_queue_oldest_age_seconds",
-            "The oldest ready message is no older than this; 0 without one",
+            "Upper bound on the age of the oldest ready message, or 0",
             *_ANY_QUEUE,
         )
-        self.missing = self._gauge("notify_queue_missing", "1 while it does not exist", *_ANY_QUEUE)
+        self.missing = self._gauge(
+            "notify_queue_missing", "1 while the queue is missing", *_ANY_QUEUE
+        )
 
         self.broker_up = self._gauge(
-            "notify_broker_up", "1 while RabbitMQ's management API answers"
+            "notify_broker_up", "1 while RabbitMQ's management API responds"
         )
         self.alarms = self._gauge(
-            "notify_broker_alarm", "1 while a node is short of memory or disk", "node", "kind"
+            "notify_broker_alarm", "1 while a node has a memory or disk alarm", "node", "kind"
         )
 
-        self.redis_up = self._gauge("notify_redis_up", "1 while Redis answers")
+        self.redis_up = self._gauge("notify_redis_up", "1 while Redis responds")
         self.redis_used = self._gauge("notify_redis_memory_used_bytes", "Memory that Redis uses")
         self.redis_limit = self._gauge(
-            "notify_redis_memory_max_bytes", "The memory that Redis may use; 0 without a limit"
+            "notify_redis_memory_max_bytes", "Redis's maxmemory, or 0 if it has no limit"
         )
         self.redis_evicted = self._counter(
-            "notify_redis_evicted_keys", "Keys that Redis threw away while this process looked on"
+            "notify_redis_evicted_keys", "Keys that Redis has evicted since this process started"
         )
         self.redis_keys = self._gauge(
-            "notify_redis_keys", "Keys in the database of Redis: mostly one for each notification"
+            "notify_redis_keys", "Keys in the Redis database; about one per notification"
         )
-        self.redis_replicas = self._gauge("notify_redis_replicas", "Replicas that are connected")
+        self.redis_replicas = self._gauge("notify_redis_replicas", "Connected Redis replicas")
         self.intact_since = self._gauge(
             "notify_ledger_intact_since_timestamp_seconds",
-            "Since when the ledger has lost no record, as far as it can tell; 0 if it cannot",
+            "Time since which the ledger is known to be complete, or 0 if that is unknown",
         )
-        self.losses = self._counter(
-            "notify_ledger_losses", "How often the ledger was seen to have lost records"
-        )
+        self.losses = self._counter("notify_ledger_losses", "Detected losses of ledger entries")
         self.at_risk = self._gauge(
             "notify_ledger_deliveries_at_risk",
-            "The most deliveries since then that may repeat one whose record was lost",
+            "Upper bound on the sends that may be duplicates since the ledger lost entries",
         )
         self.records_waiting = self._gauge(
-            "notify_records_waiting", "Records that wait in Redis for the archiver"
+            "notify_records_waiting", "Records waiting in Redis for the archiver"
         )
         self.records_dropped = self._counter(
-            "notify_records_dropped", "Records that never reached the archive, for lack of room"
+            "notify_records_dropped", "Records dropped before they reached the archive"
         )
 
         self.heartbeat_success = self._gauge(
             "notify_heartbeat_last_success_timestamp_seconds",
-            "When the last heartbeat was settled by a worker; 0 if none was seen",
+            "Time at which a worker last settled a heartbeat, or 0 if none was seen",
             *_QUEUE,
         )
         self.heartbeat_seconds = self._histogram(
             "notify_heartbeat_seconds",
-            "From publishing a heartbeat until a worker settled it",
+            "Time from publishing a heartbeat until a worker settled it",
             *_QUEUE,
             buckets=_UP_TO_A_MINUTE,
         )
         self.heartbeats_sent = self._counter(
             "notify_heartbeats_published",
-            "Heartbeats by what became of publishing them",
+            "Heartbeats published, by outcome",
             *_QUEUE,
             "outcome",
         )
 
         self.looked = self._gauge(
             "notify_exporter_last_look_timestamp_seconds",
-            "When RabbitMQ and Redis were last asked, whatever they answered",
+            "Time of the last poll of RabbitMQ and Redis, successful or not",
         )
 
 

@@ -260,9 +260,13 @@ def resume(
 @click.option(
     "--rate",
     type=click.FloatRange(0, min_open=True),
-    help="Send at most this many letters per second.",
+    help="Send at most this many dead letters per second.",
 )
-@click.option("--unknown", is_flag=True, help="Also send what may have arrived: it may come twice.")
+@click.option(
+    "--unknown",
+    is_flag=True,
+    help="Also send notifications that may have arrived, at the risk of duplicates.",
+)
 @click.option("--yes", is_flag=True, help="Do it; without this only count what would be done.")
 @json_option
 @by_option

@@ -17,7 +17,7 @@ from notify.errors import NotFound
 
 @click.group()
 def callback() -> None:
-    """Test the callbacks that tell applications what became of their notifications."""
+    """Test the callbacks that report results to applications."""
 
 
 @callback.command()
@@ -32,10 +32,10 @@ def callback() -> None:
 @pass_context
 @click.pass_context
 def test(command: click.Context, context: Context, /, name: str, state: str) -> None:
-    """Post a signed example to an application.
+    """Post a signed example event to an application.
 
-    NAME is that of its table in callbacks.toml. The example has the label test=true, and the id of
-    no real notification. It bypasses the queues.
+    NAME is the name of its table in callbacks.toml. The example has the label test=true and an id
+    that belongs to no real notification. It bypasses the queues.
     """
     settings, now = context.settings, datetime.now(UTC)
     if name not in settings.callbacks:

@@ -66,9 +66,11 @@ _TOO_LATE: Final = {
     metavar="TIME",
     help="Also cancel what is published for this long, such as 30m.",
 )
-@click.option("--keep-scheduled", is_flag=True, help="Spare what was stored with send --at.")
-@click.option("--list", "listing", is_flag=True, help="List the cancellations in force.")
-@click.option("--lift", is_flag=True, help="Take this cancellation back.")
+@click.option(
+    "--keep-scheduled", is_flag=True, help="Do not cancel notifications stored with send --at."
+)
+@click.option("--list", "listing", is_flag=True, help="List the active cancellations.")
+@click.option("--lift", is_flag=True, help="Undo this cancellation.")
 @yes_option
 @json_option
 @by_option

@@ -57,11 +57,11 @@ def check(context: Context) -> None:
 def reference(word: str, as_json: bool) -> None:
     """Show each key with its meaning and default.
 
-    Give WORD to see only the keys that contain it. broker.urls means "urls" below "[broker]".
-    Durations are seconds, or texts such as "10s", "15m", "24h" and "7d". ${NAME} and
-    ${NAME:-default} in texts are replaced from the environment. A key that ends with _file names a
-    file with a secret or certificates: a path, a systemd credential, or a file in the
-    configuration's folder "secrets".
+    Give WORD to see only the keys that contain it. broker.urls means "urls" under "[broker]".
+    Durations are seconds, or strings such as "10s", "15m", "24h" and "7d". In strings, ${NAME} and
+    ${NAME:-default} are replaced from the environment. A key that ends with _file names a file with
+    a secret or certificates: a path, a systemd credential, or a file in the configuration's
+    "secrets" directory.
     """
     # Imported late: it parses the models' source, which no other command needs.
     from notify.config.reference import reference as all_keys

@@ -222,7 +222,9 @@ def by_option(function: Callable[..., None]) -> Callable[..., None]:
     when that is given. A command that stores the name, too, reads it from ``Context.by``.
     """
 
-    @click.option("--by", help="Record this as who did it, and why (default: your login name).")
+    @click.option(
+        "--by", help="Record this name or reason in the audit log (default: your login name)."
+    )
     @wraps(function)
     def recorded(*arguments: Any, by: str | None, **values: Any) -> None:
         command = click.get_current_context()

@@ -77,13 +77,13 @@ def dead() -> None:
 )
 @limit_option
 @click.option(
-    "--page", type=click.IntRange(1), default=1, help="Show this page of --limit letters."
+    "--page", type=click.IntRange(1), default=1, help="Show this page of --limit dead letters."
 )
 @click.option(
     "--after",
     type=click.IntRange(1),
     metavar="NO.",
-    help="Continue after the letter with this number.",
+    help="Continue after the dead letter with this number.",
 )
 @reveal_option
 @json_option
@@ -227,7 +227,9 @@ def export(context: Context, /, style: str, output: str, reveal: bool, **filters
 
 @dead.command()
 @filter_options
-@click.option("--older-than", metavar="AGE", help='Delete letters older than this, such as "90d".')
+@click.option(
+    "--older-than", metavar="AGE", help='Delete dead letters older than this, such as "90d".'
+)
 @click.option("--keep", type=click.IntRange(0), help="Keep this many of the newest.")
 @click.option(
     "--open",
@@ -249,10 +251,11 @@ def purge(
     as_json: bool,
     **filters: Any,
 ) -> None:
-    """Delete old dead letters for good.
+    """Delete old dead letters permanently.
 
-    Select them with --older-than, --keep or both; --keep spares the newest however old they are.
-    Without either, apply the limits of [archive] in notify.toml, as the archiver does by itself.
+    Select them with --older-than, --keep or both; --keep spares the newest, however old they are.
+    Without either option, the limits under [archive] in notify.toml apply, which the archiver also
+    enforces automatically.
     """
     now, age = datetime.now(UTC), seconds("--older-than", older_than)
     if age is not None or keep is not None:

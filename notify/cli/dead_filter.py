@@ -48,7 +48,7 @@ filter_options = options(
     click.option(
         "--reason",
         type=click.Choice([str(reason) for reason in Reason]),
-        help="Select by the reason for which it was not delivered.",
+        help="Select by failure reason.",
     ),
     click.option("--code", help="Select by the provider's code in the last attempt."),
     click.option(
@@ -60,14 +60,14 @@ filter_options = options(
     click.option("--schedule", help="Select by the name of a schedule."),
     click.option("--batch", help="Select by the name of a batch, or by the label batch."),
     click.option("--template", help="Select by the name of a template."),
-    click.option("--recipient", help="Select by recipient, in any spelling."),
+    click.option("--recipient", help="Select by recipient, in any format."),
     click.option(
         "--since",
         type=_PastInstant(),
-        help="Select from this UTC time, or from so long ago, such as 24h.",
+        help="Select from this UTC time, or from this long ago, such as 24h.",
     ),
     click.option(
-        "--until", type=_PastInstant(), help="Select up to this UTC time, or up to so long ago."
+        "--until", type=_PastInstant(), help="Select up to this UTC time, or up to this long ago."
     ),
     click.option(
         "--state",

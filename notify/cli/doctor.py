@@ -22,22 +22,20 @@ _CODES = {Severity.WARNING: PARTLY, Severity.CRITICAL: FAILED}
 
 
 @click.command()
-@click.option(
-    "--go-live", is_flag=True, help="Also check what must hold before you send to real recipients."
-)
-@click.option("--all", "everything", is_flag=True, help="Also show what is fine.")
+@click.option("--go-live", is_flag=True, help="Also run the checks for production readiness.")
+@click.option("--all", "everything", is_flag=True, help="Also show the checks that passed.")
 @json_option
 @pass_context
 @click.pass_context
 def doctor(
     command: click.Context, context: Context, /, go_live: bool, everything: bool, as_json: bool
 ) -> None:
-    """Check configuration, servers, providers, workers and this machine; change nothing.
+    """Check the configuration, servers, providers, workers and this machine.
 
-    Causes come before their effects. Before it calls something critical, it waits five seconds and
-    looks again.
+    The doctor is read-only, and lists causes before their effects. Before it reports a critical
+    problem, it waits five seconds and checks again.
 
-    Exit code 0: nothing to do; 5: warnings; 1: something is critical.
+    The exit code is 0 if all checks pass, 5 for warnings, and 1 for a critical problem.
     """
 
     def announce(line: str) -> None:

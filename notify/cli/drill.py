@@ -50,8 +50,10 @@ _DEMO = "demo"
 )
 @click.option("--seed", type=int, help="Repeat the faults of the run with this seed.")
 @click.option("--archive", help="In outage-replay, use the empty database at this URL.")
-@click.option("--stay", is_flag=True, help="After the demo, keep all running, with the console.")
-@click.option("--json", "as_json", is_flag=True, help="Print the account as JSON.")
+@click.option(
+    "--stay", is_flag=True, help="After the demo, keep everything running, including the console."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
 @click.option(
     "--data",
     type=click.Path(path_type=Path),
@@ -74,33 +76,33 @@ def drill(
     as_json: bool,
     data: Path,
 ) -> None:
-    """Break things while notifications flow to a sandbox; exit code 0 if none is lost.
+    """Inject faults while notifications flow to a sandbox, and check that none is lost.
 
-    Each drill counts what the sandbox received and what the archive holds. It passes when
-    nothing is lost, nothing was sent twice or is unknown that was not in flight at a fault, and
-    each notification has one record that says what became of it.
+    Each drill counts what the sandbox received and what the archive holds. It passes, with exit
+    code 0, if nothing was lost, every duplicate or unknown outcome was in flight during a fault,
+    and each notification has one record with its result.
 
-    In receipts texts come through the HTTP API, and get early, late, doubled, contradicting and
-    forged receipts while the API and the archiver are killed. Each must end in the right state,
-    with its callback and, where that is due, a suppression.
+    receipts sends SMS through the HTTP API, and posts early, late, duplicate, contradictory and
+    forged receipts while the API and the archiver are killed. Each SMS must end in the right state,
+    with its callback and any suppression that is due.
 
-    In gateway-outage and provider-outage texts and mails have a second provider, at a sandbox
-    of its own. Then none of them may be archived because the first provider is away.
-    provider-outage takes the first provider away once, for as long as --outage says, and lets
-    nothing pass that was sent twice or is unknown.
+    gateway-outage and provider-outage give SMS and email a second provider with its own sandbox. No
+    SMS or email may be archived because the first provider is down. provider-outage stops the first
+    provider once, for the duration of --outage, and allows no duplicates or unknown outcomes.
 
-    In noisy-receiver a tenth of the receivers of webhooks ask for patience, never answer, drip or
-    hang up. 99 of 100 notifications for all others must arrive within a second.
+    noisy-receiver makes a tenth of the webhook endpoints ask for backoff, never respond, respond
+    very slowly or disconnect. 99% of the notifications for all other endpoints must arrive within a
+    second.
 
-    In outage-replay notifications die for four reasons, and those that died of an outage are
-    found and replayed while urgent ones flow; the replay is killed in the middle.
+    outage-replay makes notifications fail for four reasons, then finds and replays those that
+    failed because of an outage while urgent ones flow. The replay is killed halfway.
 
     host-loss runs three hosts as network namespaces, each with RabbitMQ, Redis, a sentinel, workers
-    and a beat. One is killed and boots again, then another is cut off from the rest. Urgent
-    notifications must arrive again within 30 s of the kill and 90 s of the cut. It takes four
-    minutes, needs root, iproute2 and PostgreSQL, and leaves this machine's network alone.
+    and a beat. One host is killed and rebooted, and then another is partitioned. Urgent
+    notifications must flow again within 30 s of the kill and 90 s of the partition. It takes four
+    minutes, needs root, iproute2 and PostgreSQL, and does not change this machine's network.
 
-    demo breaks nothing: it shows the whole job in under a minute.
+    demo injects no faults. It shows the main features in under a minute.
     """
     if name == _DEMO:
         own = {"--count": count, "--rate": rate, "--archive": archive}

@@ -17,11 +17,16 @@ _RECEIPT: Final = ("receipt_at", "receipt_says")
 
 @click.command()
 @click.argument("words", nargs=-1, required=True, metavar="RECIPIENT|ID|LABEL")
-@click.option("--state", type=click.Choice([*map(str, STATES)]), help="Only those in this state.")
 @click.option(
-    "--limit", type=click.IntRange(1, 10_000), default=50, help="Show at most so many (50)."
+    "--state", type=click.Choice([*map(str, STATES)]), help="Show only notifications in this state."
 )
-@click.option("--cursor", help="Go on where an earlier list ended.")
+@click.option(
+    "--limit",
+    type=click.IntRange(1, 10_000),
+    default=50,
+    help="Show at most this many (default: 50).",
+)
+@click.option("--cursor", help="Continue after an earlier page.")
 @json_option
 @pass_context
 @click.pass_context

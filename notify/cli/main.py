@@ -43,13 +43,13 @@ _SECTIONS: Final = {
         "runbook": ("runbook", "Show what to do about a symptom, an alert or a finding."),
         "dead": ("dead", "Find and replay notifications that were not delivered."),
         "batch": ("batch", "Follow, pause and resume batches."),
-        "suppression": ("suppression", "Manage the recipients who must get nothing."),
+        "suppression": ("suppression", "Manage the recipients to whom nothing is sent."),
         "privacy": ("privacy", "Show or erase what is stored about one person."),
     },
     "Setting up": {
         "init": ("init", "Write the default configuration to ./config."),
         "config": ("config", "Check the configuration, or look up its keys."),
-        "api-key": ("api_key", "Make, list and revoke the keys of the HTTP API."),
+        "api-key": ("api_key", "Create, list and revoke the keys of the HTTP API."),
         "console-user": ("console_user", "Manage who may log in to the console."),
         "template": ("template", "List and preview templates."),
         "callback": ("callback", "Test an application's endpoint for callbacks."),
@@ -61,10 +61,10 @@ _SECTIONS: Final = {
         "beat": ("programs", "Fire the schedules."),
         "api": ("programs", "Serve the HTTP API, receipts and the console."),
         "exporter": ("programs", "Serve metrics to Prometheus, and publish heartbeats."),
-        "receipt": ("receipt", "Take a bounce from a mail server, which runs this."),
+        "receipt": ("receipt", "Receive a bounce from a mail server, which runs this command."),
     },
     "Developing": {
-        "up": ("programs", "Run everything in the foreground, with sandbox gateways."),
+        "up": ("programs", "Run everything in the foreground, with sandbox providers."),
         "drill": ("drill", "Break things on purpose, and check that nothing is lost."),
     },
 }
@@ -167,7 +167,7 @@ def _seal_files_before(command: click.Command) -> None:
 @click.version_option(package_name="notify-pipeline")
 @click.pass_context
 def cli(context: click.Context, directory: Path | None) -> None:
-    """Notify: notifications through RabbitMQ to SMS, email and webhooks."""
+    """Send SMS, email and webhooks reliably through RabbitMQ."""
     caller: Caller = context.obj
     # A configuration can read secrets and run programs; so can the data directory of a drill.
     if context.get_parameter_source("directory") is ParameterSource.COMMANDLINE:

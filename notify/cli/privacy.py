@@ -43,7 +43,7 @@ _person_arguments = options(
     click.option(
         "--channel",
         type=click.Choice(CHANNELS),
-        help="Name the channel if the recipient's form does not show it.",
+        help="Name the channel if it cannot be inferred from the recipient.",
     ),
 )
 
@@ -70,7 +70,7 @@ def show_person(
 ) -> None:
     """Show what is stored about a recipient, and where.
 
-    This reads the whole archive: a million letters take about a minute.
+    This reads the whole archive, which takes about a minute per million dead letters.
     """
     with PersonalData(context.settings) as data:
         report = data.find(_person(context, recipient, channel))
@@ -85,7 +85,9 @@ def show_person(
 @privacy.command()
 @_person_arguments
 @click.option(
-    "--mentions", is_flag=True, help="Also erase letters to others that name this person."
+    "--mentions",
+    is_flag=True,
+    help="Also erase other people's dead letters that mention this person.",
 )
 @yes_option
 @json_option
@@ -101,12 +103,12 @@ def erase(
     yes: bool,
     as_json: bool,
 ) -> None:
-    """Erase a person for good, and list what is out of reach.
+    """Erase a person permanently, and list what could not be erased.
 
-    Their records, and schedules that send only to them, are removed. Each dead letter leaves a stub
-    without recipient and content, for statistics. A suppression stays as a digest, so that an
-    opt-out still holds. Notifications that arrive later are stored again. An SQLite archive is
-    rewritten at the end, and the archiver waits meanwhile.
+    The person's records, and schedules that send only to them, are removed. Each dead letter leaves
+    a stub without recipient or content, for statistics. A suppression is kept as a digest, so that
+    an opt-out still applies. Later notifications are stored as usual. A SQLite archive is rewritten
+    at the end, while the archiver waits.
 
     The exit code is 5 if something is left to do.
     """

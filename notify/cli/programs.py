@@ -34,7 +34,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 @click.command()
 @pass_context
 def archiver(context: Context) -> None:
-    """Move dead letters from RabbitMQ into the archive."""
+    """Store records, receipts and dead letters in the archive, and publish callbacks."""
     from notify.archive.archiver import run_archiver
 
     run_archiver(context.settings)
@@ -63,7 +63,7 @@ def exporter(command: click.Context, context: Context) -> None:
 @click.command()
 @pass_context
 def api(context: Context) -> None:
-    """Serve the HTTP API, take the providers' receipts, and serve the console."""
+    """Serve the HTTP API and the console, and receive providers' receipts."""
     from notify.web.server import run_api
 
     run_api(context.settings)

@@ -44,7 +44,7 @@ _TOLERANCE: Final = 300
 @json_option
 @click.pass_context
 def providers(click_context: click.Context, as_json: bool) -> None:
-    """Show each provider's state, and its rate, errors and latency of the last half minute."""
+    """Show each provider's state, and its rate, errors and latency over the last 30 seconds."""
     if click_context.invoked_subcommand is not None:
         return
     context: Context = click_context.obj
@@ -59,7 +59,7 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     @providers.command(name, help=help)
     @click.argument("channel")
     @click.argument("provider")
-    @click.option("--for", "span", help='Keep this mode only for so long, such as "30m".')
+    @click.option("--for", "span", help='Keep this mode only for this long, such as "30m".')
     @by_option
     @pass_context
     def switch(context: Context, /, channel: str, provider: str, span: str | None) -> None:
@@ -71,7 +71,9 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
 
 
 _add_mode_command("disable", "disabled", "Stop using a provider, also after restarts.")
-_add_mode_command("drain", "draining", "Give a provider only repeats of what it may have had.")
+_add_mode_command(
+    "drain", "draining", "Use a provider only to resend notifications that it may already have."
+)
 _add_mode_command("enable", "enabled", "Use a provider again.")
 
 
@@ -82,7 +84,7 @@ _add_mode_command("enable", "enabled", "Use a provider again.")
 def profiles(context: Context, name: str | None, as_json: bool) -> None:
     """List the HTTP profiles, or the keys that one needs.
 
-    The list has the shipped profiles, and those of your own that a channel uses.
+    The list includes the built-in profiles, and any custom profiles that a channel uses.
     """
     used = {
         provider.profile.name: provider.profile
@@ -126,9 +128,10 @@ def profiles(context: Context, name: str | None, as_json: bool) -> None:
 @by_option
 @pass_context
 def receipts(context: Context, /, name: str, channel: str | None) -> None:
-    """Print the URL for receipts, to enter it at the vendor.
+    """Print the receipt URL to enter in a provider's settings.
 
-    Keep it secret: it can speak of every notification that this provider has sent.
+    Keep it secret: anyone who has it can post receipts for every notification sent through this
+    provider.
     """
     channel, provider = find_provider(context.settings, name, channel)
     if provider.receipt_spec is None:
@@ -147,7 +150,7 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
 @click.argument("name")
 @click.option("--channel", help="Name the channel if several have a provider of this name.")
 @click.option("--to", "recipient", required=True, help="Send to this phone number, address or URL.")
-@click.option("--subject", help="Set the subject of a mail or webhook.")
+@click.option("--subject", help="Set the subject of an email or webhook.")
 @click.option(
     "--body",
     type=PipedText(),
@@ -155,7 +158,9 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
     show_default=True,
     help="Send this text.",
 )
-@click.option("--data", type=PipedText(), help="Post this JSON to a webhook, instead of a text.")
+@click.option(
+    "--data", type=PipedText(), help="Post this JSON to a webhook, instead of plain text."
+)
 @click.option("--yes", is_flag=True, help="Send it; without this the request is only shown.")
 @by_option
 @pass_context
@@ -172,9 +177,9 @@ def test(
     data: str | None,
     yes: bool,
 ) -> None:
-    """Send one real message straight through a provider.
+    """Send one real message directly through a provider.
 
-    It bypasses the queues and the ledger. Request and answer are shown without secrets.
+    It bypasses the queues and the ledger. The request and response are shown without secrets.
     """
     channel, settings = find_provider(context.settings, name, channel)
     recipient = normalise_recipient(channel, recipient, context.settings)
@@ -244,9 +249,9 @@ def send_directly(
     show_default=True,
     help="Accept a timestamp that is off by this many seconds.",
 )
-@click.option("--id", required=True, help="Give the header webhook-id.")
-@click.option("--timestamp", required=True, help="Give the header webhook-timestamp.")
-@click.option("--signature", required=True, help="Give the header webhook-signature.")
+@click.option("--id", required=True, help="Use this value of the header webhook-id.")
+@click.option("--timestamp", required=True, help="Use this value of the header webhook-timestamp.")
+@click.option("--signature", required=True, help="Use this value of the header webhook-signature.")
 @pass_context
 @click.pass_context
 def verify_webhook(

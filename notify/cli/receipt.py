@@ -21,7 +21,7 @@ _MAX_READ: Final = 1_000_000
 
 @click.group()
 def receipt() -> None:
-    """Take a bounce from a mail server."""
+    """Receive a bounce from a mail server."""
 
 
 @receipt.command()
@@ -29,9 +29,9 @@ def receipt() -> None:
 def mail(context: Context) -> None:
     """Queue the bounce (RFC 3464) on standard input as a receipt.
 
-    The exit codes suit a pipe of Postfix or Exim. It is 75 if RabbitMQ is away or the configuration
-    is wrong, so that the mail server tries again. It is 0 also for a mail that is no bounce of
-    ours, which would otherwise be returned to a sender who may be forged.
+    The exit codes suit a Postfix or Exim pipe. The code is 75 if RabbitMQ is down or the
+    configuration is invalid, so that the mail server retries. It is 0 even for an email that is not
+    a bounce of a Notify email, which would otherwise be returned to a possibly forged sender.
     """
     content = sys.stdin.buffer.read(_MAX_READ)
     while sys.stdin.buffer.read(_MAX_READ):  # a broken pipe could count as a failed delivery

@@ -69,16 +69,22 @@ class EditOptions:
 @click.option(
     "--rate",
     type=click.FloatRange(0, min_open=True),
-    help="Send at most this many letters per second.",
+    help="Send at most this many dead letters per second.",
 )
 @click.option("--at-most", type=click.IntRange(1), help="Send at most this many, oldest first.")
 @click.option(
-    "--most-times", type=click.IntRange(1), help="Leave out letters that were replayed this often."
+    "--most-times",
+    type=click.IntRange(1),
+    help="Skip dead letters that were already replayed this many times.",
 )
 @click.option(
-    "--breaker-closed", is_flag=True, help="Leave out letters whose provider's breaker is open."
+    "--breaker-closed", is_flag=True, help="Skip dead letters whose provider's breaker is open."
 )
-@click.option("--unknown", is_flag=True, help="Also send what may have arrived: it may come twice.")
+@click.option(
+    "--unknown",
+    is_flag=True,
+    help="Also send notifications that may have arrived, at the risk of duplicates.",
+)
 @click.option(
     "--priority",
     type=click.Choice([*PRIORITIES, OWN]),
@@ -90,19 +96,19 @@ class EditOptions:
     "edits",
     EditOptions,
     click.option("--with-provider", "through", default="", help="Try this provider first."),
-    click.option("--new-recipient", "to", help="Correct the recipient of one letter."),
-    click.option("--new-subject", "subject", help="Correct the subject of one letter."),
+    click.option("--new-recipient", "to", help="Correct the recipient of one dead letter."),
+    click.option("--new-subject", "subject", help="Correct the subject of one dead letter."),
     click.option(
         "--new-body",
         "body",
         type=NamedFile(read=True, prefix="@"),
         metavar="TEXT|@FILE",
-        help="Correct the body of one letter.",
+        help="Correct the body of one dead letter.",
     ),
     click.option(
         "--expires-in",
         metavar="TIME",
-        help="Give letters that expire this long from their turn, such as 2h.",
+        help="Reset any expiry to this long after the dead letter is replayed, such as 2h.",
     ),
 )
 @click.option("--name", default="", help="Name the replay (default: a generated name).")
@@ -312,7 +318,7 @@ def replays(command: click.Context, context: Context, limit: int, as_json: bool)
 
 @replays.command("show")
 @click.argument("name")
-@click.option("--result", help="Show only letters with this result, such as taken.")
+@click.option("--result", help="Show only dead letters with this result, such as taken.")
 @click.option(
     "--limit",
     type=click.IntRange(1),
@@ -323,7 +329,7 @@ def replays(command: click.Context, context: Context, limit: int, as_json: bool)
 def show_replay(
     context: Context, name: str, result: str | None, limit: int | None, as_json: bool
 ) -> None:
-    """Show a replay, and the result for each of its letters."""
+    """Show a replay, and the result for each of its dead letters."""
     with open_replays(context.settings) as opened:
         found = opened.batches.find(name)
         if found is None or not found.is_replay:

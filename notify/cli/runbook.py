@@ -11,12 +11,12 @@ from notify.operations.runbooks import INDEX, find_runbook, runbook_paths
 @click.command()
 @click.argument("name", required=False)
 def runbook(name: str | None) -> None:
-    """Show what to do about a symptom, an alert or a finding.
+    """Show what to do about a symptom, an alert or a failed check.
 
-    NAME is a runbook (redis-down), an alert (NotifyRedisDown), a check of the doctor
-    (redis-answers) or the reason of a failure (provider_denied). Without NAME, it lists the
-    runbooks and the questions that are asked most; README is the whole index. It works while the
-    configuration is broken and the servers are down.
+    NAME is a runbook (redis-down), an alert (NotifyRedisDown), a doctor check (redis-answers) or a
+    failure reason (provider_denied). Without NAME, the command lists the runbooks and the most
+    common questions; README is the full index. It works even while the configuration is invalid and
+    the servers are down.
     """
     path = find_runbook(name or INDEX)
     text = path.read_text(encoding="utf-8")

@@ -38,7 +38,9 @@ from notify.schedules.schedule import Schedule, validation_problems
 from notify.schedules.store import Entry, Schedules
 
 when_options = options(
-    click.option("--cron", help='Fire by a cron expression: five fields, or such as "@daily".'),
+    click.option(
+        "--cron", help='Fire on a cron expression: five fields, or an alias such as "@daily".'
+    ),
     click.option("--every", help='Fire at this interval from --start, such as "30s" or "1h".'),
     click.option("--at", help="Fire once, such as at 2027-03-01T09:00:00+01:00."),
     click.option("--zone", help="Use this time zone, such as Europe/Berlin (default: UTC)."),
@@ -70,9 +72,9 @@ content_options = options(
     click.option(
         "--priority", type=click.Choice(PRIORITIES), help="Use the queue of this priority."
     ),
-    click.option("--subject", help="Set the subject of a mail or webhook."),
+    click.option("--subject", help="Set the subject of an email or webhook."),
     click.option("--body", type=PipedText(), help="Send this text."),
-    click.option("--html", type=PipedText(), help="Send this HTML in a mail."),
+    click.option("--html", type=PipedText(), help="Send this HTML in an email."),
     click.option("--data", type=PipedText(), help="Post this JSON to a webhook."),
     click.option("--template", help="Render this template at each firing."),
     click.option(
@@ -83,8 +85,8 @@ content_options = options(
         help="Set a variable of the template.",
     ),
     click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."),
-    click.option("--callback", metavar="NAME", help="Tell this application what becomes of it."),
-    click.option("--unsubscribe", help="Give a mail this https link for unsubscribing."),
+    click.option("--callback", metavar="NAME", help="Report the result to this callback."),
+    click.option("--unsubscribe", help="Add this https unsubscribe link to an email."),
     click.option("--expires-after", help="Never send later than this after the planned time."),
     click.option(
         "--misfire",
@@ -147,7 +149,7 @@ def schedule() -> None:
 @click.option(
     "--origin",
     type=click.Choice(["command", "file", "once"]),
-    help="Select by how the schedule was made.",
+    help="Select by how the schedule was created.",
 )
 @click.option(
     "--limit", type=click.IntRange(1), default=50, show_default=True, help="Show at most this many."
@@ -379,7 +381,7 @@ def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict
 @by_option
 @pass_context
 def pause(context: Context, names: tuple[str, ...]) -> None:
-    """Pause schedules; missed firings are not made up for."""
+    """Pause schedules. Firings missed during the pause are not caught up."""
     with Schedules(context.settings) as schedules:
         for name in names:
             schedules.pause(name)
@@ -404,7 +406,7 @@ def resume(context: Context, names: tuple[str, ...]) -> None:
 @by_option
 @pass_context
 def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
-    """Remove schedules; what they have published is still sent."""
+    """Remove schedules. Notifications that they have already published are still sent."""
     with Schedules(context.settings) as schedules:
         for name in names:
             entry = schedules.get(name)
@@ -542,13 +544,13 @@ def fire(
 ) -> None:
     """Fire a schedule now.
 
-    Without --planned, each call with --yes sends once more, in addition to the plan.
+    Without --planned, each call with --yes sends once, in addition to the planned firings.
 
-    With --planned, the command takes the place of the beat: that instant is fired once, whoever
-    else tries, and earlier ones are passed over. The exit code is 0 also if it was fired before,
-    and 1 if it was passed over or a later one was fired.
+    With --planned, the command acts as the beat: that planned time is fired exactly once, even if
+    others fire it too, and earlier ones are skipped. The exit code is 0 if it was fired now or
+    earlier, and 1 if it was skipped or a later one has been fired.
 
-    A schedule with many recipients runs here as a batch; the exit code is 5 if rows were left out.
+    A schedule with many recipients runs here as a batch; the exit code is 5 if rows were skipped.
     """
     from notify.client import InternalClient
     from notify.schedules.firing import fire_now

@@ -107,8 +107,10 @@ file_options = option_group(
         type=NamedFile(read=True),
         help="Send each row of a CSV or JSON Lines file, which may be gzipped.",
     ),
-    click.option("--name", default="", help="Name the batch (default: after the file's content)."),
-    click.option("--rate", callback=_read_rate, help='Limit the rows, such as to "200/s".'),
+    click.option(
+        "--name", default="", help="Name the batch (default: derived from the file's content)."
+    ),
+    click.option("--rate", callback=_read_rate, help='Limit the publishing rate, such as "200/s".'),
     click.option(
         "--on-error",
         type=click.Choice(["stop", "skip"]),

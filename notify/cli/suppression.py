@@ -25,11 +25,11 @@ _COLUMNS = ("since", "channel", "recipient", "key", "reason", "source", "by")
 
 @click.group()
 def suppression() -> None:
-    """Manage the recipients who must get nothing.
+    """Manage the recipients to whom nothing is sent.
 
-    Opt-outs, addresses that do not exist and URLs that only fail are added automatically, and
-    removed only here. A notification to one of them is archived as "suppressed" or, for a webhook,
-    as "endpoint_disabled".
+    Opt-outs, nonexistent addresses and continuously failing URLs are suppressed automatically, and
+    are never removed automatically. A notification to one of them is archived as "suppressed" or,
+    for a webhook, as "endpoint_disabled".
     """
 
 
@@ -91,7 +91,8 @@ def add(context: Context, channel: str, recipient: str, reason: str) -> None:
 def remove(context: Context, channel: str, recipient: str) -> None:
     """Allow sending to a recipient again.
 
-    Gateways keep their own lists. Use "notify dead replay" to send what was archived meanwhile.
+    Providers keep their own suppression lists. Use "notify dead replay" to send the notifications
+    that were archived in the meantime.
     """
     # A number that is no longer valid may still be on the list.
     with suppress(InvalidNotification):
@@ -111,7 +112,7 @@ def remove(context: Context, channel: str, recipient: str) -> None:
 def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
     """List failing webhook URLs that are not suppressed yet.
 
-    "left alone for" is the seconds until a busy or silent receiver is tried again.
+    "left alone for" is the number of seconds until a busy or unresponsive endpoint is tried again.
     """
     with context.suppressions() as stored:
         found = stored.failing("webhook", limit=limit)

@@ -50,7 +50,9 @@ def show_template(context: Context, name: str, as_json: bool) -> None:
 
 @template.command()
 @click.argument("name")
-@click.option("--sample", is_flag=True, help="Use the samples for what --var does not give.")
+@click.option(
+    "--sample", is_flag=True, help="Use sample values for variables that --var does not set."
+)
 @click.option(
     "--channel", type=click.Choice(CHANNELS), help="Render only this channel (default: all)."
 )

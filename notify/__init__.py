@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from notify.batches import run_batch
-    from notify.client import Client, Sent, attach
+    from notify.client import Client, Sent
     from notify.config import Settings, load_settings
     from notify.core.attachments import Attachment
     from notify.core.notification import Notification
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
         Unroutable,
         UsageError,
     )
+    from notify.intake.attachments import attach
     from notify.schedules.store import Schedules
     from notify.templates import Templates
 
@@ -58,7 +59,7 @@ __all__ = [
 # Imported when first used: the sandbox and others of our programs need no broker client.
 _HOMES: Final = {
     "Attachment": "notify.core.attachments",
-    "attach": "notify.client",
+    "attach": "notify.intake.attachments",
     "Client": "notify.client",
     "Notification": "notify.core.notification",
     "Schedules": "notify.schedules.store",

@@ -4,6 +4,9 @@
     ├── UsageError                    the caller's input is wrong
     │   ├── InvalidNotification       a field of a notification; names the field
     │   └── InvalidInput              a file, row or option; names where
+    │       └── IdReused              the id belongs to a different notification
+    ├── NotAllowed                    an API key may not do that
+    ├── RateExceeded                  an API key has used up its rate; says for how long
     ├── ConfigError                   one or more problems in the configuration
     ├── MessageError                  a message from the broker that cannot be used
     ├── ForgedReceipt                 a receipt that has not shown that it is the provider's
@@ -31,6 +34,7 @@ Touches nothing.
 """
 
 from collections.abc import Sequence
+from typing import Self
 
 
 class NotifyError(Exception):
@@ -44,6 +48,13 @@ class NotifyError(Exception):
 
     def __init__(self, message: str | None = None) -> None:
         super().__init__(message or (type(self).__doc__ or "").partition("\n")[0].rstrip("."))
+
+    def with_id(self, id: str) -> Self:
+        """Returns a copy with this ``id``: one error may be reported for many notifications."""
+        copy = type(self).__new__(type(self), *self.args)
+        vars(copy).update(vars(self), id=id)
+        copy.__cause__ = self.__cause__
+        return copy
 
 
 class UsageError(NotifyError):
@@ -61,6 +72,22 @@ class InvalidNotification(UsageError):
 
 class InvalidInput(UsageError):
     """A file, row or option is invalid."""
+
+
+class IdReused(InvalidInput):
+    """The id belongs to a different notification."""
+
+
+class NotAllowed(NotifyError):
+    """The API key may not do that."""
+
+
+class RateExceeded(NotifyError):
+    """The API key has used up its rate; ``retry_after`` is in seconds."""
+
+    def __init__(self, message: str, *, retry_after: float) -> None:
+        super().__init__(message)
+        self.retry_after = retry_after
 
 
 class ConfigError(NotifyError):

@@ -12,11 +12,11 @@ from itertools import takewhile
 from typing import Final
 
 from notify.batches.batch import Row
-from notify.client import prepare
 from notify.config import ChannelSettings, Settings
 from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import InvalidNotification
+from notify.intake import prepare
 
 _DAY: Final = 86400.0
 _MOST_CHANGED: Final = 5

@@ -8,11 +8,14 @@ from typing import Any
 from notify.batches.batch import PRIORITY, Batch, Row, RowResult, check_name, labelled
 from notify.batches.engine import Options, Send, run
 from notify.batches.store import BatchStore
-from notify.client import Client, normalise_recipient
+from notify.client import Client
 from notify.config import Settings
-from notify.core.notification import VERSION, Notification
+from notify.core.notification import Notification
 from notify.errors import InvalidNotification
+from notify.intake import SendRequest, build
+from notify.intake.request import RENDERED
 from notify.ledger.cancellations import BATCH, IN_BATCH
+from notify.templates import Templates
 
 
 def run_batch(
@@ -27,15 +30,16 @@ def run_batch(
 
     Pass the same notifications in the same order each time: the n-th gets the id ``name:n``,
     whatever id it came with, and those already dealt with are skipped. A mapping has the fields of
-    a notification. An invalid one is counted as rejected and stops no other. ``rate`` is rows per
-    second, 0 for no limit. A paused batch resumes, a published one retries only its failed rows,
-    and a cancelled one sends nothing.
+    a notification, or ``template`` and ``variables`` in place of content. An invalid one is counted
+    as rejected and stops no other. ``rate`` is rows per second, 0 for no limit. A paused batch
+    resumes, a published one retries only its failed rows, and a cancelled one sends nothing.
 
     Returns the batch with its counts; its state is ``published`` if the last row was reached.
     Raises ``UsageError`` for an invalid name or while another process runs the batch. Raises
     ``Unavailable`` or ``PublishError`` if nothing was confirmed for five minutes: call it again.
     """
     check_name(name, settings.api_keys.values())
+    templates = Templates(settings.templates)
 
     def rows(after: int) -> Iterator[Row]:
         for number, item in enumerate(notifications, 1):
@@ -46,11 +50,11 @@ def run_batch(
                 if isinstance(item, Notification):
                     notification = item.evolve(id=id)
                 else:
-                    values = {"v": VERSION} | dict(item) | {"id": id}
-                    channel, written = values.get("channel"), values.get("recipient")
-                    if isinstance(channel, str) and isinstance(written, str):
-                        values["recipient"] = normalise_recipient(channel, written, settings)
-                    notification = Notification.from_dict(values)
+                    # Beside content, ``template`` only says where that came from.
+                    has_content = any(item.get(field) is not None for field in RENDERED)
+                    prerendered = has_content and not item.get("variables")
+                    request = SendRequest.from_dict({**item, "id": id}, prerendered=prerendered)
+                    notification = build(request, templates, settings)
             except InvalidNotification as error:
                 yield Row.invalid(number, error)
             else:

@@ -15,7 +15,7 @@ import re
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import asdict, dataclass, field
 from itertools import chain
 from shutil import copyfileobj
 from tempfile import TemporaryFile
@@ -23,18 +23,21 @@ from types import MappingProxyType
 from typing import Any, BinaryIO, Final, TextIO, cast
 
 from notify.batches.batch import Batch, Row
-from notify.client import from_template, normalise_recipient
 from notify.config import Settings
 from notify.core.message import read_json
-from notify.core.notification import VERSION, Notification, parse_instant
+from notify.core.notification import VERSION, Notification
 from notify.core.recipients import INVISIBLE
 from notify.errors import InvalidInput, InvalidNotification, UsageError
+from notify.intake import SendRequest, build
+from notify.intake.request import FIELDS, RENDERED, TIMING
 from notify.templates import Templates
 
 STDIN: Final = "-"
-COLUMNS: Final = (
-    *("id", "channel", "recipient", "priority", "subject", "body", "html", "data", "expires_at"),
-    *("template", "callback"),
+# A row is published at once, and its template is rendered here.
+_FIELDS: Final = tuple(name for name in FIELDS if name not in (*TIMING, "template_version"))
+# A cell holds one text. Labels and variables have a column for each name.
+COLUMNS: Final = tuple(
+    name for name in _FIELDS if name not in ("attachments", "labels", "variables", "created_at")
 )
 LONGEST_ROW: Final = 1 << 20
 LONGEST_CELL: Final = 1 << 17
@@ -50,26 +53,11 @@ _KEY: Final = re.compile(r'"([A-Za-z_]{1,32})"\s*:')
 # Bytes that cannot be decoded become these surrogates.
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
 _OTHER_ENCODING: Final = "has bytes that are not of this encoding; --encoding names another"
-_FIELDS: Final = {each.name for each in fields(Notification)} - {"template_version"}
-_ALLOWED_WITH_TEMPLATE: Final = frozenset(
-    (
-        "id",
-        "channel",
-        "recipient",
-        "priority",
-        "expires_at",
-        "labels",
-        "unsubscribe",
-        "template",
-        "callback",
-    )
-)
 _CHUNK: Final = 1 << 16
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
-NotificationFactory = Callable[[dict[str, Any], Mapping[str, Any]], Notification]
-"""Builds a notification from its fields, which may include ``template``, and the template's
-variables. Raises ``InvalidNotification``."""
+NotificationFactory = Callable[[SendRequest], Notification]
+"""Builds a row's notification. Raises ``InvalidNotification``."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -151,24 +139,8 @@ class RecipientFile:
         if self._size_and_mtime() != self._opened_as:
             raise InvalidInput(f"{self.name}: was changed while it was read")
 
-    def _build(self, values: dict[str, Any], variables: Mapping[str, Any]) -> Notification:
-        channel, written = values.get("channel"), values.get("recipient")
-        if isinstance(channel, str) and isinstance(written, str):
-            values["recipient"] = normalise_recipient(channel, written, self._settings)
-        if "template" not in values:
-            return plain_notification(values, variables)
-        for name in ("channel", "recipient"):
-            if name not in values:
-                raise InvalidNotification(name, "is missing")
-        template = values.pop("template")
-        if not isinstance(template, str):
-            raise InvalidNotification("template", "must be text")
-        if "expires_at" in values:
-            values["expires_at"] = parse_instant("expires_at", values["expires_at"])
-        # Values that are text are read as the template declares them.
-        texts = {name: value for name, value in variables.items() if isinstance(value, str)}
-        read = dict(variables) | dict(self._templates.get(template).read(texts))
-        return from_template(self._templates, template, read, **values)
+    def _build(self, request: SendRequest) -> Notification:
+        return build(request, self._templates, self._settings)
 
     def _size_and_mtime(self) -> tuple[int, int]:
         stat = os.fstat(self._file.fileno())
@@ -202,18 +174,11 @@ def open_recipient_file(
         yield RecipientFile(file_format, cast(BinaryIO, file), settings, templates)
 
 
-def plain_notification(values: dict[str, Any], variables: Mapping[str, Any]) -> Notification:
-    """A ``NotificationFactory`` that knows no templates."""
-    for name in variables:
-        raise InvalidNotification(f"variables.{name}", "needs a template")
-    return Notification.from_dict({"v": VERSION} | values)
-
-
 def csv_rows(
     lines: Iterable[str],
     name: str,
     batch: str,
-    build: NotificationFactory = plain_notification,
+    build: NotificationFactory = build,
     defaults: Mapping[str, str] = MappingProxyType({}),
     after: int = 0,
 ) -> Iterator[Row]:
@@ -401,7 +366,7 @@ def json_rows(
     after: int = 0,
 ) -> Iterator[Row]:
     """The rows of a JSON Lines file after that line: a notification's fields, or ``template`` and
-    its variables in ``var``."""
+    its variables in ``variables`` (or ``var``)."""
     default_values, default_variables = _split_cells(defaults)
     labels = default_values.pop("labels")
     default_values |= {"labels": labels} if labels else {}
@@ -410,16 +375,19 @@ def json_rows(
             continue
         try:
             values = default_values | _parse_object(line)
-            variables = values.pop("var", {})
+            key = "var" if "var" in values else "variables"
+            variables = values.pop(key, {})
             if not isinstance(variables, dict):
-                raise InvalidNotification("var", "must be an object")
+                raise InvalidNotification(key, "must be an object")
+            if "variables" in values:
+                raise InvalidNotification("variables", "is the same as var; give only one")
             if values.pop("v", VERSION) != VERSION:
                 raise InvalidNotification("v", f"must be {VERSION}")
             for name in values:
                 if name not in _FIELDS:
                     shown = name if _KEY.fullmatch(f'"{name}":') else "of another name"
                     raise InvalidNotification(shown, "is not a field of a notification")
-                if "template" in values and name not in _ALLOWED_WITH_TEMPLATE:
+                if "template" in values and name in RENDERED:
                     raise InvalidNotification(name, "does not go with a template")
         except InvalidNotification as error:
             yield Row.invalid(number, error)
@@ -458,7 +426,10 @@ def _row(
 ) -> Row:
     written = values.get("recipient")
     try:
-        notification = build({"id": f"{batch}:{number}"} | values, variables)
+        if variables and values.get("template") is None:
+            raise InvalidNotification(f"variables.{next(iter(variables))}", "needs a template")
+        given = {"id": f"{batch}:{number}", "variables": variables} | values
+        notification = build(SendRequest.from_dict(given, variables_as_text=True))
     except InvalidNotification as error:
         column = error.field.replace("variables.", _VARIABLE, 1)
         return Row(number=number, column=column, problem=error.problem)

@@ -12,7 +12,7 @@ from notify.archive import ArchivedLetter, Filter
 from notify.archive.letters import DELIVERED, REPLAYED
 from notify.batches.batch import Batch
 from notify.batches.store import ReplayLetter
-from notify.client import normalise_recipient, prepare
+from notify.client import normalise_recipient
 from notify.config import Settings
 from notify.config.providers import candidates
 from notify.core.callbacks import CALLBACK_PREFIX
@@ -21,6 +21,7 @@ from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, ReceiptState
 from notify.errors import InvalidNotification, UsageError
+from notify.intake import prepare
 from notify.ledger import RecordSummary
 from notify.ledger.suppressions import Suppression
 from notify.telemetry.logs import mask

@@ -1,7 +1,7 @@
 """``notify send``: one notification, now or at an instant; or a file of them."""
 
 import sys
-from dataclasses import fields
+from dataclasses import fields, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
@@ -31,18 +31,11 @@ from notify.cli.send_options import (
     file_options,
     time_options,
 )
-from notify.client import Client, attach, from_texts, normalise_recipient, preview_sms
+from notify.client import Client
 from notify.config import ProfileProvider, SmtpProvider, candidates
 from notify.core.attachments import Attachment
 from notify.core.message import read_json
-from notify.core.notification import (
-    CHANNELS,
-    PRIORITIES,
-    VERSION,
-    Notification,
-    new_id,
-    parse_instant,
-)
+from notify.core.notification import CHANNELS, PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
 from notify.core.times import utc
 from notify.errors import (
@@ -52,6 +45,9 @@ from notify.errors import (
     Unconfirmed,
     UsageError,
 )
+from notify.intake import SendRequest, build
+from notify.intake.attachments import attach
+from notify.intake.sms import preview_sms
 
 _STDOUT: Final = "-"
 
@@ -126,44 +122,34 @@ def send(
         for option, value in refused.items():
             if value:
                 raise UsageError(f"--at: cannot be combined with --{option}")
-        values = _read_fields(context, given) | {"at": time.at, "zone": time.zone}
-        _send_later(context, values, content, as_json=as_json)
+        _send_later(context, _read_request(context, given, content), time, as_json=as_json)
     elif time.zone is not None:
         raise UsageError("--zone: is for --at")
     elif preview is not None:
-        _show_preview(context, _build(context, given, content), preview)
+        _show_preview(context, _build(context, _read_request(context, given, content)), preview)
     else:
-        _send_now(context, _build(context, given, content), as_json=as_json)
+        _send_now(context, _build(context, _read_request(context, given, content)), as_json=as_json)
 
 
-def _read_fields(context: Context, given: dict[str, Any]) -> dict[str, Any]:
-    """Converts the options that are fields of a notification."""
+def _read_request(context: Context, given: dict[str, Any], content: ContentOptions) -> SendRequest:
+    """Converts the options, of which ``given`` are named like the request's fields."""
     values = {key: value for key, value in given.items() if value is not None}
     if "recipient" not in values:
         raise UsageError("give CHANNEL and RECIPIENT, or --file")
-    values["recipient"] = normalise_recipient(
-        given["channel"], given["recipient"], context.settings
-    )
+    if content.variables and content.template is None:
+        raise UsageError("--var needs --template")
     values["labels"] = dict(pairs(values["labels"], "--label"))
     if "data" in values:
         values["data"] = read_data(values["data"])
-    if "expires_at" in values:
-        values["expires_at"] = parse_instant("expires_at", values["expires_at"])
-    return values
-
-
-def _build(context: Context, given: dict[str, Any], content: ContentOptions) -> Notification:
-    values = _read_fields(context, given)
-    if content.template is not None:
-        texts = pairs(content.variables, "--var")
-        notification = from_texts(context.templates, content.template, texts, **values)
-    elif content.variables:
-        raise UsageError("--var needs --template")
-    else:
-        notification = Notification.from_dict({"v": VERSION} | values)
+    values |= {"template": content.template, "variables": dict(pairs(content.variables, "--var"))}
     attachments = [_attachment(context, each, inline=False) for each in content.attached]
     attachments += [_attachment(context, each, inline=True) for each in content.inlined]
-    return notification.evolve(attachments=tuple(attachments)) if attachments else notification
+    request = SendRequest.from_dict(values, variables_as_text=True)
+    return replace(request, attachments=tuple(attachments))
+
+
+def _build(context: Context, request: SendRequest) -> Notification:
+    return build(request, context.templates, context.settings)
 
 
 def _attachment(context: Context, path: str, *, inline: bool) -> Attachment:
@@ -189,22 +175,23 @@ def _send_now(context: Context, notification: Notification, *, as_json: bool) ->
 
 
 def _send_later(
-    context: Context, values: dict[str, Any], content: ContentOptions, *, as_json: bool
+    context: Context, request: SendRequest, time: TimeOptions, *, as_json: bool
 ) -> None:
-    """Stores the notification as a one-off schedule. A template is rendered when it fires."""
+    """Stores the notification as a one-off schedule."""
+    from notify.schedules.once import read_send_at
     from notify.schedules.store import Schedules
 
-    if content.template is not None:
-        values["template"] = content.template
-    if content.variables:
-        values["variables"] = dict(pairs(content.variables, "--var"))
-    expires_at, id = values.pop("expires_at", None), values.pop("id", None) or new_id()
+    request = replace(request, send_at=read_send_at(time.at, time.zone, "at"), zone=time.zone)
+    notification, id, now = _build(context, request), request.id, datetime.now(UTC)
     with Schedules(context.settings) as schedules:
+        schedule = schedules.plan_once(request, notification, now)
         try:
-            at = schedules.add_once(id, values, expires_at).at
+            schedules.put_once(schedule, now)
+            schedules.wait_for_disk()
         except LedgerUnavailable as error:
             hint = f"to ask again, add --id {id}: it is sent once"
             raise LedgerUnavailable(f"{error}; {hint}") from error
+    at = schedule.at
     show({"id": id, "at": at, "state": "scheduled"}, id, as_json=as_json)
     if at and not as_json:
         echo(f"to be sent {utc(at)} UTC", err=True)

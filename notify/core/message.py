@@ -42,9 +42,11 @@ PROVIDER: Final = "notify-provider"
 RATE_LIMITED: Final = "notify-rate-limited"
 REFUSALS: Final = "notify-refusals"
 HEARTBEAT: Final = "notify-heartbeat"
+REQUEST_HASH: Final = "notify-request-hash"
 
 
 _HEADER_PREFIX: Final = "notify-"
+_REQUEST_HASH: Final = re.compile(r"[0-9a-f]{16}")
 # The ids of schedule occurrences, their rows, heartbeats, notices and callbacks. A publisher that
 # used such an id first would keep Notify's notification from its recipient.
 _RESERVED_ID: Final = re.compile(
@@ -174,6 +176,8 @@ def _envelope_headers(envelope: Envelope) -> dict[str, Any]:
         GENERATION: envelope.generation,
         FIRST_QUEUED: envelope.first_queued.isoformat(),
     }
+    if envelope.notification.request_hash:
+        headers[REQUEST_HASH] = envelope.notification.request_hash
     if envelope.trace:
         headers[TRACE] = envelope.trace
     if envelope.alone:
@@ -222,7 +226,9 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
             raise InvalidNotification(FIRST_QUEUED, "must have a UTC offset")
     except InvalidNotification as error:
         raise MessageError(str(error)) from error
-    trace = headers.get(TRACE)
+    trace, request_hash = headers.get(TRACE), headers.get(REQUEST_HASH)
+    if isinstance(request_hash, str) and _REQUEST_HASH.fullmatch(request_hash):
+        value = value.for_request(request_hash)
     return Envelope(
         notification=value,
         attempt=_counter(headers, ATTEMPT),
@@ -270,7 +276,7 @@ def publishers_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
     return {
         name: value
         for name, value in headers.items()
-        if name == ID or not str(name).startswith(_HEADER_PREFIX)
+        if name in (ID, REQUEST_HASH) or not str(name).startswith(_HEADER_PREFIX)
     }
 
 

@@ -8,7 +8,7 @@ import hashlib
 import json
 import re
 import uuid
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
 from typing import Any, Final, Self
@@ -24,13 +24,19 @@ PRIORITIES: Final = ("urgent", "normal", "bulk")
 
 # Safe in Redis keys, AMQP and HTTP headers, and in signed content, where Standard Webhooks
 # separates the id from what follows by a full stop.
-ID_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_:-]{0,127}")
+MAX_ID: Final = 128
+ID_PATTERN = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_:-]{{0,{MAX_ID - 1}}}")
 # Part of a host name, and of a provider's name.
 CALLBACK_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,21}[a-z0-9])?")
 CALLBACK_NAME_RULE: Final = "1 to 23 lower-case letters, digits or inner '-'"
 _FIELD_NAME = re.compile(r"[A-Za-z_][A-Za-z_-]{0,39}")
 _ONE_LINE_FIELDS = ("recipient", "subject", "unsubscribe", "template", "template_version")
 _TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html", "callback")
+
+DELIVERY_FIELDS: Final = frozenset(
+    ("id", "priority", "expires_at", "labels", "callback", "created_at")
+)
+"""These say how a notification is delivered, not what the recipient gets. No hash covers them."""
 
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
@@ -83,6 +89,7 @@ class Notification:
     callback: str | None = None
     created_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     _digest: str = field(default="", init=False, repr=False, compare=False)
+    _request_hash: str = field(default="", init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -131,12 +138,29 @@ class Notification:
         object.__setattr__(self, "_digest", digest)
         return digest
 
+    @property
+    def request_hash(self) -> str:
+        """Identifies the template and variables that it was rendered from; otherwise empty.
+
+        A copy with the same id and request hash is a duplicate, even if the template has changed.
+        The hash travels in a header, and is not part of the JSON form.
+        """
+        return self._request_hash
+
+    def for_request(self, request_hash: str) -> Self:
+        """Sets ``request_hash`` on a notification that has just been made, and returns it."""
+        object.__setattr__(self, "_request_hash", request_hash)
+        return self
+
     def expired(self, now: datetime) -> bool:
         return self.expires_at is not None and now >= self.expires_at
 
     def evolve(self, **changes: Any) -> Self:
         """A copy with other values, checked like a new one."""
-        return replace(self, **changes)
+        copy = replace(self, **changes)
+        if self._request_hash and DELIVERY_FIELDS.issuperset(changes):
+            return copy.for_request(self._request_hash)
+        return copy
 
     @property
     def size(self) -> int:
@@ -181,17 +205,7 @@ class Notification:
             raise InvalidNotification("notification", "must be an object")
         if values.get("v") != VERSION:
             raise InvalidNotification("v", f"must be {VERSION}")
-        for name in values:
-            if name in _JSON_KEYS:
-                continue
-            # A key that does not look like a field name may be personal data, and is not quoted.
-            if isinstance(name, str) and _FIELD_NAME.fullmatch(name):
-                raise InvalidNotification(name, "is not a field of a notification")
-            raise InvalidNotification("notification", "has a name that is no field's")
-        for name in ("channel", "recipient"):
-            if name not in values:
-                raise InvalidNotification(name, "is missing")
-
+        check_keys(values, _JSON_KEYS)
         present = {name: value for name, value in values.items() if name != "v"}
         for name in ("expires_at", "created_at"):
             if name in present:
@@ -205,6 +219,20 @@ _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
 # Keys and punctuation, the id, two timestamps, and the short fields.
 _JSON_OVERHEAD: Final = sum(len(name) + 8 for name in _JSON_KEYS) + 128 + 2 * 48 + 64
+
+
+def check_keys(values: Mapping[Any, Any], known: Collection[str]) -> None:
+    """Raises ``InvalidNotification`` for an unknown key, or a missing channel or recipient."""
+    for name in values:
+        if name in known:
+            continue
+        # A key that does not look like a field name may be personal data, and is not quoted.
+        if isinstance(name, str) and _FIELD_NAME.fullmatch(name):
+            raise InvalidNotification(name, "is not a field of a notification")
+        raise InvalidNotification("notification", "has a name that is no field's")
+    for name in ("channel", "recipient"):
+        if name not in values:
+            raise InvalidNotification(name, "is missing")
 
 
 def parse_instant(field_name: str, value: Any) -> datetime:

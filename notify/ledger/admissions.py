@@ -7,17 +7,22 @@ A note makes the state "queued" known before any worker has seen the notificatio
 tell a repeat from a reused id at once. It only informs: what is sent is decided by the claim. Since
 the claim deletes it, notes take memory for the backlog only. A note is one string:
 
-    pending or accepted|digest|send_at|accepted at|channel|priority
+    pending or accepted|digest|send_at|accepted at|channel|priority|request hash|details
+
+``details`` is a JSON array of the masked recipient, the template and the labels. Notes of earlier
+releases end after the priority.
 """
 
+import json
 import logging
 import threading
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
+from functools import cached_property
 from typing import Any, Final
 
 from notify.errors import LedgerUnavailable
@@ -31,6 +36,7 @@ log = logging.getLogger(__name__)
 # In seconds: how long an id stays reserved if its process dies, and how often Redis is tried.
 _PENDING_KEPT: Final = 60
 _PROBE_EVERY: Final = 0.25
+_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class IdUse(StrEnum):
@@ -38,30 +44,62 @@ class IdUse(StrEnum):
 
     NEW = "new"
     PENDING = "pending"
-    """Another request is publishing the same content."""
+    """The same request is being published at this moment."""
     ACCEPTED = "accepted"
+    """The same request was accepted, and is scheduled or in a queue."""
+    CLAIMED = "claimed"
+    """The same request was accepted, and a worker has recorded an outcome."""
     CANCELLED = "cancelled"
-    """The same content was accepted, and has been cancelled since."""
+    """The same request was accepted, and has been cancelled since."""
     CONFLICT = "conflict"
-    """The id belongs to other content, or to another time."""
+    """The id belongs to another request, or to another time."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Admission:
-    """A note; it holds neither recipient nor content. ``retention`` is in seconds."""
+    """A note. It holds no content, and ``recipient`` is masked. It is ``kept`` for so many seconds.
+
+    ``recipient`` and ``labels`` are None in the notes of earlier releases.
+    """
 
     id: str
     digest: str
+    request_hash: str = ""
     channel: str
     priority: str
+    recipient: str | None = None
+    template: str | None = None
+    labels: Mapping[str, str] | None = None
     at: datetime
     send_at: datetime | None = None
-    retention: float = 0.0
+    kept: float = 0.0
 
     @property
-    def fingerprint(self) -> str:
-        """The part of the note that a repeat must match."""
-        return f"{self.digest}|{self.send_at.timestamp() if self.send_at else ''}|"
+    def identity(self) -> tuple[str, str, str]:
+        """A repeat has the same time, and the same digest or request hash."""
+        return self.digest, self.request_hash, str(self.send_at.timestamp() if self.send_at else "")
+
+    def note(self, use: IdUse) -> str:
+        digest, request_hash, send_at = self.identity
+        details = _encode([self.recipient, self.template, dict(self.labels or {})])
+        at = f"{self.at.timestamp():.3f}"
+        parts = use, digest, send_at, at, self.channel, self.priority, request_hash, details
+        return "|".join(parts)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Allowance:
+    """A key's token bucket after ``granted`` tokens were taken from it. Times are seconds."""
+
+    limit: int
+    window: float
+    """How long an empty bucket takes to fill."""
+    granted: int
+    remaining: int
+    wait: float
+    """Until there is a token; 0 while some remain."""
+    reset: float
+    """Until the bucket is full."""
 
 
 def admission_keys(prefix: str, id: str) -> tuple[str, str]:
@@ -77,12 +115,17 @@ def read_admission(id: str, note: str | None) -> Admission | None:
     """Reads a note; returns None unless its notification was accepted."""
     if note is None or not note.startswith(IdUse.ACCEPTED):
         return None
-    digest, send_at, at, channel, priority = note.split("|")[1:6]
+    _, digest, send_at, at, channel, priority, *newer = note.split("|", 7)
+    recipient, template, labels = json.loads(newer[1])[:3] if newer else (None, None, None)
     return Admission(
         id=id,
         digest=digest,
+        request_hash=newer[0] if newer else "",
         channel=channel,
         priority=priority,
+        recipient=recipient,
+        template=template,
+        labels=labels,
         at=datetime.fromtimestamp(float(at), UTC),
         send_at=datetime.fromtimestamp(float(send_at), UTC) if send_at else None,
     )
@@ -105,28 +148,36 @@ class Admissions:
     def available(self) -> bool:
         return not self._probing.locked()
 
-    def take_tokens(
-        self, name: str, counts: Sequence[int], *, rate: float, burst: float
-    ) -> list[float]:
-        """Takes tokens from an application's bucket, which gains ``rate`` a second.
+    @cached_property
+    def for_test_keys(self) -> "Admissions":
+        """Notes that are kept apart from the live ones."""
+        return Admissions(self._redis, prefix=f"{self._prefix}:test")
 
-        Returns for each count 0, or the seconds until there will be enough.
-        """
+    def take_tokens(self, name: str, count: int, *, rate: float, burst: int) -> Allowance | None:
+        """Takes up to ``count`` tokens from an application's bucket, which holds ``burst`` and
+        gains ``rate`` a second. Returns None without Redis."""
         keys = [f"{self._prefix}:api-rate:{name}"]
-        commands = [scripts.TAKE_TOKENS.command(keys, (n, 1000 / rate, burst), int) for n in counts]
-        answered = self._execute(commands)
-        return [command.reply / 1000 if answered else 0.0 for command in commands]
+        take: Command[list[int]] = scripts.TAKE_TOKENS.command(keys, (count, 1000 / rate, burst))
+        if not self._execute([take]):
+            return None
+        granted, remaining, wait, reset = take.reply
+        return Allowance(
+            limit=burst,
+            window=burst / rate,
+            granted=granted,
+            remaining=remaining,
+            wait=wait / 1000,
+            reset=reset / 1000,
+        )
 
-    def reserve(self, admissions: Sequence[Admission]) -> list[IdUse]:
-        """Returns what is known of each id, and reserves the new ones for their content."""
-        commands = [
-            scripts.RESERVE_ID.command(
-                (*self._keys(each.id), f"{self._prefix}:cancelled"),
-                (each.digest, each.fingerprint, f"{ID} {each.id}", _PENDING_KEPT),
-                IdUse,
-            )
-            for each in admissions
-        ]
+    def reserve(self, admissions: Sequence[tuple[Admission, bool]]) -> list[IdUse]:
+        """Returns what is known of each id. A new one is reserved if its flag says so."""
+        commands = []
+        for each, wanted in admissions:
+            keys = *self._keys(each.id), f"{self._prefix}:cancelled"
+            note = each.note(IdUse.PENDING) if wanted else ""
+            arguments = *each.identity, note, _PENDING_KEPT, f"{ID} {each.id}"
+            commands.append(scripts.RESERVE_ID.command(keys, arguments, IdUse))
         if not self._execute(commands):
             return [IdUse.NEW] * len(admissions)
         return [command.reply for command in commands]
@@ -135,9 +186,8 @@ class Admissions:
         """Notes for each whether it is safely stored. The id of one that is not is free again."""
         commands: list[Command[Any]] = []
         for each, stored in results:
-            details = f"{each.at.timestamp():.3f}|{each.channel}|{each.priority}"
-            kept = each.retention + ((each.send_at or each.at) - each.at).total_seconds()
-            arguments = each.fingerprint, details if stored else "", max(1, int(kept))
+            note = each.note(IdUse.ACCEPTED) if stored else ""
+            arguments = *each.identity, note, max(1, int(each.kept))
             commands.append(scripts.SETTLE_ID.command(self._keys(each.id), arguments))
         self._execute(commands)
 

@@ -13,8 +13,9 @@ from datetime import UTC, datetime
 from hashlib import blake2b
 from typing import Any, Final, cast
 
+from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope
-from notify.core.outcomes import Receipt
+from notify.core.outcomes import Reason, Receipt
 from notify.core.record import NotificationRecord
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
@@ -214,7 +215,8 @@ class Ledger:
             _ms(envelope.first_queued.timestamp()),
             provider,
             terms.first_delay,
-            "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE))),
+            _tags(own),
+            notification.request_hash,
         )
         keys = self._key(id), self._marker, *admission_keys(self._prefix, id)
         script: Command[list[Any]] = scripts.CLAIM.command(keys, arguments)
@@ -340,6 +342,31 @@ class Ledger:
             provider_id[:_MAX_PROVIDER_ID],
         )
         return _encode(entry), self._max_backlog
+
+    def end_unqueued(self, letter: DeadLetter, request_hash: str, kept: float) -> bool:
+        """Ends a notification that never reached its queue, unless a worker has had its id.
+
+        A cancelled one gets a record in the archive, and no dead letter. For any other, it returns
+        True until the caller has published ``letter`` and called ``mark_published``.
+        """
+        id, channel, recipient = letter.id or "", letter.channel or "", letter.recipient or ""
+        accepted, fields = letter.first_queued or letter.dead_at, letter.notification or {}
+        entry = (
+            *(id, letter.generation, "cancelled", channel, letter.priority),
+            *(mask(recipient), recipient_key(channel, recipient), accepted.timestamp()),
+            *(fields.get("template"), letter.labels, fields.get("callback"), "", ""),
+        )
+        arguments = (
+            letter.digest,
+            request_hash,
+            f"{channel}.{letter.priority}",
+            accepted.isoformat(),
+            _tags(selectors(id, fields.get("template"), letter.labels)),
+            NextStep(do="dead", reason=letter.reason, detail=letter.detail).to_json(),
+            _encode(entry) if letter.reason == Reason.CANCELLED else "",
+            _ms(kept),
+        )
+        return bool(self._redis.run(scripts.END_UNQUEUED, (self._key(id), self._stream), arguments))
 
     def confirm_delivery(self, record: NotificationRecord) -> bool:
         """Records that a dead letter has arrived after all, as a receipt says.
@@ -485,7 +512,8 @@ class Ledger:
 
     def erase(self, id: str) -> bool:
         """Removes the providers' answers and ids from a record. Returns False if there is none."""
-        erased: Command[int] = scripts.ERASE.command([self._key(id)])
+        keys = self._key(id), *admission_keys(self._prefix, id)
+        erased: Command[int] = scripts.ERASE.command(keys)
         self._replication.confirm(self._prefix, erased)
         return bool(erased.reply)
 
@@ -645,6 +673,11 @@ def tag(selector: str) -> str:
     if kind in (BATCH, REPLAY, SCHEDULE):
         selector = f"{LABEL} {kind}={value}"
     return b64encode(blake2b(selector.encode(), digest_size=6).digest()).decode()
+
+
+def _tags(own: Sequence[str]) -> str:
+    """Returns the tags for a notification's selectors."""
+    return "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE)))
 
 
 def _provider_parts(provider: str, provider_id: str) -> str:

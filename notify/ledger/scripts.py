@@ -37,7 +37,9 @@ class RecordField(StrEnum):
     GENERATION = "g"
     ATTEMPT = "a"  # the number of the attempt that began last
     DIGEST = "d"
-    EARLIER_DIGESTS = "e"  # of content that replays have edited since, each followed by a comma
+    # Other hashes by which a copy is recognised, each followed by a comma: the request hash, and
+    # the digests of content that replays have edited since.
+    EARLIER_DIGESTS = "e"
     OWNER = "o"  # of the latest claim
     LEASE_UNTIL = "l"
     RELEASED = "x"  # "1" if the claim was given back before anything was sent
@@ -99,6 +101,11 @@ end
 local function contains(digests, digest)
   return digests and string.find(digests, digest .. ',', 1, true) ~= nil
 end
+-- Whether a copy's digest or request hash, either of which may be empty, is in such a list.
+local function is_known(digests, digest, request_hash)
+  return digest ~= '' and contains(digests, digest)
+    or request_hash ~= '' and contains(digests, request_hash)
+end
 -- Returns the state of a hash if its latest claim is this one, and false if not.
 local function state_under_claim(owner, generation, attempt)
   local state, its_owner, its_generation, its_attempt = get($state, $owner, $generation, $attempt)
@@ -128,7 +135,8 @@ def _script(body: str) -> Script:
 # KEYS[3] and KEYS[4]: the note
 CLAIM: Final = _script("""
 local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
-  steps_seen, redelivered, first_queued_ms, provider, first_delay, tags = unpack(ARGV)
+  steps_seen, redelivered, first_queued_ms, provider, first_delay, tags,
+  request_hash = unpack(ARGV)
 generation, attempt, lease = tonumber(generation), tonumber(attempt), tonumber(lease)
 local now = now_ms()
 local steps = count_step(steps_seen)
@@ -177,6 +185,7 @@ local function claim()
   if form == 'none' then
     -- The record takes the place of the HTTP API's note.
     delete_note(KEYS[3], KEYS[4])
+    if request_hash ~= '' then redis.call('HSET', key, $earlier_digests, request_hash .. ',') end
     if tonumber(first_queued_ms) < tonumber(redis.call('HGET', marker, $intact_since)) then
       -- The message is older than the last loss of keys: its record may have been among them.
       if redelivered == '1' then
@@ -189,7 +198,7 @@ local function claim()
   end
   if form == 'string' then
     local sent = get_sent()
-    local same = sent[DIGEST] == digest or contains(sent[EARLIER_DIGESTS], digest)
+    local same = sent[DIGEST] == digest or is_known(sent[EARLIER_DIGESTS], digest, request_hash)
     return {same and 'duplicate' or 'conflict'}
   end
 
@@ -203,8 +212,8 @@ local function claim()
     return {'stale', state}
   end
   if its_digest ~= digest then
-    -- A copy from before a replay edited the content is old, but no conflict.
-    return contains(earlier_digests, digest) and {'stale', state} or {'conflict'}
+    -- A copy from before a replay's edit, or rendered after a template's edit, is no conflict.
+    return is_known(earlier_digests, digest, request_hash) and {'stale', state} or {'conflict'}
   end
   if state == 'sending' then
     if its_owner == owner then
@@ -277,6 +286,31 @@ else
   redis.call('PEXPIRE', key, retention)
 end
 return {steps, 'ok'}
+""")
+
+# Ends a notification that never reached its queue, unless a worker has had it. With an entry for
+# the stream, that is all. Otherwise it returns 1 until its dead letter is marked as published.
+# KEYS: the record and the stream
+END_UNQUEUED: Final = _script("""
+local digest, request_hash, queue, first_queued, tags, next_step, entry, kept = unpack(ARGV)
+local form = type_of(key)
+if form == 'none' then
+  local now = now_ms()
+  redis.call('HSET', key, $state, 'dead', $generation, 1, $attempt, 1, $digest, digest,
+    $queue, queue, $first_queued, first_queued, $tags, tags, $next_step, next_step,
+    $created_at, now, $changed_at, now)
+  if request_hash ~= '' then redis.call('HSET', key, $earlier_digests, request_hash .. ',') end
+  redis.call('PEXPIRE', key, kept)
+  if entry == '' then
+    redis.call('HSET', key, $unpublished, '1')
+  else
+    redis.call('XADD', KEYS[2], '*', 'r', entry, 'h', '')
+  end
+elseif form == 'string' then
+  return 0
+end
+local state, owner, unpublished = get($state, $owner, $unpublished)
+return state == 'dead' and not owner and unpublished and 1 or 0
 """)
 
 MARK_PUBLISHED: Final = _script("""
@@ -372,7 +406,9 @@ return 1
 
 # Removes what could identify the recipient: the providers' answers and ids, and the tags. State,
 # generation and digest stay until the record expires, to keep a stray copy from being sent.
+# KEYS: the record and the note's two keys
 ERASE: Final = _script("""
+delete_note(KEYS[2], KEYS[3])
 local form = type_of(key)
 if form == 'none' then return 0 end
 if form == 'string' then
@@ -460,48 +496,79 @@ PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")
 READ_NOTE: Final = Script(NOTE_FUNCTIONS + "return get_note(KEYS[1], KEYS[2])")
 DELETE_NOTE: Final = Script(NOTE_FUNCTIONS + "delete_note(KEYS[1], KEYS[2])")
 
-# KEYS: the record, the note's two keys and the cancellations. Returns an ``IdUse``.
-RESERVE_ID: Final = _script("""
-local digest, fingerprint, selector, seconds = unpack(ARGV)
-local form = type_of(key)
-if form == 'string' then
-  local sent = get_sent()
-  local same = sent[DIGEST] == digest or contains(sent[EARLIER_DIGESTS], digest)
-  return same and 'accepted' or 'conflict'
-elseif form == 'hash' then
-  local its_digest, earlier_digests = get($digest, $earlier_digests)
-  if its_digest ~= digest and not contains(earlier_digests, digest) then return 'conflict' end
-else
-  local pending, note = 'pending|' .. fingerprint, get_note(KEYS[2], KEYS[3])
-  if not note then
-    redis.call('SET', KEYS[2], pending, 'EX', seconds)
-    return 'new'
-  end
-  if note == pending then return 'pending' end
-  if not string.find(note, 'accepted|' .. fingerprint, 1, true) then return 'conflict' end
-end
-return redis.call('HEXISTS', KEYS[4], selector) == 1 and 'cancelled' or 'accepted'
-""")
-
-# KEYS: the record and the note's two keys. Without details, publishing has failed. A worker may
-# have been faster than this script: then the record says it all.
-SETTLE_ID: Final = _script("""
-local fingerprint, details, seconds = unpack(ARGV)
+# The first three arguments of these scripts say which request they are about.
+_REQUEST: Final = """
+local digest, request_hash, send_at = unpack(ARGV)
 local note = get_note(KEYS[2], KEYS[3])
-if note and note ~= 'pending|' .. fingerprint then return end
-if details == '' or type_of(key) ~= 'none' then return delete_note(KEYS[2], KEYS[3]) end
-return redis.call('SET', KEYS[2], 'accepted|' .. fingerprint .. details, 'EX', seconds)
-""")
+local is_pending = note and string.sub(note, 1, 8) == 'pending|'
+local function is_same(its_digest, others)
+  return is_known(its_digest .. ',' .. (others or ''), digest, request_hash)
+end
+local function note_is_same()
+  local parts = {}
+  for part in string.gmatch(note .. '|', '([^|]*)|') do parts[#parts + 1] = part end
+  return parts[3] == send_at and is_same(parts[2], (parts[7] or '') .. ',')
+end
+"""
 
-# A token bucket, stored as the time when it is full again (GCRA). A full bucket grants any count,
-# and goes into debt. Returns the time to wait, or 0 if the tokens were taken.
+# Returns an ``IdUse``, and reserves a new id unless the pending note is empty.
+# KEYS: the record, the note's two keys and the cancellations
+RESERVE_ID: Final = _script(
+    _REQUEST
+    + """
+local pending, seconds, selector = unpack(ARGV, 4)
+local form, use = type_of(key), 'claimed'
+if note then
+  if not note_is_same() then return 'conflict' end
+elseif form == 'string' then
+  local sent = get_sent()
+  if not is_same(sent[DIGEST], sent[EARLIER_DIGESTS]) then return 'conflict' end
+elseif form == 'hash' then
+  if not is_same(get($digest, $earlier_digests)) then return 'conflict' end
+else
+  if pending ~= '' then redis.call('SET', KEYS[2], pending, 'EX', seconds) end
+  return 'new'
+end
+
+if form == 'none' then
+  if is_pending then return 'pending' end
+  use = 'accepted'
+elseif form == 'hash' then
+  local state, unpublished, next_step = get($state, $unpublished, $next_step)
+  if next_step and cjson.decode(next_step).reason == 'cancelled' then return 'cancelled' end
+  -- If RabbitMQ has lost the message, only a new copy can take these further.
+  if state == 'sending' or unpublished then use = 'accepted' end
+end
+return redis.call('HEXISTS', KEYS[4], selector) == 1 and 'cancelled' or use
+"""
+)
+
+# KEYS: the record and the note's two keys. An empty note says that the request has failed. A worker
+# may have been faster than this script: then the record says it all.
+SETTLE_ID: Final = _script(
+    _REQUEST
+    + """
+local accepted, seconds = unpack(ARGV, 4)
+if note and not (is_pending and note_is_same()) then return end
+if accepted == '' or type_of(key) ~= 'none' then return delete_note(KEYS[2], KEYS[3]) end
+return redis.call('SET', KEYS[2], accepted, 'EX', seconds)
+"""
+)
+
+# A token bucket, stored as the time when it is full again (GCRA). Takes as many of the wanted
+# tokens as there are. Returns how many were taken, how many are left, and the time until the next
+# token and until the bucket is full.
 TAKE_TOKENS: Final = _script("""
-local count, interval, burst = unpack(ARGV)
+local wanted, interval, burst = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
 local now = now_ms()
-local full_at = math.max(tonumber(redis.call('GET', key)) or 0, now)
-local wait = full_at - now - math.max(0, burst - count) * interval
-if wait >= 1 then return math.ceil(wait) end
-full_at = full_at + count * interval
-redis.call('SET', key, string.format('%.3f', full_at), 'PX', math.ceil(full_at - now))
-return 0
+local debt = math.max((tonumber(redis.call('GET', key)) or 0) - now, 0)
+-- The stored time is rounded to a microsecond, which must not cost a token.
+local available = math.max(0, math.min(burst, math.floor(burst - (debt - 0.001) / interval)))
+local taken = math.min(wanted, available)
+if taken > 0 then
+  debt = debt + taken * interval
+  redis.call('SET', key, string.format('%.3f', now + debt), 'PX', math.ceil(debt))
+end
+local wait = math.max(0, debt - (burst - 1) * interval)
+return {taken, available - taken, math.ceil(wait), math.ceil(debt)}
 """)

@@ -3,6 +3,7 @@
 The script ``RECORD`` appends to it in the step that writes the result, so there is never one
 without the other. An entry stays until it is committed to the archive. It needs no consumer group:
 what is in the stream is what is left to do, and saving a record twice does no harm.
+``END_UNQUEUED`` appends the record of a cancelled ``send_at``, which has no dead letter.
 
 An entry's id is the time of the result. Its field ``r`` is the JSON array that ``Ledger`` has made,
 to which later versions may only append. ``h`` has the failed attempts, separated by commas.
@@ -13,6 +14,7 @@ from collections.abc import Collection, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.ledger.connection import SharedRedis, translated
 from notify.ledger.records import read_attempt
@@ -65,7 +67,7 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
         history = map(read_attempt, json.loads(f"[{fields['h']}]"))
         attempts = tuple(each for each in history if each["generation"] == generation)
         failure = attempts[-1] if attempts and state == State.WAITING else {}
-        if state not in (State.SENT, State.WAITING):
+        if state not in (State.SENT, State.WAITING, State.CANCELLED):
             return None
         return NotificationRecord(
             id=id,
@@ -83,7 +85,7 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
             callback=callback,
             provider=provider or None,
             provider_id=provider_id or None,
-            reason=failure.get("reason"),
+            reason=Reason.CANCELLED.value if state == State.CANCELLED else failure.get("reason"),
             code=failure.get("code") or None,
             attempts=attempts,
         )

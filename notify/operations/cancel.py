@@ -27,8 +27,9 @@ from notify.ledger import Cancellation, Ledger
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
 from notify.ledger.ledger import selectors
 from notify.operations.queues import read_queues
+from notify.schedules.ending import end_cancelled
 from notify.schedules.schedule import Schedule
-from notify.schedules.store import Schedules
+from notify.schedules.store import Entry, Schedules
 
 SCHEDULED: Final = "scheduled"
 UNPUBLISHED: Final = "unpublished"
@@ -94,8 +95,9 @@ class CancelReport:
 def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> CancelReport:
     """Cancels, then counts; a ``dry_run`` only counts. It is safe to repeat after a failure.
 
-    A batch stops publishing, and a schedule is paused. Raises ``NotFound`` for an unknown batch,
-    and ``Unavailable`` without Redis or, for a batch, the archive. RabbitMQ is not needed.
+    A batch stops publishing, a schedule is paused, and what ``send_at`` has stored ends at once.
+    Raises ``NotFound`` for an unknown batch, and ``Unavailable`` without Redis or, for a batch, the
+    archive. RabbitMQ is not needed.
     """
     before = datetime.now(UTC) + timedelta(seconds=request.ahead)
     kept = _seconds_kept(settings)
@@ -114,9 +116,12 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
 
     with closing(provision.ledger(settings)) as ledger, Schedules(settings) as schedules:
         report.earlier = ledger.cancellations().get(cancellation.selector)
+        scheduled: list[Entry] = []
         if request.kind == SCHEDULE:
             _pause_schedule(schedules, report)
-        elif last := _count_scheduled(schedules, report):
+        elif scheduled := _find_scheduled(schedules, report):
+            # If this is interrupted before it has ended them, the beat does so at their times.
+            last = max(before, *(e.schedule.at for e in scheduled if e.schedule and e.schedule.at))
             cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
         # Looking through the schedules may have taken some seconds.
         before = datetime.now(UTC) + timedelta(seconds=request.ahead)
@@ -124,6 +129,8 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
         if report.done:
             ledger.cancel(report.cancellation)
         _count_records(ledger, report)
+        if report.done:
+            end_cancelled(schedules, scheduled, report.cancellation)
 
     if request.kind != ID:
         _check_running_batches(settings, report)
@@ -152,7 +159,11 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         now = datetime.now(UTC)
         due = max(now, scheduled["at"]) if scheduled else now
         until = int(due.timestamp() + _seconds_kept(schedules.settings))
-        ledger.cancel(Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until))
+        cancellation = Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until)
+        ledger.cancel(cancellation)
+        if scheduled:
+            stored = [each for each in schedules.read([id]) if each.schedule]
+            end_cancelled(schedules, stored, cancellation)
         # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
         record = ledger.record(id)
     if record is None:
@@ -226,30 +237,34 @@ def _pause_schedule(schedules: Schedules, report: CancelReport) -> None:
         report.notes.append("The schedule would be paused.")
 
 
-def _count_scheduled(schedules: Schedules, report: CancelReport) -> datetime | None:
-    """Counts the matching notifications of ``send_at``, and returns when the last one is due."""
-    cancellation, times, recurring = report.cancellation, [], []
+def _find_scheduled(schedules: Schedules, report: CancelReport) -> list[Entry]:
+    """Counts and returns the notifications of ``send_at`` that the cancellation covers."""
+    cancellation, found, recurring = report.cancellation, [], []
     by_id = cancellation.kind == ID
     for entry in schedules.read([cancellation.value]) if by_id else schedules.entries():
         schedule = entry.schedule
         if schedule is None or cancellation.selector not in schedule_selectors(schedule):
             continue
         if schedule.origin == "once" and schedule.at and entry.state != "ended":
-            times.append(schedule.at)
+            found.append(entry)
         elif entry.state == "active":
             recurring.append(entry.name)
     if recurring:
         names = ", ".join(recurring[:10]) + (", …" if recurring[10:] else "")
         report.notes.append(f"Schedules go on firing unless cancelled with --schedule: {names}")
-    if not times or cancellation.keep_scheduled:
-        return None
-    report.counts[SCHEDULED] = len(times)
-    if cancellation.kind == TEMPLATE:
+    if not found:
+        return []
+    if cancellation.keep_scheduled:
         report.notes.append(
-            "Scheduled ones are rendered when they are due. If the template is corrected by then,"
-            " --keep-scheduled spares them."
+            "Scheduled ones are spared, and keep the content with which they were accepted."
         )
-    return max(*times, cancellation.before)
+        return []
+    report.counts[SCHEDULED] = len(found)
+    spare = "" if by_id or report.done else " --keep-scheduled spares them."
+    report.notes.append(
+        f"Cancelling deletes the content of scheduled ones; --lift cannot restore it.{spare}"
+    )
+    return found
 
 
 def _count_records(ledger: Ledger, report: CancelReport) -> None:

@@ -32,14 +32,23 @@ from notify.broker.publisher import publish_outcome
 from notify.client import InternalClient, Sent
 from notify.config import Settings
 from notify.core.notification import Notification
+from notify.core.outcomes import Reason
 from notify.delivery.app import make_app
 from notify.delivery.provision import ledger
-from notify.errors import ConfigError, InvalidNotification, NotifyError, Unavailable, Unconfirmed
+from notify.errors import (
+    ConfigError,
+    InvalidNotification,
+    NotifyError,
+    PublishError,
+    Unavailable,
+    Unconfirmed,
+)
 from notify.ledger.connection import open_redis, translated
+from notify.schedules.ending import end_failed, without_cancelled
 from notify.schedules.files import count_lost
-from notify.schedules.firing import Firing, publish
+from notify.schedules.firing import RETRY_AFTER, Firing, publish
 from notify.schedules.planning import plan
-from notify.schedules.store import CHUNK, QUARANTINED, Entry, Schedules
+from notify.schedules.store import CHUNK, ENDED, QUARANTINED, Entry, Schedules
 from notify.telemetry.logs import event, safe_traceback, set_up_logging
 from notify.telemetry.metrics import BeatMetrics, ProcessMetrics
 from notify.telemetry.reloading import Reloader, adopt_log
@@ -201,7 +210,7 @@ class Scheduler(RedBeatScheduler):
                 self._set_problem("")
                 return self._idle(due.following)
             firings, broken, count = [], [], 0
-            for entry in self._schedules.read(due.names):
+            for entry in without_cancelled(self._schedules, self._schedules.read(due.names)):
                 if entry.schedule is None:
                     self._report_quarantine(entry.name, entry.problem)
                     broken.append(replace(entry, score=QUARANTINED))
@@ -241,6 +250,16 @@ class Scheduler(RedBeatScheduler):
             firings[0].fail(error)
         complete = [each for each in firings if each.is_complete]
         advanced = [each.advanced(each.entry, now) for each in complete]
+        for number, firing in enumerate(complete):
+            if firing.schedule.origin == "once" and advanced[number].score in (ENDED, QUARANTINED):
+                # Unless it is archived, it stays as it was, and is due again soon.
+                advanced[number] = replace(firing.entry, score=now.timestamp() + RETRY_AFTER)
+                try:
+                    if outage is None:
+                        self._archive(firing)
+                        advanced[number] = replace(firing.entry, score=None)
+                except (Unavailable, PublishError) as error:
+                    outage = error
         written = self._schedules.write(advanced)
         for firing, entry, done in zip(complete, advanced, written, strict=True):
             if done:
@@ -248,6 +267,15 @@ class Scheduler(RedBeatScheduler):
                 self._batches.run(entry.name, entry.position.running)
         if outage is not None:
             raise outage
+
+    def _archive(self, firing: Firing) -> None:
+        """Ends a ``send_at`` notification that is invalid, or whose time is over, as failed."""
+        reason, detail = Reason.INVALID, firing.error
+        if not firing.invalid:
+            cause = firing.entry.position.error or "no beat could publish it"
+            reason, detail = Reason.EXPIRED, f"it was not queued in time: {cause}"
+        end_failed(self._schedules, self._client, firing.entry, reason, detail)
+        log.error("scheduled notification failed", extra=event(id=firing.entry.name, why=detail))
 
     def _report(self, firing: Firing, advanced: Entry) -> None:
         """Logs and counts the result of a firing."""
@@ -259,6 +287,8 @@ class Scheduler(RedBeatScheduler):
             if log.isEnabledFor(logging.INFO):
                 fields = event(schedule=name, planned=planned.isoformat(), id=occurrence.id)
                 log.info("schedule fired", extra=fields)
+        if firing.schedule.origin == "once" and advanced.position is before and advanced.score:
+            return  # It could not be archived yet, and is counted when it has been.
         given_up = {*before.running} - {*advanced.position.running}
         for result, count in (
             ("failed" if before.error else "missed", firing.plan.missed),
@@ -271,7 +301,9 @@ class Scheduler(RedBeatScheduler):
                 reason = before.error if result == "failed" else None
                 fields = event(schedule=name, count=count, why=reason)
                 log.log(level, "schedule %s", result, extra=fields)
-        if firing.invalid:
+        if firing.invalid and firing.schedule.origin == "once":
+            self._metrics.occurrences.labels("failed").inc()
+        elif firing.invalid:
             self._report_quarantine(name, firing.error)
         elif firing.error and firing.error != before.error:
             log.warning(

@@ -31,7 +31,7 @@ from notify.templates import Templates
 
 log = logging.getLogger(__name__)
 
-_RETRY_AFTER: Final = 5.0
+RETRY_AFTER: Final = 5.0
 # The clock of whoever asks for a firing may be this far ahead.
 _CLOCK_TOLERANCE: Final = timedelta(seconds=60)
 # Errors in these fields can pass without an edit, such as a file that is not there yet.
@@ -108,7 +108,7 @@ class Firing:
         if self.invalid:
             return replace(new, score=QUARANTINED)
         if not all_fired:
-            return replace(new, score=now.timestamp() + _RETRY_AFTER)
+            return replace(new, score=now.timestamp() + RETRY_AFTER)
         return _remove_if_spent(new) if fired else new
 
 

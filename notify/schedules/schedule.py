@@ -11,12 +11,14 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import BeforeValidator, Field, ValidationError, field_validator, model_validator
 from pydantic_core import PydanticSerializationError, to_json
 
-from notify.client import check_callback, from_texts, normalise_recipient, prepare
 from notify.config import Settings
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
+from notify.intake import SendRequest, build, prepare
+from notify.intake.building import check_callback, normalise_recipient, occurrence_variables
+from notify.intake.request import FIELDS
 from notify.schedules.recurrence import Recurrence
 from notify.telemetry.logs import mask
 from notify.templates import Templates
@@ -62,6 +64,13 @@ class Misfire(Strict):
         return ({"grace": ON_TIME} if values.get("policy") == "skip" else {}) | {**values}
 
 
+class Rendering(Strict):
+    """Marks a schedule whose content was rendered from its template when it was accepted."""
+
+    version: str | None = None
+    request_hash: str = Field(default="", pattern=r"^([0-9a-f]{16})?$")
+
+
 class Schedule(Recurrence):
     """Built by ``read_schedule``, which checks everything; changed by copy.
 
@@ -69,7 +78,8 @@ class Schedule(Recurrence):
     ``python`` function (package.module:function) returns for a planned instant. Each firing is
     delayed by up to ``jitter`` seconds, deterministically, and its rows are distributed over
     ``spread`` seconds. Notifications expire ``expires_after`` seconds after the planned instant. A
-    schedule with the ``origin`` "once" is a single notification, whose id is the name.
+    schedule with the ``origin`` "once" is a single notification, whose id is the name. Its
+    template is ``rendered`` when it is accepted; other schedules render theirs for each firing.
     """
 
     v: Literal[1] = 1
@@ -93,6 +103,7 @@ class Schedule(Recurrence):
     unsubscribe: str | None = None
     template: str | None = None
     variables: dict[str, Any] = Field(default_factory=dict)
+    rendered: Rendering | None = None
     attachments: tuple[dict[str, Any], ...] = ()
     labels: dict[str, str] = Field(default_factory=dict)
     callback: str | None = None
@@ -151,6 +162,8 @@ class Schedule(Recurrence):
         values = self.model_dump(mode="json", exclude_defaults=True)
         if reveal:
             return values
+        # Variables that are short enough could be guessed from the hash.
+        values.get("rendered", {}).pop("request_hash", None)
         if "recipient" in values:
             values["recipient"] = mask(values["recipient"])
         for key in {*CONTENT, "variables"} & values.keys():
@@ -158,6 +171,10 @@ class Schedule(Recurrence):
             size = len(text if isinstance(text, str) else json.dumps(text, ensure_ascii=False))
             values[key] = f"{size} characters"
         return values
+
+
+REQUEST_FIELDS: Final = tuple(name for name in FIELDS if name in Schedule.model_fields)
+"""The fields that a schedule shares with a ``SendRequest``."""
 
 
 def occurrence_id(name: str, planned: datetime) -> str:
@@ -184,23 +201,28 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
     ``occurrence_time`` (line, like 09:00) on the clock of the schedule's zone. Raises
     ``InvalidNotification``, and ``ConfigError`` for a template that is not valid.
     """
-    once = schedule.origin == "once"
-    fields: dict[str, Any] = {
-        "id": schedule.name if once else occurrence_id(schedule.name, planned),
-        "channel": schedule.channel or "",
-        "recipient": schedule.recipient,
-        "priority": schedule.priority,
-        "expires_at": schedule.expires_at(planned),
+    request = firing_request(schedule, planned)
+    if schedule.rendered is None:
+        return build(request, templates)
+    return build(request).for_request(schedule.rendered.request_hash)
+
+
+def firing_request(schedule: Schedule, planned: datetime) -> SendRequest:
+    """What a schedule with one recipient asks for at a planned instant."""
+    values = {name: getattr(schedule, name) for name in REQUEST_FIELDS} | {
+        "attachments": read_attachments(list(schedule.attachments)),
+        "variables": _variables_as_text(schedule) if schedule.template is not None else {},
         "labels": firing_labels(schedule, planned),
-        "callback": schedule.callback,
-        **{key: getattr(schedule, key) for key in CONTENT},
     }
-    if schedule.attachments:
-        fields["attachments"] = read_attachments(list(schedule.attachments))
-    if schedule.template is None:
-        return Notification(**fields)
-    variables = template_texts(schedule, planned, templates)
-    return from_texts(templates, schedule.template, variables, **fields)
+    return SendRequest(
+        id=schedule.name if schedule.origin == "once" else occurrence_id(schedule.name, planned),
+        send_at=planned,
+        expires_at=schedule.expires_at(planned),
+        template_version=schedule.rendered.version if schedule.rendered else None,
+        prerendered=schedule.rendered is not None,
+        variables_as_text=True,
+        **values,
+    )
 
 
 def firing_labels(
@@ -213,18 +235,15 @@ def firing_labels(
 
 def template_texts(schedule: Schedule, planned: datetime, templates: Templates) -> dict[str, str]:
     """The template's variables as text; the template parses them by their declared types."""
-    local = planned.astimezone(schedule.tz)
-    facts = {
-        "occurrence_planned": local.isoformat(),
-        "occurrence_date": local.date().isoformat(),
-        "occurrence_time": f"{local:%H:%M}",
-    }
-    declared = templates.get(schedule.template or "").variables
-    given = {
+    template = templates.get(schedule.template or "")
+    return occurrence_variables(template, planned, schedule.tz) | _variables_as_text(schedule)
+
+
+def _variables_as_text(schedule: Schedule) -> dict[str, str]:
+    return {
         name: value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
         for name, value in schedule.variables.items()
     }
-    return {name: text for name, text in facts.items() if name in declared} | given
 
 
 def read_schedule(
@@ -289,8 +308,8 @@ def validation_problems(error: ValidationError) -> Iterator[str]:
 def _problems(
     schedule: Schedule, settings: Settings, templates: Templates, now: datetime
 ) -> Iterator[str]:
-    # The name of a one-off schedule is its notification's id, and is checked as that below.
     """Yields the problems that involve several fields, the settings or a template."""
+    # The name of a one-off schedule is its notification's id, and is checked as that below.
     if schedule.origin != "once" and not _NAME.fullmatch(schedule.name):
         yield "name: must be 1 to 64 lower-case letters, digits, '_' or '-'"
         return

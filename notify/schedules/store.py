@@ -24,22 +24,25 @@ from typing import Any, Final, Self, TypeVar
 from pydantic import ValidationError
 
 from notify.config import Settings
-from notify.core.message import TASK, check_id
+from notify.core.message import TASK
 from notify.core.notification import Notification
+from notify.core.outcomes import Reason
 from notify.errors import (
+    IdReused,
     InvalidInput,
-    InvalidNotification,
     LedgerUnavailable,
     NotFound,
     UsageError,
 )
+from notify.intake import SendRequest
+from notify.ledger import Ledger
 from notify.ledger.admissions import admission_keys
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
 from notify.ledger.durability import wait_for_fsync
 from notify.ledger.scripts import NOTE_FUNCTIONS
+from notify.schedules import once
 from notify.schedules.schedule import (
     AUDIENCE,
-    CONTENT,
     Schedule,
     read_schedule,
     validation_problems,
@@ -56,8 +59,6 @@ CHUNK: Final = 500
 # The beat checks an entry this often while one of its batches runs.
 _BATCH_POLL: Final = timedelta(seconds=2)
 _HISTORY: Final = 20
-# A one-off notification further ahead than this is taken for a mistake.
-_MAX_AHEAD: Final = timedelta(days=5 * 366)
 _TIMES: Final = ("cron", "every", "at")
 _Item = TypeVar("_Item")
 
@@ -225,6 +226,7 @@ class Schedules:
         )
         self._replication = Replication(self._shared, settings.redis.replicas)
         self.redis: Any = self._shared.client
+        self.ledger = Ledger(self._shared, prefix=settings.redis.prefix)
         self._due_key = f"{self.prefix}:schedule"
 
     def close(self) -> None:
@@ -248,20 +250,19 @@ class Schedules:
         """Schedules one notification, and returns its id once Redis's disk and replicas have it.
 
         Repeating the call with the same id, time and content changes nothing; another time or
-        content raises ``InvalidInput``. An instant without an offset or in the past is refused, and
-        so are attachments.
+        content raises ``InvalidInput``, and so does a cancelled id. A time in the last five minutes
+        means now. An earlier one is refused, and so are a time without an offset and attachments.
         """
-        if notification.attachments:
-            raise InvalidNotification("attachments", "cannot be sent at an instant")
-        names = ("channel", "recipient", "priority", "callback", *CONTENT)
-        values = {name: getattr(notification, name) for name in names}
-        values |= {"at": at, "labels": dict(notification.labels)}
+        request = SendRequest(
+            channel=notification.channel, recipient=notification.recipient, send_at=at
+        )
+        values = once.once_values(request, notification)
         return self.add_once(notification.id, values, notification.expires_at).name
 
     def add_once(
         self, id: str, values: Mapping[str, Any], expires_at: datetime | None = None
     ) -> Schedule:
-        """Like ``send_at``, from a schedule's ``values``, which may name a template."""
+        """Like ``send_at``, from a schedule's ``values``. A template is rendered now."""
         # One ``now`` serves throughout, so an instant that passes during this call still fires.
         now = datetime.now(UTC)
         schedule = self.read_once(id, values, expires_at, now)
@@ -273,32 +274,24 @@ class Schedules:
         self, id: str, values: Mapping[str, Any], expires_at: datetime | None, now: datetime
     ) -> Schedule:
         """Makes the checks of ``add_once``, without Redis."""
-        try:
-            check_id(id)
-        except InvalidNotification as error:
-            raise InvalidInput(str(error)) from None
-        read = partial(read_schedule, self.settings, self.templates, id)
-        schedule = read(values, origin="once", now=now)
-        if schedule.at is None:
-            raise InvalidInput("at: is missing")
-        if schedule.at > now + _MAX_AHEAD:
-            raise InvalidInput("at: is more than five years ahead")
-        if expires_at is not None:
-            seconds = (expires_at - schedule.at).total_seconds()
-            if seconds <= 0:
-                raise InvalidInput("expires_at: must be after the instant at which it is sent")
-            schedule = read({**values, "expires_after": seconds}, origin="once", now=now)
-        return schedule
+        return once.read_once(self.settings, self.templates, id, values, expires_at, now)
+
+    def plan_once(self, request: SendRequest, built: Notification, now: datetime) -> Schedule:
+        """``read_once`` for a request with ``send_at``, and the notification built from it."""
+        return self.read_once(built.id, once.once_values(request, built), built.expires_at, now)
 
     def put_once(self, schedule: Schedule, now: datetime) -> None:
         """Stores what ``read_once`` returned. It is safe only after ``wait_for_disk``."""
         with translated(self.redis):
             if appends(self.redis) is False:
                 raise LedgerUnavailable("at: nothing would keep it: Redis has no append-only file")
+        record = self.ledger.record(schedule.name)
+        if record and record.step and record.step.reason == Reason.CANCELLED:
+            raise IdReused("id: was cancelled, and stays used; take another")
         if not all(self.put([schedule], now=now)):
             stored = self.get(schedule.name).schedule
-            if stored is None or stored.evolve(paused=False) != schedule:
-                raise InvalidInput("id: is in use, for another time or with other content")
+            if stored is None or not once.is_repeat(stored, schedule, now):
+                raise IdReused("id: is in use, for another time or with other content")
 
     def scheduled(self, id: str) -> dict[str, Any] | None:
         """The status of a notification of ``send_at``; None once it is published, or if there is
@@ -323,6 +316,7 @@ class Schedules:
     ) -> tuple[Schedule, Schedule]:
         """Sets the keys in ``changes`` and removes those in ``clear``; returns the old and the new
         schedule. If the times stay the same, due instants fire with the new content."""
+        cleared = [*clear]
 
         def change(old: Schedule) -> Schedule:
             values = old.to_dict()
@@ -331,16 +325,18 @@ class Schedules:
                     values = {
                         key: value for key, value in values.items() if key not in alternatives
                     }
-            for key in clear:
+            for key in cleared:
                 if values.pop(key, None) is None:
                     raise UsageError(f"there is no {key} to be taken away")
+            for key in once.outdated_by_edit(old, {*changes, *cleared}, self.templates):
+                values.pop(key, None)
             new, misfire = dict(changes), changes.get("misfire")
             if isinstance(misfire, Mapping) and "policy" not in misfire:
                 new["misfire"] = values.get("misfire", {}) | misfire
             edited = read_schedule(self.settings, self.templates, name, values | new)
             if edited.audience != old.audience:
                 self._check_audience(edited)
-            return edited
+            return once.rendered(edited, self.templates)
 
         return self._edit(name, change)
 
@@ -524,12 +520,20 @@ def chunks(items: Iterable[_Item]) -> Iterator[list[_Item]]:
 
 def _definition(schedule: Schedule) -> str:
     """RedBeat's definition. The schedule is nested as text, because RedBeat's decoder would turn
-    parts of it into objects."""
+    parts of it into objects.
+
+    The origin of rendered content is stored beside the schedule. So the beats of earlier releases,
+    which refuse unknown keys, can read the schedule, and send its content as it is.
+    """
+    origin = {*once.ORIGIN_FIELDS} if schedule.rendered else set()
+    kwargs = {"schedule": schedule.model_dump_json(exclude_defaults=True, exclude=origin)}
+    if origin:
+        kwargs["rendered_from"] = schedule.model_dump_json(include=origin)
     values = {
         "name": schedule.name,
         "task": TASK,
         "args": [],
-        "kwargs": {"schedule": schedule.model_dump_json(exclude_defaults=True)},
+        "kwargs": kwargs,
         "options": {},
         "schedule": {"__type__": "notify"},
         "enabled": not schedule.paused,
@@ -544,7 +548,10 @@ def _parse_entry(name: str, row: Any, score: float | None) -> Entry:
     entry = partial(Entry, name=name, score=score, definition=definition, meta=meta)
     try:
         position = Position.decode(meta)
-        schedule = Schedule.model_validate_json(json.loads(definition)["kwargs"]["schedule"])
+        kwargs = json.loads(definition)["kwargs"]
+        schedule = Schedule.model_validate_json(kwargs["schedule"])
+        if "rendered_from" in kwargs:
+            schedule = once.with_origin(schedule, json.loads(kwargs["rendered_from"]))
         if schedule.name != name:
             raise ValueError("has another name than the one it is stored under")
         return entry(schedule=schedule, position=position)

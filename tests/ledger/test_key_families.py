@@ -54,7 +54,7 @@ def stores(driver, servers):
 
 def admission(id, digest="d1"):
     now = datetime.now(UTC).replace(microsecond=0)
-    return Admission(id=id, digest=digest, channel="sms", priority="normal", at=now, retention=600)
+    return Admission(id=id, digest=digest, channel="sms", priority="normal", at=now, kept=600)
 
 
 def cancellation(id):
@@ -81,7 +81,8 @@ def fill_every_family(stores, driver):
     stores.ledger.note_backlog(1, now)
 
     stores.admissions.settle([(admission(OWNER), True)])
-    stores.admissions.take_tokens(OWNER, [1], rate=0.001, burst=1)
+    stores.admissions.for_test_keys.settle([(admission(OWNER), True)])
+    stores.admissions.take_tokens(OWNER, 1, rate=0.001, burst=1)
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)
@@ -109,12 +110,14 @@ def fill_every_family(stores, driver):
 
 def use_everywhere(text, stores, driver):
     """Passes ``text`` to everything that makes a key from a caller's id or name."""
-    stores.admissions.reserve([admission(text)])
+    stores.admissions.for_test_keys.reserve([(admission(text), True)])
+    stores.admissions.for_test_keys.settle([(admission(text), False)])
+    stores.admissions.reserve([(admission(text), True)])
     stores.admissions.settle([(admission(text), True)])
     assert stores.ledger.admission(text).digest == "d1"
     stores.ledger.forget_admission(text)
     stores.admissions.settle([(admission(text), False)])
-    stores.admissions.take_tokens(text, [1], rate=0.001, burst=1)
+    stores.admissions.take_tokens(text, 1, rate=0.001, burst=1)
     stores.admissions.keep_first(f"alerts:{text}", "other", 600, prolong=True)
     assert stores.admissions.available
     if ID_PATTERN.fullmatch(text):
@@ -171,7 +174,7 @@ def test_a_note_of_an_earlier_release_counts_until_it_ends(end, stores, driver):
     key = f"{driver.prefix}:a:{ID}"
     driver.raw.set(key, "accepted|d1||1790000000.000|sms|urgent", ex=600)
     assert stores.ledger.admission(ID).priority == "urgent"
-    uses = stores.admissions.reserve([admission(ID), admission(ID, digest="d2")])
+    uses = stores.admissions.reserve([(admission(ID), True), (admission(ID, digest="d2"), True)])
     assert uses == [IdUse.ACCEPTED, IdUse.CONFLICT]
 
     if end == "claim":

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from notify.archive.jobs import Jobs
-from notify.client import prepare
 from notify.config import Settings, candidates, load_settings
 from notify.core.callbacks import callback_for, is_reported
 from notify.core.message import check_id
@@ -20,6 +19,7 @@ from notify.core.receipts import decode_receipt, encode_receipt
 from notify.core.record import State
 from notify.core.settlement import generation_of, settle, suppresses
 from notify.errors import InvalidNotification, MessageError
+from notify.intake import prepare
 from notify.schedules.schedule import notification, read_schedule
 from notify.templates import Templates
 from tests.archive.letters import NOW, sms

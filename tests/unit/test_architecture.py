@@ -25,6 +25,7 @@ ROOMS = (
     "providers",
     "archive",
     "stores",
+    "intake",
     "client",
     "delivery",
     "batches",

@@ -7,7 +7,6 @@ from typing import Any
 import certifi
 import pytest
 
-from notify.client import prepare
 from notify.config import (
     ProfileProvider,
     Settings,
@@ -17,6 +16,7 @@ from notify.config.reference import reference
 from notify.config.types import SentinelUrl, parse_duration, read_sentinel_url
 from notify.core.notification import Notification
 from notify.errors import ConfigError
+from notify.intake import prepare
 from tests.unit.configs import EMAIL, SMS, WEBHOOK, load, problems
 
 SHIPPED = Path(__file__).parents[2] / "config"

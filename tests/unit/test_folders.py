@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from notify.client import attach, check_attached
 from notify.config import AttachmentSettings, EmailSettings, Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
 from notify.config.providers import SmtpProvider
 from notify.errors import InvalidNotification
+from notify.intake.attachments import attach, check_attached
 
 
 @pytest.fixture

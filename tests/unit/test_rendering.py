@@ -9,9 +9,9 @@ import pytest
 
 from notify import Client, Templates, load_settings
 from notify.batches.recipient_file import STDIN, FileFormat, open_recipient_file
-from notify.client import from_template
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification
+from notify.intake import SendRequest, build
 from tests.unit.test_config import SHIPPED
 
 PHONE = "+491701234567"
@@ -38,16 +38,16 @@ def problem(text: str) -> str:
 
 def test_name_and_version_are_recorded_and_travel() -> None:
     expires = datetime(2199, 1, 1, tzinfo=UTC)
-    made = from_template(
-        TEMPLATES,
-        "code",
-        {"code": "552 104"},
+    request = SendRequest(
+        template="code",
+        variables={"code": "552 104"},
         channel="sms",
         recipient=PHONE,
         priority="urgent",
         expires_at=expires,
         labels={"shop": "7"},
     )
+    made = build(request, TEMPLATES)
     assert made.body == "Your code is 552 104. It holds for 5 minutes. Give it to nobody."
     assert (made.template, made.template_version) == ("code", TEMPLATES.get("code").version)
     assert (made.priority, made.expires_at, made.labels) == ("urgent", expires, {"shop": "7"})
@@ -57,9 +57,8 @@ def test_name_and_version_are_recorded_and_travel() -> None:
 @pytest.mark.parametrize("field", ["subject", "body", "html", "data", "template_version"])
 def test_content_comes_from_one_place(field: str) -> None:
     with pytest.raises(InvalidNotification, match=f"^{field}: comes from the template$"):
-        from_template(
-            TEMPLATES, "code", {"code": "1"}, channel="sms", recipient=PHONE, **{field: "x"}
-        )
+        values = {"channel": "sms", "recipient": PHONE, field: "x"}
+        build(SendRequest(template="code", variables={"code": "1"}, **values), TEMPLATES)
 
 
 def test_a_client_knows_the_templates_of_its_configuration(tmp_path: Path) -> None:

@@ -8,11 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.client import normalise_recipient, prepare_sms, preview_sms
+from notify.client import normalise_recipient
 from notify.config import Settings, SmsSettings
 from notify.core.notification import Notification
 from notify.core.segments import count, prepare_text
 from notify.errors import InvalidNotification
+from notify.intake.sms import prepare_sms, preview_sms
 from tests.unit.configs import EMAIL, SMS, load
 
 PHONE = "+491701234567"

@@ -205,7 +205,7 @@ def test_alertmanager_is_told_to_retry_only_when_that_helps(site: Deployment) ->
     assert post(site, "oncall", group("A") | {"version": "5"}).status_code == 422
     assert post(site, "oncall", group("A"), "mail").status_code == 207
     assert post(site, "brief", group("A"), "mail").status_code == 422
-    assert [post(site, "brief", group(name), "rare").status_code for name in "AB"] == [202, 503]
+    assert [post(site, "brief", group(name), "rare").status_code for name in "AB"] == [202, 202]
 
     queue = (
         f"{site.servers.management_url}/api/queues{urlsplit(site.vhost_url).path}/notify.sms.normal"

@@ -323,8 +323,8 @@ def test_without_a_valid_key_the_body_is_not_looked_at(apps: Applications) -> No
 def test_a_rate_counts_notifications(apps: Applications) -> None:
     slow = apps["slow"]
     assert slow.batch(*[TEXT] * 5).status_code == 202
-    assert problem(slow.batch(TEXT, TEXT)) == (429, "too-fast")
     assert slow.send().status_code == 202
+    assert problem(slow.batch(TEXT, TEXT)) == (429, "too-fast")
     answer = slow.send("over")
     assert problem(answer) == (429, "too-fast")
     assert 0 < int(answer.headers["Retry-After"]) <= 600
@@ -335,7 +335,7 @@ def test_a_test_key_checks_all_and_changes_nothing(apps: Applications, site: Dep
     trial, shop = apps["trial"], apps["shop"]
     before = site.ready("sms", "urgent")
     assert trial.send("tried", priority="urgent").status_code == 202
-    assert trial.send("tried", send_at=LATER).status_code == 202
+    assert trial.send("tried-later", send_at=LATER).status_code == 202
     assert problem(trial.send(send_at="2020-01-01T00:00Z")) == (422, "invalid")
     assert (site.ready("sms", "urgent"), shop.get("tried").status_code) == (before, 404)
     shop.send("tried", priority="urgent")

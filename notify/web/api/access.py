@@ -90,13 +90,6 @@ def require_scope(key: ApiKey, *scopes: Scope) -> None:
         raise ProblemError("not-allowed", f"The key lacks the scope {' or '.join(scopes)}")
 
 
-def require_listed(field: str, value: str | None, allowed: tuple[str, ...] | None) -> None:
-    """Raises ``ProblemError`` unless a key's list has the value. None allows every value."""
-    if allowed is not None and value not in allowed:
-        names = f"only {', '.join(allowed)}" if allowed else "none"
-        raise ProblemError("not-allowed", f"{field}: the key may use {names}")
-
-
 SendKey = Annotated[ApiKey, Security(KeyWithScope("send"), scopes=["send"])]
 ReadKey = Annotated[ApiKey, Security(KeyWithScope("read"), scopes=["read"])]
 SuppressKey = Annotated[ApiKey, Security(KeyWithScope("suppress"), scopes=["suppress"])]

@@ -19,8 +19,9 @@ from fastapi import APIRouter, Request, Response
 from notify.config.alertmanager import AlertReceiver, AlertRecipient
 from notify.config.api_keys import ApiKey
 from notify.errors import ConfigError, InvalidNotification, NotifyError
+from notify.intake.accepting import Submission
 from notify.telemetry.logs import recurring
-from notify.web.api.accepting import Submission, accept, batch_answer, submit
+from notify.web.api.accepting import accept_all, batch_answer, submit_new
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
 from notify.web.api.alert_texts import AlertGroup, built_in_content
 from notify.web.api.models import BatchAnswer, NewNotification, Problem
@@ -89,11 +90,8 @@ def receive_alerts(
         except NotifyError as error:
             items.append(problem_of(error))
     submissions = [each for each in items if isinstance(each, Submission)]
-    try:
-        accept(services, key, submissions)
-    except ProblemError as error:  # Alertmanager would not retry after the 429 of a key's rate.
-        for submission in submissions:
-            submission.error = error
+    # An outage raises many alerts at once, and none of its pages may wait for a rate.
+    accept_all(services, key, submissions, rate_limited=False)
 
     answer = batch_answer(items)
     problems = {number: each.problem for number, each in enumerate(answer.results) if each.problem}
@@ -131,7 +129,12 @@ def _submit_page(
             "priority": receiver.priority or ("urgent" if "urgent" in key.priorities else None),
             "labels": {"alertmanager": name},
         }
-        return submit(services, key, NewNotification.model_validate({**fields, **content}))
+        submission = submit_new(
+            services, key, NewNotification.model_validate({**fields, **content})
+        )
+        if submission.error is not None:
+            raise submission.error
+        return submission
 
     try:
         template = services.templates.get(receiver.template) if receiver.template else None

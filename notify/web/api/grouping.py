@@ -11,7 +11,9 @@ from typing import Final
 from fastapi.concurrency import run_in_threadpool
 
 from notify.config.api_keys import ApiKey
-from notify.web.api.accepting import Submission, accept
+from notify.intake.accepting import Submission
+from notify.ledger.admissions import Allowance
+from notify.web.api.accepting import accept_all
 from notify.web.services import Services
 
 # The seconds that a group waits for the one before it, which may be waiting for a timeout.
@@ -28,20 +30,22 @@ class GroupCommit:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._open: dict[Hashable, list[Submission]] = {}
-        self._latest: dict[Hashable, asyncio.Task[None]] = {}
+        self._latest: dict[Hashable, asyncio.Task[Allowance | None]] = {}
 
-    async def accept(self, key: ApiKey, submission: Submission) -> None:
-        """Like ``accepting.accept``, for one submission."""
+    async def accept(self, key: ApiKey, submission: Submission) -> Allowance | None:
+        """Like ``accept_all``, for one submission."""
         note = submission.admission
-        kind = key, note.channel, note.priority, note.send_at is None
+        kind = key, note.channel, note.priority, submission.schedule is None
         if kind not in self._open:
             self._open[kind] = []
             commit = self._commit(key, kind, after=self._latest.get(kind))
             self._latest[kind] = asyncio.create_task(commit)
         self._open[kind].append(submission)
-        await asyncio.shield(self._latest[kind])
+        return await asyncio.shield(self._latest[kind])
 
-    async def _commit(self, key: ApiKey, kind: Hashable, after: asyncio.Task[None] | None) -> None:
+    async def _commit(
+        self, key: ApiKey, kind: Hashable, after: asyncio.Task[Allowance | None] | None
+    ) -> Allowance | None:
         if after and not after.done():
             await asyncio.wait([after], timeout=_MAX_WAIT)
-        await run_in_threadpool(accept, self._services, key, self._open.pop(kind), separately=True)
+        return await run_in_threadpool(accept_all, self._services, key, self._open.pop(kind))

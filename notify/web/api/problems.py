@@ -166,6 +166,12 @@ def problem_of(error: Exception) -> Problem:
     match error:
         case ProblemError():
             kind, detail = error.kind, str(error)
+        case errors.NotAllowed():
+            kind, detail = "not-allowed", str(error)
+        case errors.IdReused():
+            kind, detail = "id-reused", str(error)
+        case errors.RateExceeded():
+            kind, detail = "too-fast", str(error)
         case RequestValidationError() | ValidationError():
             kind, source = "invalid", ["body"] if isinstance(error, ValidationError) else []
             for item in error.errors()[:MAX_ERRORS]:
@@ -215,6 +221,7 @@ def answer_with_problems(app: FastAPI) -> None:
     async def respond(request: Request, error: Exception) -> Response:
         problem = problem_of(error)
         headers = dict(error.headers or {}) if isinstance(error, HTTPException) else {}
+        headers |= getattr(request.state, "problem_headers", {})
         if problem.status == 401:
             headers["WWW-Authenticate"] = "Bearer"
         if problem.status == 405:

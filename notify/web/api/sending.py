@@ -1,12 +1,22 @@
 """``POST /v1/notifications``, and its batch."""
 
+import math
 from typing import Final
 
 from fastapi import APIRouter, Request, Response
 from pydantic import ValidationError
 
-from notify.errors import NotifyError
-from notify.web.api.accepting import Submission, accept, batch_answer, full_id, id_from_text, submit
+from notify.errors import NotifyError, RateExceeded
+from notify.intake.accepting import Submission
+from notify.intake.permissions import full_id, id_from_text
+from notify.ledger.admissions import Allowance
+from notify.web.api.accepting import (
+    accept_all,
+    batch_answer,
+    rate_headers,
+    single_answer,
+    submit_new,
+)
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
 from notify.web.api.inputs import read_row
 from notify.web.api.models import (
@@ -45,6 +55,13 @@ def _id_from_header(request: Request) -> str | None:
     return id_from_text(request.auth, text)
 
 
+def _report_rate(request: Request, response: Response, allowance: Allowance | None) -> None:
+    """Adds the ``RateLimit`` headers to the response, also if that turns out to be a problem."""
+    if headers := rate_headers(allowance):
+        response.headers.update(headers)
+        request.state.problem_headers = headers
+
+
 @router.post(
     "",
     status_code=202,
@@ -68,9 +85,9 @@ async def send_notification(
         if new.id is not None and full_id(key, new.id) != id:
             raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
         new.id = id
-    submission = submit(state.services, key, new)
-    await state.group_commit.accept(key, submission)
-    accepted = submission.result()
+    submission = submit_new(state.services, key, new)
+    _report_rate(request, response, await state.group_commit.accept(key, submission))
+    accepted = single_answer(submission)
     response.status_code = 200 if accepted.duplicate else 202
     response.headers["Location"] = f"{router.prefix}/{accepted.id}"
     return accepted
@@ -108,15 +125,21 @@ def send_batch(
             new = NewNotification.model_validate(read_row(item))
             if prefix and new.id is None:
                 new.id = id_from_text(key, f"{prefix}:{number}")
-            items.append(submit(services, key, new))
+            items.append(submit_new(services, key, new))
         except (ValidationError, NotifyError) as error:
             items.append(problem_of(error))
-    accept(services, key, [each for each in items if isinstance(each, Submission)])
+    submissions = [each for each in items if isinstance(each, Submission)]
+    allowance = accept_all(services, key, submissions)
+    _report_rate(request, response, allowance)
 
     answer = batch_answer(items)
+    too_fast = next((e.error for e in submissions if isinstance(e.error, RateExceeded)), None)
+    if too_fast and allowance and not (allowance.granted or answer.accepted):
+        raise too_fast
     if answer.refused:
         retryable = any(each.problem and each.problem.retryable for each in answer.results)
         response.status_code = 207 if answer.accepted else 503 if retryable else 422
         if retryable:
-            response.headers["Retry-After"] = str(RETRY_AFTER)
+            seconds = too_fast.retry_after if too_fast else RETRY_AFTER
+            response.headers["Retry-After"] = str(math.ceil(seconds))
     return answer

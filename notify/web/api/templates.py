@@ -7,7 +7,8 @@ from fastapi import APIRouter
 
 from notify.core.segments import prepare_text
 from notify.errors import ConfigError, InvalidNotification
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendOrReadKey, require_listed
+from notify.intake.permissions import require_listed
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendOrReadKey
 from notify.web.api.models import PreviewRequest, TemplateList, TemplatePreview, TemplateSummary
 from notify.web.api.problems import ProblemError, documented
 from notify.web.services import ServicesDep

@@ -12,10 +12,10 @@ from notify.config.api_keys import ApiKey
 from notify.core.notification import MAX_LABELS
 from notify.core.record import State
 from notify.errors import InvalidInput, NotFound
+from notify.intake.permissions import checked_recipient, id_from_text
 from notify.operations.cancel import cancel_one
 from notify.operations.status import Story, look_up
 from notify.providers.explanations import explain
-from notify.web.api.accepting import checked_recipient, id_from_text
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
     ListQuery,

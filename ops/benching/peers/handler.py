@@ -6,7 +6,8 @@ from fastapi import FastAPI
 from fastapi.responses import JSONResponse
 
 from notify import Notification, load_settings
-from notify.client import normalise_recipient, prepare
+from notify.client import normalise_recipient
+from notify.intake import prepare
 from notify.web.api.models import NewNotification
 
 app = FastAPI()

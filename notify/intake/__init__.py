@@ -1,0 +1,11 @@
+"""The one way in: every front end describes a notification as a ``SendRequest``.
+
+``build`` turns a request into a notification, and ``prepare`` checks that against the
+configuration. Neither needs a server. Requests made with an API key also pass ``accepting``, which
+needs Redis and is therefore not imported here.
+"""
+
+from notify.intake.building import build, prepare
+from notify.intake.request import SendRequest
+
+__all__ = ["SendRequest", "build", "prepare"]

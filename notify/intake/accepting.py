@@ -1,0 +1,237 @@
+"""Accepts requests made with an API key: permissions, idempotency, rate, publish or schedule.
+
+``submit`` makes the checks that need no server. ``accept`` does the rest, and blocks.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Any, Final, Protocol
+
+from notify.config import Settings
+from notify.config.api_keys import ApiKey
+from notify.config.limits import parse_rate
+from notify.core.notification import Notification
+from notify.core.record import State
+from notify.errors import (
+    ConfigError,
+    IdReused,
+    InvalidInput,
+    InvalidNotification,
+    LedgerUnavailable,
+    NotifyError,
+    RateExceeded,
+)
+from notify.intake.building import build, prepare
+from notify.intake.permissions import authorize
+from notify.intake.request import JUST_PASSED, SendRequest
+from notify.ledger.admissions import Admission, Admissions, Allowance, IdUse
+from notify.telemetry.logs import mask
+from notify.templates import Templates
+
+_REUSED: Final = "The id was used with another recipient, other content or another time"
+_IN_THE_PAST: Final = "is in the past (if you have sent this id before, look it up first)"
+_BEFORE_ANY_EXPIRY: Final = datetime.min.replace(tzinfo=UTC)
+_SCHEDULE_FIELDS: Final = {"at": "send_at", "expires_after": "expires_at"}
+_KNOWN: Final = (IdUse.ACCEPTED, IdUse.CLAIMED, IdUse.CANCELLED)
+# Seconds for which the ids of test keys are remembered. No rate limits how many there are.
+_TEST_RETENTION: Final = 3600.0
+
+
+class OnceScheduler(Protocol):
+    """Stores notifications for later; ``notify.Schedules`` is one."""
+
+    def plan_once(self, request: SendRequest, built: Notification, now: datetime) -> Any:
+        """Returns the argument of ``put_once``, without a server. Raises ``InvalidInput``."""
+
+    def put_once(self, schedule: Any, now: datetime) -> None:
+        """Raises ``IdReused`` and ``LedgerUnavailable``."""
+
+    def wait_for_disk(self) -> None:
+        """Returns once all that was put is durable. Raises ``LedgerUnavailable``."""
+
+
+Publish = Callable[[Sequence[Notification]], Sequence[NotifyError | None]]
+"""Publishes notifications, and returns for each its error, or None if RabbitMQ has confirmed it."""
+
+
+@dataclass(kw_only=True, slots=True)
+class Submission:
+    """An authorized request. ``accept`` sets ``use``, and ``error`` if it fails.
+
+    ``error`` is set from the start if the request is invalid now, but may repeat one that was
+    accepted earlier: its time has passed, or its template has changed. ``notification`` is None if
+    it could not be built. ``schedule`` is set if it is for later.
+    """
+
+    admission: Admission
+    notification: Notification | None = None
+    schedule: Any = None
+    use: IdUse = IdUse.NEW
+    error: NotifyError | None = None
+
+    @property
+    def id(self) -> str:
+        return self.admission.id
+
+    @property
+    def is_duplicate(self) -> bool:
+        return self.use != IdUse.NEW
+
+    def state(self) -> State:
+        """Returns the state in which it was accepted, or raises its error with its id."""
+        # What was accepted before stays accepted, even if its repeat could not be published.
+        if self.error is not None and self.use not in _KNOWN:
+            raise self.error.with_id(self.id)
+        if self.use == IdUse.CANCELLED:
+            return State.CANCELLED
+        send_at = self.admission.send_at
+        return State.SCHEDULED if send_at and send_at > self.admission.at else State.QUEUED
+
+
+def submit(
+    request: SendRequest,
+    key: ApiKey,
+    settings: Settings,
+    templates: Templates,
+    scheduler: OnceScheduler,
+) -> Submission:
+    """Checks a request against its key and the configuration, and renders its template.
+
+    Raises ``NotAllowed``, ``InvalidNotification``, and ``ConfigError`` for a broken channel.
+    """
+    request, now = authorize(request, key, settings), datetime.now(UTC)
+    admission = Admission(
+        id=request.id,
+        digest="",
+        request_hash=request.hash(request.recipient),
+        channel=request.channel,
+        priority=request.priority or "",
+        recipient=mask(request.recipient),
+        template=request.template,
+        labels=request.labels,
+        at=now,
+        send_at=request.send_at,
+    )
+    try:
+        notification = prepare(build(request, templates), settings, now=_BEFORE_ANY_EXPIRY)
+    except (InvalidNotification, ConfigError) as error:
+        if not admission.request_hash:
+            raise
+        # The copy has no traceback, which would keep the request's variables in memory.
+        return Submission(admission=admission, error=error.with_id(request.id))
+
+    seconds = settings.channel(notification.channel).send.retention
+    seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
+    admission = replace(
+        admission, digest=notification.digest, kept=_TEST_RETENTION if key.test else seconds
+    )
+    submission = Submission(admission=admission, notification=notification)
+    if notification.expired(now):
+        submission.error = InvalidNotification("expires_at", _IN_THE_PAST)
+    elif request.send_at is not None and request.send_at < now - JUST_PASSED:
+        submission.error = InvalidNotification("send_at", _IN_THE_PAST)
+    elif request.send_at is not None and request.send_at > now:
+        try:
+            submission.schedule = scheduler.plan_once(request, notification, now)
+        except InvalidInput as error:
+            field, _, problem = str(error).partition("\n")[0].partition(": ")
+            submission.error = InvalidNotification(_SCHEDULE_FIELDS.get(field, field), problem)
+    return submission
+
+
+def accept(
+    submissions: Sequence[Submission],
+    key: ApiKey,
+    admissions: Admissions,
+    publish: Publish,
+    scheduler: OnceScheduler,
+    *,
+    rate_limited: bool = True,
+) -> Allowance | None:
+    """Publishes or schedules the submissions; afterwards each has its ``state``.
+
+    As many are accepted, in order, as the key's rate allows; duplicates do not count. Returns what
+    is left of the rate, or None if none applies. A test key's ids are remembered apart from live
+    ones, and nothing else happens for it.
+    """
+    if key.test:
+        admissions = admissions.for_test_keys
+    new, repeats, followers = _reserve(submissions, admissions)
+    allowance = None
+    if key.rate and rate_limited and not key.test:
+        allowance = _take_tokens(new, key.name, key.rate, admissions)
+    if not key.test:
+        allowed = [each for each in new if each.error is None]
+        _publish([each for each in allowed if each.schedule is None] + repeats, publish)
+        _schedule([each for each in allowed if each.schedule is not None], scheduler)
+    admissions.settle((each.admission, each.error is None) for each in new)
+    for follower, first in followers:
+        follower.error = first.error
+    return allowance
+
+
+def _reserve(
+    submissions: Sequence[Submission], admissions: Admissions
+) -> tuple[list[Submission], list[Submission], list[tuple[Submission, Submission]]]:
+    """Reserves the ids, and sorts out what is left to do.
+
+    Returns the submissions that are not known to be stored; the repeats to publish again; and the
+    repeats within this call, each with the first submission, whose result it shares.
+    """
+    first: dict[str, Submission] = {}
+    new, repeats, followers = [], [], []
+    uses = admissions.reserve([(each.admission, each.error is None) for each in submissions])
+    for each, use in zip(submissions, uses, strict=True):
+        each.use = use
+        if use == IdUse.CONFLICT and each.notification is not None:
+            each.error = IdReused(_REUSED)
+        elif each.error is not None or use in (IdUse.CLAIMED, IdUse.CANCELLED):
+            # A new copy of a cancelled notification would be too young for the cancellation.
+            continue
+        elif use == IdUse.ACCEPTED:
+            # The worker drops the second copy. So no note in Redis can lose a notification.
+            if each.admission.send_at is None:
+                repeats.append(each)
+        elif use == IdUse.PENDING and each.id in first:
+            followers.append((each, first[each.id]))
+        else:
+            first.setdefault(each.id, each)
+            new.append(each)
+    return new, repeats, followers
+
+
+def _take_tokens(
+    submissions: Sequence[Submission], name: str, rate: str, admissions: Admissions
+) -> Allowance | None:
+    """Fails the submissions for which the application's bucket has no token."""
+    burst = max(1, int(float(rate.partition("/")[0])))
+    allowance = admissions.take_tokens(
+        f"{name}:{rate}", len(submissions), rate=parse_rate(rate), burst=burst
+    )
+    if allowance is not None:
+        for each in submissions[allowance.granted :]:
+            each.error = RateExceeded(f"The rate is {rate}", retry_after=allowance.wait)
+    return allowance
+
+
+def _publish(submissions: Sequence[Submission], publish: Publish) -> None:
+    if submissions:
+        errors = publish([each.notification for each in submissions if each.notification])
+        for each, error in zip(submissions, errors, strict=True):
+            each.error = error
+
+
+def _schedule(submissions: Sequence[Submission], scheduler: OnceScheduler) -> None:
+    """Stores one-off schedules, and waits for Redis's disk once for all of them."""
+    try:
+        for each in submissions:
+            try:
+                scheduler.put_once(each.schedule, each.admission.at)
+            except IdReused:
+                each.error = IdReused(_REUSED)
+        if any(each.error is None for each in submissions):
+            scheduler.wait_for_disk()
+    except LedgerUnavailable as error:
+        for each in submissions:
+            each.error = each.error or error

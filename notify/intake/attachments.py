@@ -1,0 +1,63 @@
+"""Makes attachments of files, and checks them against the configuration."""
+
+import hashlib
+import mimetypes
+from collections.abc import Sequence
+from typing import Final
+
+from notify.config import Settings
+from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
+from notify.core.attachments import Attachment, check_path
+from notify.errors import InvalidNotification
+
+# Python's built-in table only: the machine's would differ from host to host.
+_MEDIA_TYPES: Final = mimetypes.MimeTypes()
+_COMPRESSED_TYPES: Final = {"gzip": "application/gzip", "bzip2": "application/x-bzip2"}
+
+
+def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) -> Attachment:
+    """Makes an attachment of a file. A worker sends it only if the file has not changed since.
+
+    ``folder`` is one of ``[attachments]`` in ``channels/email.toml``, ``file`` a path below
+    it. With ``inline`` the HTML shows it as ``cid:`` and ``file``. Raises
+    ``InvalidNotification``.
+    """
+    check_path(folder, file)
+    declared = settings.attachments.folders
+    if folder not in declared:
+        raise InvalidNotification("attachments", "folder is not declared in channels/email.toml")
+    try:
+        content = read_below(declared[folder], file, settings.attachments.max_bytes)
+    except FileTooLarge:
+        raise _too_large(settings) from None
+    except FileMissing as error:
+        raise InvalidNotification("attachments", f"the file is {error}") from None
+    except FolderUnreadable as error:
+        raise InvalidNotification("attachments", f"the folder cannot be read: {error}") from None
+    media_type, compression = _MEDIA_TYPES.guess_type(f"./{file}")
+    if compression is not None:
+        media_type = _COMPRESSED_TYPES.get(compression)
+    # An attached email is sent as a plain file, not as a nested message.
+    if not media_type or media_type.startswith(("message/", "multipart/")):
+        media_type = "application/octet-stream"
+    return Attachment(
+        folder=folder,
+        file=file,
+        sha256=hashlib.sha256(content).hexdigest(),
+        size=len(content),
+        type=media_type,
+        inline=inline,
+    )
+
+
+def check_attached(settings: Settings, attachments: Sequence[Attachment]) -> None:
+    """Raises ``InvalidNotification`` if a worker with these settings would refuse the files."""
+    if any(each.folder not in settings.attachments.folders for each in attachments):
+        raise InvalidNotification("attachments", "folder is not declared in channels/email.toml")
+    if sum(each.size for each in attachments) > settings.attachments.max_bytes:
+        raise _too_large(settings)
+
+
+def _too_large(settings: Settings) -> InvalidNotification:
+    limit = settings.attachments.max_bytes
+    return InvalidNotification("attachments", f"must have at most {limit} bytes together")

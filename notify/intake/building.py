@@ -1,0 +1,111 @@
+"""Turns a request into a notification, and checks a notification against the configuration."""
+
+from collections.abc import Mapping
+from dataclasses import fields
+from datetime import UTC, datetime, tzinfo
+from typing import Any, Final, cast
+
+from notify.config import Settings
+from notify.config.settings import ChannelName
+from notify.config.zonenames import zone
+from notify.core.notification import Notification, check_size
+from notify.core.recipients import read_recipient
+from notify.errors import InvalidNotification
+from notify.intake.attachments import check_attached
+from notify.intake.request import FIELDS, RENDERED, SendRequest
+from notify.intake.sms import prepare_sms
+from notify.recipients import normalise_phone
+from notify.templates import Templates
+from notify.templates.template import Template
+
+_PASSED_ON: Final = tuple(each.name for each in fields(Notification) if each.name in FIELDS)
+
+
+def build(
+    request: SendRequest, templates: Templates | None = None, settings: Settings | None = None
+) -> Notification:
+    """Normalises the recipient, renders the template, and checks every field.
+
+    Without ``settings``, the recipient must be normalised already. Raises ``InvalidNotification``
+    (for a variable as ``variables.NAME``), and ``ConfigError`` for an invalid template.
+    """
+    values = {name: value for name in _PASSED_ON if (value := getattr(request, name)) is not None}
+    channel, recipient = request.channel, request.recipient
+    if settings is not None and isinstance(channel, str) and isinstance(recipient, str):
+        recipient = normalise_recipient(channel, recipient, settings)
+    values |= {"id": request.id, "channel": channel, "recipient": recipient}
+    if not request.needs_rendering:
+        if request.variables and request.template is None:
+            raise InvalidNotification("variables", "need a template")
+        return Notification(**values)
+    notification = Notification(**values | _render(request, templates))
+    return notification.for_request(request.hash(notification.recipient))
+
+
+def normalise_recipient(channel: str, text: str, settings: Settings) -> str:
+    """Converts a recipient as a person wrote it to the form that ``Notification`` accepts.
+
+    Raises ``InvalidNotification`` for field ``recipient``.
+    """
+    if channel != "sms":
+        return read_recipient(channel, text)
+    return normalise_phone(text, settings.texts.default_region).number
+
+
+def _render(request: SendRequest, templates: Templates | None) -> dict[str, Any]:
+    """Returns the fields that come from the request's template."""
+    for name in (*RENDERED, "template_version"):
+        if getattr(request, name) is not None:
+            raise InvalidNotification(name, "comes from the template")
+    if not isinstance(request.template, str):
+        raise InvalidNotification("template", "must be text")
+    if templates is None:
+        raise InvalidNotification("template", "cannot be used here")
+    if not isinstance(request.variables, Mapping):
+        raise InvalidNotification("variables", "must be an object")
+    template, variables = templates.get(request.template), dict(request.variables)
+    if request.variables_as_text:
+        variables |= template.read({k: v for k, v in variables.items() if isinstance(v, str)})
+    if request.send_at is not None:
+        tz = zone(request.zone) if request.zone else UTC
+        variables = occurrence_variables(template, request.send_at, tz) | variables
+    rendered = template.render(request.channel, template.numbers_as_text(variables))
+    content = {name: getattr(rendered, name) for name in RENDERED}
+    return content | {"template": rendered.name, "template_version": rendered.version}
+
+
+def occurrence_variables(template: Template, planned: datetime, tz: tzinfo) -> dict[str, str]:
+    """Returns the planned time, in local time, as those variables that the template declares."""
+    local = planned.astimezone(tz)
+    offered = {
+        "occurrence_planned": local.isoformat(),
+        "occurrence_date": local.date().isoformat(),
+        "occurrence_time": f"{local:%H:%M}",
+    }
+    return {name: text for name, text in offered.items() if name in template.variables}
+
+
+def prepare(notification: Notification, settings: Settings, now: datetime) -> Notification:
+    """Checks the notification against the settings, and returns it as it will be published.
+
+    Raises ``InvalidNotification`` if this configuration could never deliver it, and ``ConfigError``
+    if its channel's file is invalid.
+    """
+    channel = settings.channels.get(cast(ChannelName, notification.channel))
+    if channel is None:
+        settings.raise_if_invalid(notification.channel)
+        raise InvalidNotification("channel", f"{notification.channel} is not configured")
+    if notification.expired(now):
+        raise InvalidNotification("expires_at", "is in the past")
+    if notification.callback is not None:
+        check_callback(notification.callback, settings)
+    check_size(notification, channel.send.max_bytes)
+    if notification.attachments:
+        check_attached(settings, notification.attachments)
+    return prepare_sms(notification, settings)
+
+
+def check_callback(name: str, settings: Settings) -> None:
+    """Raises ``InvalidNotification`` if it is certain that no callback has this name."""
+    if name not in settings.callbacks and settings.knows_all_callbacks:
+        raise InvalidNotification("callback", "is not a name in callbacks.toml")

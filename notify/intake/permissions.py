@@ -1,0 +1,95 @@
+"""What an API key may ask for. Operators and Python programs are not restricted."""
+
+import hashlib
+from dataclasses import replace
+from typing import Final
+
+from notify.config import Settings
+from notify.config.api_keys import ApiKey
+from notify.core.callbacks import callback_host
+from notify.core.message import check_id
+from notify.core.notification import ID_PATTERN, MAX_ID, check_encodable
+from notify.core.recipients import RECIPIENT_CHECKS
+from notify.errors import InvalidNotification, NotAllowed
+from notify.intake.building import normalise_recipient
+from notify.intake.request import SendRequest
+from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
+from notify.recipients import canonical
+
+# Operators cancel and replay by these labels, and trust that Notify has set them.
+_RESERVED_LABELS: Final = (BATCH, IN_BATCH, REPLAY, SCHEDULE, "planned", "callback")
+
+
+def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequest:
+    """Returns the request with its full id, its normalised recipient and the key's defaults.
+
+    Raises ``NotAllowed`` and ``InvalidNotification``.
+    """
+    priority = request.priority or ("normal" if "normal" in key.priorities else key.priorities[0])
+    require_listed("channel", request.channel, key.channels)
+    require_listed("priority", priority, key.priorities)
+    require_listed("template", request.template if request.needs_rendering else None, key.templates)
+    if request.callback is not None:
+        own = tuple(name for name in settings.callbacks if name in (key.callback, key.name))
+        require_listed("callback", request.callback, own)
+    if request.attachments:
+        raise NotAllowed("attachments: an API key may not name files on the server")
+    for name in _RESERVED_LABELS:
+        if name in request.labels:
+            raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
+    return replace(
+        request,
+        id=_checked_id(key, request.id),
+        recipient=checked_recipient(request.channel, request.recipient, settings),
+        priority=priority,
+        callback=request.callback or key.callback,
+    )
+
+
+def require_listed(field: str, value: str | None, allowed: tuple[str, ...] | None) -> None:
+    """Raises ``NotAllowed`` unless a key's list has the value. None allows every value."""
+    if allowed is not None and value not in allowed:
+        names = f"only {', '.join(allowed)}" if allowed else "none"
+        raise NotAllowed(f"{field}: the key may use {names}")
+
+
+def full_id(key: ApiKey, id: str) -> str:
+    """Puts the application's name before an id, unless it is there.
+
+    So the id in a response can be sent again as it is, and no key can name another's notification.
+    """
+    return f"{key.name}:{id.removeprefix(f'{key.name}:')}"
+
+
+def id_from_text(key: ApiKey, text: str) -> str:
+    """Returns the full id for any text, such as an Idempotency-Key: if need be, by its hash."""
+    id = full_id(key, text)
+    if ID_PATTERN.fullmatch(id):
+        return id
+    return full_id(key, f"k-{hashlib.sha256(text.encode()).hexdigest()[:32]}")
+
+
+def _checked_id(key: ApiKey, text: str) -> str:
+    if not text:
+        raise InvalidNotification("id", "must not be empty")
+    id, prefix = full_id(key, text), f"{key.name}:"
+    if not ID_PATTERN.fullmatch(id):
+        raise InvalidNotification(
+            "id",
+            f"must be 1 to {MAX_ID - len(prefix)} letters, digits, '_', ':' or '-'"
+            f" ({MAX_ID} with the prefix '{prefix}', which Notify adds)",
+        )
+    check_id(id)
+    return id
+
+
+def checked_recipient(channel: str, text: str, settings: Settings) -> str:
+    """Normalises a recipient that an application names. Raises ``InvalidNotification``."""
+    check_encodable("recipient", text)
+    recipient = normalise_recipient(channel, text, settings)
+    if problem := RECIPIENT_CHECKS[channel](recipient):
+        raise InvalidNotification("recipient", problem)
+    # Otherwise one application could get the callbacks of another suppressed.
+    if channel == "webhook" and callback_host("") in canonical(channel, recipient):
+        raise InvalidNotification("recipient", "is reserved for callbacks")
+    return recipient

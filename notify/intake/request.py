@@ -1,0 +1,121 @@
+"""``SendRequest``: what a caller asks to have sent, before any template is rendered."""
+
+import hashlib
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from typing import Any, Final, Self
+
+from notify.core.attachments import Attachment, read_attachments
+from notify.core.notification import DELIVERY_FIELDS, VERSION, check_keys, new_id, parse_instant
+from notify.errors import InvalidNotification
+
+RENDERED: Final = ("subject", "body", "html", "data")
+"""The fields that a template produces."""
+JUST_PASSED: Final = timedelta(minutes=5)
+"""A ``send_at`` up to this far in the past means now: clocks differ, and requests are retried. An
+earlier one is more likely a wrong date or time zone, and is refused."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SendRequest:
+    """One message for one recipient, with its own content or a template. ``build`` checks it.
+
+    A field that ``Notification`` also has means the same there, and ``build`` passes it on.
+    ``recipient`` may be written as a person would write it.
+    """
+
+    id: str = field(default_factory=new_id)
+    channel: str
+    recipient: str
+    priority: str | None = None
+    """By default ``normal``, or what an API key allows."""
+    subject: str | None = None
+    body: str | None = None
+    html: str | None = None
+    data: Any = None
+    attachments: tuple[Attachment, ...] = ()
+    unsubscribe: str | None = None
+    template: str | None = None
+    template_version: str | None = None
+    variables: Mapping[str, Any] = field(default_factory=dict)
+    expires_at: datetime | None = None
+    labels: Mapping[str, str] = field(default_factory=dict)
+    callback: str | None = None
+    created_at: datetime | None = None
+    send_at: datetime | None = None
+    """The planned time, with an offset."""
+    zone: str | None = None
+    """The time zone in which a template shows ``send_at``; by default UTC."""
+
+    variables_as_text: bool = False
+    """The source has only text, so variables are parsed as the template declares them."""
+    prerendered: bool = False
+    """The content was rendered earlier, and ``template`` only records where it came from."""
+
+    @classmethod
+    def from_dict(cls, values: Mapping[str, Any], **options: bool) -> Self:
+        """Reads a notification's JSON form, which may also have ``variables``.
+
+        Raises ``InvalidNotification``, naming the field.
+        """
+        given = dict(values)
+        if given.pop("v", VERSION) != VERSION:
+            raise InvalidNotification("v", f"must be {VERSION}")
+        check_keys(given, _JSON_KEYS)
+        for name in ("expires_at", "created_at"):
+            if given.get(name) is not None:
+                given[name] = parse_instant(name, given[name])
+        if "attachments" in given:
+            given["attachments"] = read_attachments(given["attachments"])
+        return cls(**given | options)
+
+    @property
+    def needs_rendering(self) -> bool:
+        return self.template is not None and not self.prerendered
+
+    def hash(self, recipient: str) -> str:
+        """Identifies a templated request to the normalised ``recipient``, whatever the template
+        renders today. Empty for other requests, which the notification's digest identifies.
+
+        The hash is a stored format. A field counts only if it is set, so a new field does not
+        change the hashes of requests that do not use it.
+        """
+        if not self.needs_rendering:
+            return ""
+        values = {name: value for name in _HASHED if (value := getattr(self, name))}
+        try:
+            text = _canonical_json(values | {"recipient": recipient})
+        except (TypeError, ValueError, RecursionError):
+            # A Python caller's variable has no stable JSON form, such as a generator.
+            return ""
+        return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+_OPTIONS: Final = ("variables_as_text", "prerendered")
+FIELDS: Final = tuple(each.name for each in fields(SendRequest) if each.name not in _OPTIONS)
+"""What a caller can ask for."""
+TIMING: Final = ("send_at", "zone")
+"""These need a scheduler, so front ends that only publish do not offer them."""
+_JSON_KEYS: Final = frozenset(FIELDS) - frozenset(TIMING)
+# Like the digest, the hash covers what the recipient gets, and not how or when it is delivered.
+_HASHED: Final = tuple(_JSON_KEYS - DELIVERY_FIELDS)
+
+
+def _json_form(value: object) -> Any:
+    if isinstance(value, Attachment):
+        return value.to_dict()
+    if isinstance(value, Mapping):
+        return dict(value)
+    if isinstance(value, date):
+        return value.isoformat()
+    if isinstance(value, Decimal):
+        return str(value)
+    raise TypeError
+
+
+_canonical_json: Final = json.JSONEncoder(
+    sort_keys=True, separators=(",", ":"), default=_json_form
+).encode

@@ -1,0 +1,64 @@
+"""Prepares an SMS for publishing: its number, its characters and its segments."""
+
+import re
+from typing import Any, Final
+
+from notify.config import Settings
+from notify.core.notification import Notification
+from notify.core.segments import character_name, prepare_text
+from notify.errors import InvalidNotification
+from notify.recipients import normalise_phone
+from notify.telemetry.logs import mask
+
+# The ASCII characters that take one septet in GSM 7-bit, and the room in a concatenated segment.
+_PLAIN: Final = re.compile(r"[\n\r -Z_a-z]+")
+_SEPTETS_PER_SEGMENT: Final = 153
+
+
+def prepare_sms(notification: Notification, settings: Settings) -> Notification:
+    """Normalises the number and the body of an SMS; other channels are left unchanged.
+
+    This happens before the digest is computed, so that a repeated publish has the same digest
+    however it was written, and the worker sends exactly what was published. It is idempotent.
+    Raises ``InvalidNotification`` for an impossible number or too many segments.
+    """
+    if notification.channel != "sms":
+        return notification
+    number = normalise_phone(notification.recipient).number
+    texts = settings.texts
+    body = notification.body or ""
+    # Most messages are short and plain, and need neither counting nor rewriting.
+    plain = len(body) <= texts.max_segments * _SEPTETS_PER_SEGMENT and _PLAIN.fullmatch(body)
+    if plain and number == notification.recipient:
+        return notification
+    prepared = prepare_text(body, transliterate=texts.transliterate)
+    if problem := prepared.segments.problem(texts.max_segments):
+        raise InvalidNotification("body", problem)
+    if (number, prepared.text) == (notification.recipient, notification.body):
+        return notification
+    changed = notification.evolve(recipient=number, body=prepared.text)
+    return changed.for_request(notification.request_hash)
+
+
+def preview_sms(
+    notification: Notification, settings: Settings, *, reveal: bool = False
+) -> dict[str, Any]:
+    """Describes an SMS's recipient and segments; ``problem`` says why it would be refused."""
+    phone = normalise_phone(notification.recipient)
+    prepared = prepare_text(notification.body or "", transliterate=settings.texts.transliterate)
+    segments = prepared.segments
+    return {
+        "recipient": phone.number if reveal else mask(phone.number),
+        "region": phone.region,
+        "kind": phone.kind,
+        "valid": phone.valid,
+        "warning": phone.warning,
+        "encoding": segments.encoding,
+        "segments": segments.segments,
+        "max_segments": settings.texts.max_segments,
+        "units": segments.units,
+        "units_left": segments.left,
+        "forced_by": [character_name(character) for character in segments.forced_by],
+        "replaced": [{"character": character_name(c), "by": text} for c, text in prepared.replaced],
+        "problem": segments.problem(settings.texts.max_segments),
+    }

@@ -1,0 +1,106 @@
+"""Gives a final state to a ``send_at`` notification that will never reach its queue.
+
+The ledger's record is written first, and the schedule is removed last. So the id always has a
+state, an interrupted ending can be repeated, and a copy that a beat has just published is dropped.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from notify.client import InternalClient
+from notify.config.channels import SendSettings
+from notify.core.deadletter import DeadLetter, fingerprint, from_envelope
+from notify.core.message import Envelope
+from notify.core.outcomes import Reason
+from notify.errors import NotifyError
+from notify.ledger import Cancellation
+from notify.ledger.ledger import selectors
+from notify.schedules.schedule import Schedule, firing_labels, notification
+from notify.schedules.store import Entry, Schedules
+
+
+def end_cancelled(
+    schedules: Schedules, entries: Iterable[Entry], cancellation: Cancellation
+) -> None:
+    """Records the notifications as cancelled, and deletes their content. It needs only Redis.
+
+    Raises ``LedgerUnavailable``.
+    """
+    for entry in entries:
+        _end_in_ledger(schedules, entry, Reason.CANCELLED, str(cancellation))
+        schedules.update(entry.name, lambda now: replace(now, score=None))
+
+
+def without_cancelled(schedules: Schedules, entries: Sequence[Entry]) -> list[Entry]:
+    """Ends the due notifications that a cancellation covers, and returns the other entries.
+
+    Cancelling ends what is stored at that moment. This finds what was accepted later within its
+    ``--for``, or was left by an interrupted command or an earlier release.
+    """
+    wanted = {
+        entry.name: selectors(entry.name, schedule.template, firing_labels(schedule, schedule.at))
+        for entry in entries
+        if (schedule := entry.schedule) and schedule.origin == "once" and schedule.at
+    }
+    if not wanted:
+        return list(entries)
+    in_force = schedules.ledger.cancellations(*{s for own in wanted.values() for s in own})
+    others = []
+    for entry in entries:
+        for each in filter(None, map(in_force.get, wanted.get(entry.name, ()))):
+            if entry.position.watermark < each.before and not each.keep_scheduled:
+                end_cancelled(schedules, [entry], each)
+                break
+        else:
+            others.append(entry)
+    return others
+
+
+def end_failed(
+    schedules: Schedules, client: InternalClient, entry: Entry, reason: Reason, detail: str
+) -> None:
+    """Archives the notification as a dead letter; the caller then removes the entry.
+
+    Raises ``Unavailable`` and ``PublishError``, after which it can be called again.
+    """
+    if letter := _end_in_ledger(schedules, entry, reason, detail):
+        client.archive(letter)
+        schedules.ledger.mark_published(entry.name, letter.generation, letter.attempt)
+
+
+def _end_in_ledger(
+    schedules: Schedules, entry: Entry, reason: Reason, detail: str
+) -> DeadLetter | None:
+    """Returns the dead letter if one is still to be published."""
+    schedule, now = entry.schedule, datetime.now(UTC)
+    assert schedule is not None and schedule.at is not None
+    accepted, request_hash = entry.position.watermark, ""
+    try:
+        built = notification(schedule, schedule.at, schedules.templates).evolve(created_at=accepted)
+    except NotifyError:
+        letter = DeadLetter(
+            reason=reason,
+            detail=detail,
+            dead_at=now,
+            id=entry.name,
+            digest=fingerprint(entry.definition.encode(errors="replace")),
+            channel=schedule.channel,
+            priority=schedule.priority,
+            recipient=schedule.recipient,
+            notification=schedule.to_dict(),
+            labels=firing_labels(schedule, schedule.at),
+            first_queued=accepted,
+        )
+    else:
+        envelope = Envelope(notification=built, first_queued=accepted)
+        letter, request_hash = from_envelope(envelope, reason, detail, (), now), built.request_hash
+    # The id stays used for as long as it would have been if the notification had been sent.
+    kept = _retention(schedules, schedule) + max(0.0, (schedule.at - now).total_seconds())
+    return letter if schedules.ledger.end_unqueued(letter, request_hash, kept) else None
+
+
+def _retention(schedules: Schedules, schedule: Schedule) -> float:
+    """The channel's retention, or the default if the channel has been removed since."""
+    channel = schedules.settings.channels.get(schedule.channel) if schedule.channel else None
+    return (channel.send if channel else SendSettings()).retention

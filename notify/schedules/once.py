@@ -1,0 +1,154 @@
+"""Notifications with ``send_at``, which are stored as one-off schedules named by their id.
+
+The content is rendered when the notification is accepted, so a later edit of its template does not
+affect it. Nothing here needs a server.
+"""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any, Final
+
+from pydantic import ValidationError
+
+from notify.config import Settings
+from notify.config.types import describe_error
+from notify.core.message import check_id
+from notify.core.notification import Notification
+from notify.errors import ConfigError, InvalidInput, InvalidNotification
+from notify.intake import SendRequest
+from notify.intake.building import occurrence_variables
+from notify.intake.request import JUST_PASSED, RENDERED
+from notify.schedules.recurrence import TICK, Recurrence
+from notify.schedules.schedule import (
+    REQUEST_FIELDS,
+    Rendering,
+    Schedule,
+    notification,
+    read_schedule,
+)
+from notify.templates import Templates
+
+ORIGIN_FIELDS: Final = ("template", "variables", "rendered")
+"""The fields of a rendered schedule that only say where its content came from."""
+# A time further ahead than this is taken for a mistake.
+_MAX_AHEAD: Final = timedelta(days=5 * 366)
+
+
+def read_send_at(value: Any, zone: str | None, field: str = "send_at") -> datetime | None:
+    """Resolves a time that has an offset, or is local to ``zone``.
+
+    Raises ``InvalidNotification`` for ``field`` or for ``zone``.
+    """
+    if value is None:
+        if zone is not None:
+            raise InvalidNotification("zone", f"is for {field}")
+        return None
+    try:
+        return Recurrence(at=value, zone=zone).at
+    except ValidationError as error:
+        item = error.errors()[0]
+        raise InvalidNotification(
+            "zone" if "zone" in item["loc"] else field, describe_error(item)
+        ) from None
+
+
+def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
+    """Returns the values of the schedule for a request and the notification built from it."""
+    if built.attachments:
+        # The files would have to stay unchanged until then.
+        raise InvalidNotification("attachments", "cannot be sent at an instant")
+    values = {
+        name: getattr(built if hasattr(built, name) else request, name) for name in REQUEST_FIELDS
+    }
+    return values | {"at": request.send_at, "rendered": _rendering(built)}
+
+
+def read_once(
+    settings: Settings,
+    templates: Templates,
+    id: str,
+    values: Mapping[str, Any],
+    expires_at: datetime | None,
+    now: datetime,
+) -> Schedule:
+    """Builds, checks and renders a one-off schedule. Raises ``InvalidInput``."""
+    try:
+        check_id(id)
+        at = read_send_at(values.get("at"), values.get("zone"), "at") if "at" in values else None
+    except InvalidNotification as error:
+        raise InvalidInput(str(error)) from None
+    if at is not None and now - JUST_PASSED <= at <= now:
+        values = {**values, "at": now + TICK}
+    read = partial(read_schedule, settings, templates, id, origin="once", now=now)
+    schedule = read(values)
+    if schedule.at is None:
+        raise InvalidInput("at: is missing")
+    if schedule.at > now + _MAX_AHEAD:
+        raise InvalidInput("at: is more than five years ahead")
+    if expires_at is not None:
+        seconds = (expires_at - schedule.at).total_seconds()
+        if seconds <= 0:
+            raise InvalidInput("expires_at: must be after the instant at which it is sent")
+        schedule = read({**values, "expires_after": seconds})
+    return rendered(schedule, templates)
+
+
+def rendered(schedule: Schedule, templates: Templates) -> Schedule:
+    """Returns a checked schedule with its template rendered, if it is a one-off that has one."""
+    is_one = schedule.origin == "once" and not schedule.for_many
+    if not is_one or schedule.at is None or schedule.template is None or schedule.rendered:
+        return schedule
+    built = notification(schedule, schedule.at, templates)
+    content = {name: getattr(built, name) for name in RENDERED}
+    return schedule.evolve(rendered=_rendering(built), **content)
+
+
+def with_origin(schedule: Schedule, origin: Mapping[str, Any]) -> Schedule:
+    """Adds the ``ORIGIN_FIELDS`` that were stored beside a schedule. Raises ``ValidationError``."""
+    return Schedule.model_validate(schedule.to_dict() | {key: origin[key] for key in ORIGIN_FIELDS})
+
+
+def _rendering(built: Notification) -> Rendering | None:
+    if built.template is None:
+        return None
+    return Rendering(version=built.template_version, request_hash=built.request_hash)
+
+
+def outdated_by_edit(
+    schedule: Schedule, changed: Collection[str], templates: Templates
+) -> tuple[str, ...]:
+    """Returns the fields of a rendered schedule that an edit of the ``changed`` ones invalidates.
+
+    New content replaces the template. A change of the template's inputs renders it again.
+    """
+    if schedule.rendered is None or schedule.at is None:
+        return ()
+    inputs = {"template", "variables", "channel"}
+    with suppress(InvalidNotification, ConfigError):
+        if occurrence_variables(templates.get(schedule.template or ""), schedule.at, schedule.tz):
+            inputs |= {"at", "zone"}
+    if not inputs.isdisjoint(changed):
+        return (*RENDERED, "rendered")
+    return ORIGIN_FIELDS if any(name in changed for name in RENDERED) else ()
+
+
+def is_repeat(stored: Schedule, new: Schedule, now: datetime) -> bool:
+    """Whether two one-off schedules with the same name come from the same request."""
+    ignored = {"paused", "zone", *ORIGIN_FIELDS}
+    if stored.at and new.at and max(stored.at, new.at) <= now + TICK:
+        # Both are due, and a time that had just passed was replaced by the time of its request.
+        ignored |= {"at", "expires_after"}
+    if _is_same_origin(stored, new):
+        ignored |= {*RENDERED}
+    return stored.model_dump(exclude=ignored) == new.model_dump(exclude=ignored)
+
+
+def _is_same_origin(stored: Schedule, new: Schedule) -> bool:
+    """Whether both have the same template and variables, whatever these were rendered to."""
+    if new.rendered is None:
+        return False
+    if stored.rendered is None:  # Earlier releases stored only the template and its variables.
+        return (stored.template, stored.variables) == (new.template, new.variables)
+    return stored.rendered.request_hash == new.rendered.request_hash != ""

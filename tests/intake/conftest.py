@@ -1,0 +1,38 @@
+"""One deployment for each file, with templates, a callback and a folder of attachments."""
+
+import os
+from base64 import b64encode
+from contextlib import closing
+from uuid import uuid4
+
+import pytest
+
+from notify import load_settings
+from notify.testing.sandbox import Sandbox
+from tests.conftest import new_vhost
+from tests.deployment import Deployment
+from tests.intake.templates import write_template
+
+
+@pytest.fixture(scope="module")
+def site(servers, own_servers, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("intake")
+    with (
+        new_vhost(servers, own_servers) as vhost,
+        Sandbox() as sandbox,
+        closing(Deployment(directory, sandbox, servers, vhost.url, f"t{uuid4().hex[:8]}")) as site,
+    ):
+        config, secret, files = directory / "config", directory / "secret", directory / "files"
+        secret.write_bytes(b64encode(os.urandom(32)))
+        (config / "callbacks.toml").write_text(
+            f'[shop]\nurl = "{sandbox.http_url}/hook/events"\nsecret_file = "{secret}"\n'
+            'events = ["failed", "cancelled"]\n'
+        )
+        files.mkdir()
+        (files / "7.txt").write_text("Invoice 7")
+        with (config / "channels/email.toml").open("a") as file:
+            file.write(f'[attachments]\nfolders = {{ invoices = "{files}" }}\n')
+        write_template(site, "order", "{{ name }} has {{ n + 1 }} items", name="line", n="integer")
+        write_template(site, "fixed", "Wake up")
+        site.settings = load_settings(environ=site.environ)
+        yield site

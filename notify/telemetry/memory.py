@@ -1,6 +1,12 @@
-"""Python's garbage collector, in a process that runs for long."""
+"""Tunes the garbage collector and the allocator for a long-running process."""
 
+import ctypes
 import gc
+from typing import Final
+
+# The parameters of glibc's mallopt(3).
+_M_TRIM_THRESHOLD: Final = -1
+_M_MMAP_THRESHOLD: Final = -3
 
 
 def tune_garbage_collector() -> None:
@@ -12,3 +18,14 @@ def tune_garbage_collector() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(5_000, 20, 50)
+
+
+def release_large_buffers() -> None:
+    """Makes glibc return every freed buffer of a megabyte or more to the system.
+
+    By default it raises this threshold to the largest buffer so far, and each thread then keeps the
+    memory of the largest request that it has handled.
+    """
+    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
+        mallopt(_M_MMAP_THRESHOLD, 1 << 20)
+        mallopt(_M_TRIM_THRESHOLD, 4 << 20)

@@ -21,7 +21,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from notify.config import Settings
 from notify.telemetry.logs import event, set_up_logging
-from notify.telemetry.memory import tune_garbage_collector
+from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.web.api.app import build_api
@@ -79,6 +79,7 @@ def run_api(settings: Settings) -> None:
             }
             services.metrics.serve(settings, "api")
             tune_garbage_collector()
+            release_large_buffers()
             with ThreadPoolExecutor() as pool:
                 running = [pool.submit(servers[name].run, [sockets[name]]) for name in servers]
                 log.info("ready", extra=event(what="api", **addresses))

@@ -54,7 +54,7 @@ def api_key() -> None:
 @click.option("--rate", help="Allow so many notifications, such as 600/m.")
 @click.option("--callback", metavar="NAME", help="Report its notifications to this callback.")
 @click.option("--expires", metavar="TIME", help="Refuse the key after this long, such as 90d.")
-@click.option("--test", is_flag=True, help="Make a key that sends and changes nothing.")
+@click.option("--test", is_flag=True, help="Make a key that sends nothing and sees no live data.")
 @click.option("--like", type=_key_id, metavar="ID", help="Start from the permissions of this key.")
 @by_option
 @pass_context
@@ -77,6 +77,8 @@ def create(context: Context, /, name: str, like: str | None, **options: Any) -> 
         if like not in context.settings.api_keys:
             raise NotFound("--like: there is no key with this id; see notify api-key list")
         values = context.settings.api_keys[like].model_dump(exclude={"expires"}) | values
+    if values.get("test"):
+        values["isolated"] = True
     if "scopes" not in values:
         raise UsageError("give at least one --scope, such as: --scope send --scope read")
     if (lifetime := seconds("--expires", options["expires"])) is not None:

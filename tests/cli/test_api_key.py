@@ -12,6 +12,7 @@ from notify.batches import Batch
 from notify.batches.store import BatchStore
 from notify.config import load_settings
 from notify.config.api_keys import find_key
+from notify.operations.api_keys import create_key
 from tests.cli.conftest import Ran
 
 CREATE = "api-key", "create", "shop"
@@ -33,6 +34,15 @@ def test_a_key_is_shown_once_and_its_successor_may_do_the_same(offline: Callable
     keys = load_settings().api_keys
     assert find_key(keys, new) and not find_key(keys, old)
     assert keys_file().read_text().startswith("# Ask Ada.\n")
+
+
+def test_new_test_keys_are_isolated_and_earlier_ones_are_not(offline):
+    earlier_id, earlier = create_key(keys_file().parent, name="shop", scopes=["read"], test=True)
+    new = offline(*CREATE, "--scope", "read", "--test").out.strip()
+    rotated = offline(*CREATE, "--like", earlier_id).out.strip()
+    live = offline(*CREATE, "--scope", "read").out.strip()
+    keys = [find_key(load_settings().api_keys, each) for each in (earlier, new, rotated, live)]
+    assert [key.isolated for key in keys] == [False, True, True, False]
 
 
 @pytest.mark.parametrize(

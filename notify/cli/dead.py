@@ -235,7 +235,7 @@ def export(context: Context, /, style: str, output: str, reveal: bool, **filters
     "--open",
     "open_too",
     is_flag=True,
-    help=f"Also delete open letters of the last {_OPEN_DAYS} days.",
+    help=f"Also delete open dead letters from the last {_OPEN_DAYS} days.",
 )
 @yes_option
 @json_option

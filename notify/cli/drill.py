@@ -40,8 +40,8 @@ _DEMO = "demo"
     "--rate",
     type=click.FloatRange(1.0),
     help=f"Publish this many per second (default: {RATE:g}; in provider-outage fewer"
-    f" where publishing would be over before the provider is back; in outage-replay those that"
-    f" are sent again: {REPLAY_RATE:g}; in host-loss {HOST_LOSS_RATE:g}).",
+    f" if publishing would end before the outage; in outage-replay the replay's rate,"
+    f" {REPLAY_RATE:g}; in host-loss {HOST_LOSS_RATE:g}).",
 )
 @click.option(
     "--outage",

@@ -322,7 +322,7 @@ def replays(command: click.Context, context: Context, limit: int, as_json: bool)
 @click.option(
     "--limit",
     type=click.IntRange(1),
-    help=f"Show at most this many letters (default: {_MAX_LINES}; all with --json).",
+    help=f"Show at most this many dead letters (default: {_MAX_LINES}; all with --json).",
 )
 @json_option
 @pass_context

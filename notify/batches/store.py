@@ -463,6 +463,7 @@ def _to_row(batch: Batch) -> dict[str, Any]:
     values = {column.name: getattr(batch, column.name) for column in BATCHES.columns}
     for name in _JSON:
         values[name] = None if values[name] is None else json.dumps(dict(values[name]))
+    values["beat_at"] = batch.beat_at and micros(batch.beat_at)
     return values | {"actor": clean(batch.actor), "created_at": _now(), "changed_at": _now()}
 
 

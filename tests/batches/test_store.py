@@ -41,3 +41,9 @@ def test_what_a_schedule_began_is_forgotten_once_it_is_over(batches: BatchStore)
     found = [batches.find(name) is not None for name in ("over", "under-way", "file")]
     assert found == [False, True, True]
     assert (batches.errors("over"), batches.errors("file")) == ({}, {"x": 1})
+
+
+def test_a_batch_is_added_with_its_last_heartbeat(batches: BatchStore) -> None:
+    heartbeat = datetime(2026, 3, 1, 9, 30, 0, 250, tzinfo=UTC)
+    batches.add(Batch(name="copied", source={"path": "x"}, beat_at=heartbeat))
+    assert batches.get("copied").beat_at == heartbeat

@@ -24,11 +24,22 @@ def run(name: str, directory: Path, *options: str) -> dict[str, Any]:
     return facts
 
 
-@pytest.mark.drill
-@pytest.mark.timeout(900)
-@pytest.mark.broker
-@pytest.mark.redis
-@pytest.mark.usefixtures("given_servers")
+def drill(test):
+    """Marks a test that runs a drill which the guarantees cite."""
+    marks = pytest.mark
+    for mark in (marks.drill, marks.promise, marks.broker, marks.redis, marks.timeout(900)):
+        test = mark(test)
+    return test
+
+
+on_given_servers = pytest.mark.usefixtures("given_servers")
+on_own_servers = pytest.mark.skipif(
+    servers_from_environment() is not None, reason="the drill restarts servers, and they are given"
+)
+
+
+@drill
+@on_given_servers
 def test_nothing_is_lost_when_workers_are_killed(tmp_path: Path) -> None:
     facts = run("worker-kill", tmp_path, "--count", str(COUNT), "--rate", "40", "--every", "1.5")
     account = facts["account"]
@@ -40,12 +51,8 @@ def test_nothing_is_lost_when_workers_are_killed(tmp_path: Path) -> None:
     assert json.loads(saved.read_text()) == facts
 
 
-@pytest.mark.drill
-@pytest.mark.timeout(900)
-@pytest.mark.broker
-@pytest.mark.redis
-@pytest.mark.skipif(servers_from_environment() is not None, reason="the servers are given")
-@pytest.mark.promise
+@drill
+@on_own_servers
 def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None:
     facts = run("mixed", tmp_path, "--count", str(COUNT), "--rate", "30")
     assert (facts["account"]["published"], facts["account"]["lost"]) == (COUNT, 0)
@@ -60,11 +67,8 @@ def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None
     }
 
 
-@pytest.mark.drill
-@pytest.mark.timeout(900)
-@pytest.mark.broker
-@pytest.mark.redis
-@pytest.mark.usefixtures("given_servers")
+@drill
+@on_given_servers
 def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> None:
     facts = run("provider-outage", tmp_path, "--count", str(COUNT), "--outage", "8")
     account, archived = facts["account"], facts["account"]["archived"]
@@ -77,11 +81,8 @@ def test_a_second_provider_delivers_while_the_first_is_away(tmp_path: Path) -> N
     assert fault["lasted"] >= 8
 
 
-@pytest.mark.drill
-@pytest.mark.timeout(900)
-@pytest.mark.broker
-@pytest.mark.redis
-@pytest.mark.usefixtures("given_servers")
+@drill
+@on_given_servers
 def test_nothing_is_lost_when_gateways_fail_in_every_way(tmp_path: Path) -> None:
     options = ("--count", str(COUNT), "--rate", "30", "--every", "5")
     facts = run("gateway-outage", tmp_path, *options)
@@ -91,17 +92,40 @@ def test_nothing_is_lost_when_gateways_fail_in_every_way(tmp_path: Path) -> None
     assert min(account[f"sent by the spare, {name}"] for name in ("sms", "email")) > 0
 
 
-@pytest.mark.drill
-@pytest.mark.timeout(900)
-@pytest.mark.broker
-@pytest.mark.redis
-@pytest.mark.usefixtures("given_servers")
+@drill
+@on_given_servers
 def test_receipts_of_every_kind_end_right_while_api_and_archiver_are_killed(tmp_path: Path) -> None:
     facts = run("receipts", tmp_path, "--count", "180", "--rate", "20", "--every", "3")
     account = facts["account"]
     assert (account["published"], account["sent once"], account["suppressions"]) == (180, 180, 24)
     assert [n for row, n in account.items() if row.startswith("receipts, ")] == [12] * 15
     assert facts["recovery"].keys() == {FaultKind.API_KILL, FaultKind.ARCHIVER_KILL}
+
+
+@drill
+@on_own_servers
+def test_confirmed_notifications_survive_broker_restarts(tmp_path: Path) -> None:
+    facts = run("broker-restart", tmp_path, "--count", str(COUNT), "--rate", "30", "--every", "4")
+    assert (facts["account"]["published"], facts["account"]["lost"]) == (COUNT, 0)
+    assert facts["recovery"].keys() == {FaultKind.BROKER_RESTART, FaultKind.BROKER_KILL}
+
+
+@drill
+@on_own_servers
+def test_nothing_known_to_be_sent_is_repeated_when_redis_is_killed(tmp_path: Path) -> None:
+    facts = run("redis-restart", tmp_path, "--count", str(COUNT), "--rate", "30", "--every", "4")
+    account = facts["account"]
+    assert (account["published"], account["lost"], facts["wrong ids"]) == (COUNT, 0, {})
+    assert facts["recovery"]["redis-kill"]["faults"] >= 2
+
+
+@drill
+@on_given_servers
+def test_each_schedule_fires_once_when_the_leading_beat_is_killed(tmp_path: Path) -> None:
+    facts = run("beat-kill", tmp_path, "--count", str(COUNT), "--rate", "15")
+    account = facts["account"]
+    assert (account["published"], account["lost"], account["sent more than once"]) == (COUNT, 0, 0)
+    assert facts["recovery"]["beat-kill"]["faults"] >= 1
 
 
 def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Real servers for all tests, started once; a deployment of its own for each test."""
+"""Fixtures for all tests: virtual hosts, archives, the sandbox and deployments."""
 
 import gc
 import logging
@@ -6,24 +6,21 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
-from dataclasses import dataclass, replace
+from contextlib import closing
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlsplit
 from uuid import uuid4
 
 import pytest
-import requests
 from hypothesis import settings
 
-from notify.broker import declare, topology
-from notify.config import BrokerSettings
-from notify.errors import BrokerUnavailable
-from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
+from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
 from tests.deployment import Deployment, new_archive
 from tests.postgres import PostgresServer
+from tests.vhosts import ReusedVhost, Vhost, new_vhost
+
+pytest_plugins = ["tests.capabilities", "tests.retries", "tests.scheduling", "tests.servers"]
 
 # A shell ignores SIGINT for what it starts in the background, and so would all our processes:
 # tests of Ctrl-C would depend on how the tests were started.
@@ -31,8 +28,6 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # Containers often forbid bytecode: then every process of every test compiles all of Notify anew.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-# Several nodes share the machine: each gets one scheduler, which is not bound to a processor.
-programs.ERLANG_FLAGS += " +S 1:1 +stbt u"
 # How long an example takes says how busy the machine is.
 settings.register_profile("notify", deadline=None)
 settings.load_profile("notify")
@@ -49,25 +44,11 @@ def pytest_collection() -> None:
     gc.disable()
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Files with slow tests come first, so that no run ends by waiting for one of them."""
-    slow = {item.path for item in items if item.get_closest_marker("slow")}
-    items.sort(key=lambda item: item.path not in slow)
-
-
 def pytest_collection_finish() -> None:
     """Thousands of collected tests stay to the end: the garbage collector need not search them."""
     gc.freeze()
     gc.set_threshold(20_000)
     gc.enable()
-
-
-@dataclass(frozen=True, kw_only=True)
-class Vhost:
-    """A virtual host that exists for one test."""
-
-    url: str
-    name: str
 
 
 @pytest.fixture(autouse=True)
@@ -88,70 +69,28 @@ def logging_as_before() -> Iterator[None]:
 
 
 @pytest.fixture(scope="session")
-def own_servers(tmp_path_factory: pytest.TempPathFactory) -> PrivateServers | None:
-    """To stop and start; ``None`` where the servers are not ours."""
-    if servers_from_environment():
-        return None
-    return PrivateServers(tmp_path_factory.mktemp("servers"), fresh=True)
+def own_servers() -> None:
+    return None
 
 
-@pytest.fixture(scope="session")
-def servers(own_servers: PrivateServers | None) -> Iterator[Servers]:
-    given = servers_from_environment()
-    if own_servers is None:
-        assert given
-        yield given
-        return
-    with own_servers as started:
-        yield started
+@pytest.fixture(scope="module")
+def _reused_vhost(servers: Servers) -> Iterator[ReusedVhost]:
+    with closing(ReusedVhost(servers)) as reused:
+        yield reused
 
 
 @pytest.fixture
-def restartable(own_servers: PrivateServers | None, servers: Servers) -> PrivateServers:
-    """The private servers, for tests that stop and start them."""
-    if own_servers is None:
-        pytest.skip("the servers are given, and not ours to restart")
-    return own_servers
-
-
-@pytest.fixture
-def vhost(servers: Servers, own_servers: PrivateServers | None) -> Iterator[Vhost]:
-    with new_vhost(servers, own_servers) as made:
-        yield made
-
-
-@contextmanager
-def new_vhost(servers: Servers, own_servers: PrivateServers | None) -> Iterator[Vhost]:
-    name = f"test-{uuid4().hex[:12]}"
-    api = f"{servers.management_url}/api"
-    user = quote(urlsplit(servers.broker_urls[0]).username or "guest")
-    everything = {"configure": ".*", "write": ".*", "read": ".*"}
-    requests.put(f"{api}/vhosts/{name}", timeout=10).raise_for_status()
-    requests.put(f"{api}/permissions/{name}/{user}", json=everything, timeout=10).raise_for_status()
-    parts = urlsplit(servers.broker_urls[0])
-    made = Vhost(url=parts._replace(path=f"/{name}").geturl(), name=name)
-    if own_servers is not None:
-        heal(own_servers, made.url)
-    node = own_servers and own_servers.broker_pid
-    yield made
-    # Soon after a restart, queues that are deleted can end the node's dead lettering.
-    if own_servers is None or own_servers.broker_pid == node:
-        requests.delete(f"{api}/vhosts/{name}", timeout=10).raise_for_status()
-
-
-def heal(own: PrivateServers, url: str) -> None:
-    """Starts a node again whose dead lettering has ended, which RabbitMQ cannot mend itself."""
-    lossless = topology.build([("sms", "normal")], [1], 1).queues[-1]
-    probe = topology.Topology(
-        exchanges=(), queues=(replace(lossless, name="health"),), bindings=(), delivery_limit=1
-    )
-    try:
-        declare(BrokerSettings(urls=(url,), confirm_timeout=30), probe)
-    except BrokerUnavailable as error:
-        if "INTERNAL_ERROR" not in str(error):
-            raise
-        own.restart_broker()
-        declare(BrokerSettings(urls=(url,), confirm_timeout=30), probe)
+def vhost(request: pytest.FixtureRequest) -> Iterator[Vhost]:
+    """An empty virtual host, which is on the private node if the test uses ``restartable``."""
+    if "restartable" in request.fixturenames:
+        node, servers = request.getfixturevalue("private_broker")
+        opening = new_vhost(servers, node)
+    elif request.node.get_closest_marker("reuses_queues"):
+        opening = request.getfixturevalue("_reused_vhost").lend()
+    else:
+        opening = new_vhost(request.getfixturevalue("servers"))
+    with opening as opened:
+        yield opened
 
 
 @pytest.fixture(scope="session")
@@ -187,9 +126,7 @@ def sandbox() -> Iterator[Sandbox]:
 
 
 @pytest.fixture
-def deploy(
-    tmp_path: Path, sandbox: Sandbox, servers: Servers, vhost: Vhost
-) -> Iterator[Callable[..., Deployment]]:
+def deploy(tmp_path: Path, sandbox: Sandbox, vhost: Vhost) -> Iterator[Callable[..., Deployment]]:
     """Makes a deployment with options for its configuration."""
     made: list[Deployment] = []
 
@@ -198,12 +135,13 @@ def deploy(
             Deployment(
                 directory=tmp_path / f"deployment-{len(made)}",
                 sandbox=sandbox,
-                servers=servers,
+                servers=vhost.servers,
                 vhost_url=vhost.url,
                 prefix=f"t{uuid4().hex[:8]}",
                 options=options,
             )
         )
+        vhost.deployments.append(made[-1])
         return made[-1]
 
     yield make

@@ -5,15 +5,14 @@ from typing import Any
 import pytest
 
 from notify.archive import Store
-from notify.testing.local import Servers
 from tests.archive.rabbit import Rabbit
 from tests.postgres import PostgresServer
 
 
 @pytest.fixture
-def rabbit(servers: Servers, vhost: Any) -> Rabbit:
+def rabbit(vhost: Any) -> Rabbit:
     """A virtual host with our topology and policies."""
-    declared = Rabbit(vhost.url, vhost.name, servers.management_url)
+    declared = Rabbit(vhost.url, vhost.name, vhost.servers.management_url)
     declared.limit_deliveries()
     declared.declare()
     return declared

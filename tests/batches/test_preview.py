@@ -93,6 +93,7 @@ def on_a_terminal(directory: Path, answer: str, *arguments: str) -> tuple[int, s
     return process.wait(30), output.decode().replace("\r", "")
 
 
+@pytest.mark.needs_terminal
 def test_numbers_are_shown_as_they_are_read_the_most_changed_first(tmp_path: Path) -> None:
     texts = '[texts]\ndefault_region = "DE"\n'
     write(tmp_path, {"channels/sms.toml": texts + SMALL + SMS})
@@ -115,6 +116,7 @@ def test_numbers_are_shown_as_they_are_read_the_most_changed_first(tmp_path: Pat
 
 
 @pytest.mark.parametrize(("answer", "code"), [("n", 1), ("", 1), ("y", 4)])
+@pytest.mark.needs_terminal
 def test_what_would_be_sent_is_shown_and_confirmed(tmp_path: Path, answer: str, code: int) -> None:
     main = '[broker]\nconfirm_timeout = "0.5s"\n'
     write(tmp_path, {"channels/sms.toml": SMALL + SMS + LIMITS, "notify.toml": main})

@@ -21,7 +21,7 @@ from tests.waiting import eventually
 
 __all__ = ["shell"]
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
 
 NEW = "+491709999999"
 

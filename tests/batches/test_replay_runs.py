@@ -18,7 +18,7 @@ from tests.batches.letters import dead_letter, deliver, text
 from tests.deployment import Deployment
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
 
 
 def results(replays: Replays, name: str) -> dict[str, str | None]:

@@ -27,8 +27,8 @@ pytestmark = pytest.mark.broker
 
 
 @pytest.fixture
-def api(servers: Servers, vhost: Vhost) -> Iterator[Management]:
-    api = Management(BrokerSettings(urls=(vhost.url,), management_url=servers.management_url))
+def api(vhost: Vhost) -> Iterator[Management]:
+    api = Management(BrokerSettings(urls=(vhost.url,), management_url=vhost.servers.management_url))
     yield api
     api.close()
 

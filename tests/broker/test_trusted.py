@@ -18,7 +18,7 @@ from tests.broker.fronts import Fronts
 from tests.broker.rabbit import QUEUE, Rabbit, message
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.broker
+pytestmark = [pytest.mark.broker, pytest.mark.reuses_queues]
 CA = certifi.where()
 
 

@@ -4,12 +4,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import click
 import pytest
 
 from notify import cli
+from notify.errors import NotifyError
 from tests.deployment import Deployment
 from tests.unit.configs import EMAIL, WEBHOOK, write
 
+_DELIBERATE = (NotifyError, click.ClickException, click.Abort, click.exceptions.Exit)
 # Nobody listens on port 1.
 NOWHERE = {
     "NOTIFY_BROKER_URLS": "amqp://guest:hunter2@127.0.0.1:1/notify",
@@ -25,6 +28,8 @@ class Ran:
     code: int
     out: str
     err: str
+    crash: BaseException | None = None
+    """The unexpected exception that ended it. Its exit code, 1, also means "not found"."""
 
 
 @pytest.fixture
@@ -68,6 +73,8 @@ def _runner(capsys: pytest.CaptureFixture[str]) -> Callable[..., Ran]:
         printed = capsys.readouterr()
         code = left.value.code
         assert isinstance(code, int)
-        return Ran(code=code, out=printed.out, err=printed.err)
+        cause = left.value.__context__
+        crash = None if isinstance(cause, _DELIBERATE) else cause
+        return Ran(code=code, out=printed.out, err=printed.err, crash=crash)
 
     return run

@@ -103,6 +103,7 @@ def run(host: Path, line: str, **environ: str) -> Ran:
 
 
 @as_root
+@pytest.mark.needs_mounts
 def test_only_a_root_login_makes_a_key_and_the_service_can_read_it(host: Path) -> None:
     os.chown(host / "config/notify.toml", 0, NOTIFY)
     (host / "config/notify.toml").chmod(0o640)
@@ -113,6 +114,7 @@ def test_only_a_root_login_makes_a_key_and_the_service_can_read_it(host: Path) -
 
 
 @as_root
+@pytest.mark.needs_mounts
 def test_behind_sudo_a_file_is_read_and_written_as_the_person(host: Path) -> None:
     put(host / "ada/people.csv", "channel,recipient,body\nsms,nobody,Hello\n", 0, SALES, 0o640)
     put(host / "root/precious", "kept", 0, 0, 0o600)
@@ -127,6 +129,7 @@ def test_behind_sudo_a_file_is_read_and_written_as_the_person(host: Path) -> Non
 
 
 @as_root
+@pytest.mark.needs_mounts
 def test_behind_sudo_the_files_of_root_and_notify_stay_closed(host: Path) -> None:
     put(host / "secret", "hunter2", NOTIFY, 0, 0o660)
     put(host / "notify/7.pdf", "hunter2", NOTIFY, 0, 0o660)
@@ -145,6 +148,7 @@ def test_behind_sudo_the_files_of_root_and_notify_stay_closed(host: Path) -> Non
 
 
 @as_root
+@pytest.mark.needs_mounts
 def test_root_sends_its_own_file_and_must_name_it_again_to_resume(host: Path) -> None:
     path = host / "root" / "a.csv"
     put(path, "channel,recipient,body\nsms,+491701234567,Hello\n", 0, 0, 0o600)
@@ -153,6 +157,7 @@ def test_root_sends_its_own_file_and_must_name_it_again_to_resume(host: Path) ->
 
 
 @as_root
+@pytest.mark.needs_mounts
 def test_a_plugin_has_no_way_back_to_root(host: Path) -> None:
     ran = run(host, "schedule add a sms --body Hello --every 1h --python plugin:people")
     assert json.loads(ran.out) == [[NOTIFY] * 3, [NOTIFY] * 3, [NOTIFY], True, [True] * 3]

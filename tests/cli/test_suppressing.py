@@ -8,7 +8,6 @@ import pytest
 
 from notify.ledger import SharedRedis
 from notify.ledger.suppressions import SuppressionList
-from notify.testing.local import Servers
 from tests.cli.conftest import Ran
 from tests.suppressions.values import DOWN, hook
 
@@ -20,13 +19,13 @@ HOOK = "https://example.com/hook/token-271828"
 
 @pytest.fixture
 def stored(
-    servers: Servers, offline: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch
+    redis_url: str, offline: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[SuppressionList]:
     """What the commands see; with ``offline``, which has no other server."""
     prefix = f"t{uuid4().hex[:8]}"
-    monkeypatch.setenv("NOTIFY_REDIS_URL", servers.redis_url)
+    monkeypatch.setenv("NOTIFY_REDIS_URL", redis_url)
     monkeypatch.setenv("NOTIFY_REDIS_PREFIX", prefix)
-    suppressions = SuppressionList(SharedRedis(servers.redis_url), prefix=prefix)
+    suppressions = SuppressionList(SharedRedis(redis_url), prefix=prefix)
     yield suppressions
     suppressions.close()
 

@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 
 from notify.errors import Unavailable
-from notify.testing.local import PrivateServers, Servers, programs, servers_from_environment
+from notify.testing.local import Servers, programs, servers_from_environment
 from notify.testing.sandbox import Sandbox
 from tests.cluster.cluster import Cluster
 from tests.cluster.deployment import ClusterDeployment
@@ -21,12 +21,6 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         pytest.skip("the servers are given, and there is no RabbitMQ to start here")
     with Cluster(tmp_path_factory.mktemp("cluster")) as cluster:
         yield cluster
-
-
-@pytest.fixture(scope="package")
-def redis_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
-    with PrivateServers(tmp_path_factory.mktemp("redis"), rabbitmq=False, fresh=True) as servers:
-        yield servers
 
 
 def installed() -> bool:
@@ -47,7 +41,7 @@ def cluster(running: Cluster) -> Iterator[Cluster]:
 
 @pytest.fixture
 def deploy_on(
-    cluster: Cluster, redis_server: Servers, sandbox: Sandbox, tmp_path: Path
+    cluster: Cluster, redis_url: str, sandbox: Sandbox, tmp_path: Path
 ) -> Iterator[Callable[..., ClusterDeployment]]:
     """Makes a deployment with options for its configuration."""
     made: list[ClusterDeployment] = []
@@ -62,7 +56,7 @@ def deploy_on(
                 servers=Servers(
                     broker_urls=urls,
                     management_url=cluster.nodes[-1].identity.management_url,
-                    redis_url=redis_server.redis_url,
+                    redis_url=redis_url,
                 ),
                 vhost_url=urls[0],
                 vhost=vhost,

@@ -19,7 +19,13 @@ from tests.cluster.deployment import ClusterDeployment
 from tests.deployment import sms
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis, pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.broker,
+    pytest.mark.redis,
+    pytest.mark.timeout(1800),
+    pytest.mark.xdist_group("cluster"),
+]
 
 QUEUE = work_queue("sms", "normal")
 # A worker that waits for longer than this counts as one that has stopped.

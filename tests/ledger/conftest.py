@@ -7,21 +7,20 @@ import pytest
 import redis
 
 from notify.ledger import Ledger, SharedRedis
-from notify.testing.local import Servers
 from tests.ledger.driver import LedgerDriver
 
 
 @pytest.fixture
-def raw(servers: Servers) -> Iterator[redis.Redis]:
-    client = redis.Redis.from_url(servers.redis_url, decode_responses=True)
+def raw(redis_url: str) -> Iterator[redis.Redis]:
+    client = redis.Redis.from_url(redis_url, decode_responses=True)
     yield client
     client.close()
 
 
 @pytest.fixture
-def driver(servers: Servers, raw: redis.Redis) -> Iterator[LedgerDriver]:
+def driver(redis_url: str, raw: redis.Redis) -> Iterator[LedgerDriver]:
     prefix = f"t{uuid4().hex[:8]}"
-    ledger = Ledger(SharedRedis(servers.redis_url, 1.0), prefix=prefix)
+    ledger = Ledger(SharedRedis(redis_url, 1.0), prefix=prefix)
     ledger.mark()
     yield LedgerDriver(ledger=ledger, raw=raw, prefix=prefix)
     ledger.close()

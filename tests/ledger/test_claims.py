@@ -19,7 +19,6 @@ from notify.ledger import (
     Stale,
     Unpublished,
 )
-from notify.testing.local import Servers
 from tests.deployment import ROOT
 from tests.ledger.driver import DEAD, DELAY, FIRST_DELAY, ID, RETENTION, UNKNOWN, LedgerDriver
 
@@ -244,11 +243,11 @@ for envelope in envelopes:
 """
 
 
-def test_one_of_four_processes_gets_each_claim(driver: LedgerDriver, servers: Servers) -> None:
+def test_one_of_four_processes_gets_each_claim(driver: LedgerDriver, redis_url: str) -> None:
     first = driver.envelope().first_queued.isoformat()
     processes = [
         subprocess.Popen(
-            [sys.executable, "-c", CLAIMING, servers.redis_url, driver.prefix, first],
+            [sys.executable, "-c", CLAIMING, redis_url, driver.prefix, first],
             cwd=ROOT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

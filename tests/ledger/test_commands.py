@@ -11,7 +11,6 @@ import redis
 from notify.errors import LedgerUnavailable
 from notify.ledger import Busy, Claimed, ClaimTerms, Command, Ledger, SharedRedis
 from notify.ledger.connection import Script
-from notify.testing.local import Servers
 from tests.ledger.driver import DEAD, ID, RETENTION, LedgerDriver, attempt_record
 from tests.ledger.relay import Relay
 
@@ -27,8 +26,8 @@ def key() -> str:
 
 
 @pytest.fixture
-def shared(servers: Servers) -> Iterator[SharedRedis]:
-    with closing(SharedRedis(servers.redis_url, 2.0)) as opened:
+def shared(redis_url: str) -> Iterator[SharedRedis]:
+    with closing(SharedRedis(redis_url, 2.0)) as opened:
         yield opened
 
 
@@ -56,7 +55,7 @@ def test_numbers_are_sent_as_they_are_written(shared: SharedRedis) -> None:
 
 
 def test_a_script_that_was_forgotten_is_loaded_again_and_nothing_else_is_repeated(
-    shared: SharedRedis, key: str, raw: redis.Redis, restartable: object
+    shared: SharedRedis, key: str, raw: redis.Redis, restartable_redis: object
 ) -> None:
     shared.run(DOUBLE, [key], [1])
     raw.script_flush()
@@ -67,7 +66,7 @@ def test_a_script_that_was_forgotten_is_loaded_again_and_nothing_else_is_repeate
 
 
 def test_what_reads_is_read_after_a_script_that_had_to_be_loaded_again(
-    shared: SharedRedis, key: str, raw: redis.Redis, restartable: object
+    shared: SharedRedis, key: str, raw: redis.Redis, restartable_redis: object
 ) -> None:
     raw.script_flush()
     assert shared.run(READ, [key]) is None
@@ -96,8 +95,8 @@ def test_what_is_optional_may_be_refused(shared: SharedRedis, key: str, raw: red
 
 
 @pytest.fixture
-def relay(servers: Servers) -> Iterator[Relay]:
-    with Relay(servers.redis_url) as relaying:
+def relay(redis_url: str) -> Iterator[Relay]:
+    with Relay(redis_url) as relaying:
         yield relaying
 
 

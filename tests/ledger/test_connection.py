@@ -21,7 +21,7 @@ import redis
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command, SharedRedis
 from notify.ledger.connection import Script, open_redis, translated
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import PrivateServers
 from tests.ledger.relay import Relay
 from tests.providers.peers import Peer, make_certificate, reading, server_side
 from tests.waiting import eventually
@@ -37,8 +37,8 @@ def key() -> str:
 
 
 @pytest.fixture
-def shared(servers: Servers) -> Iterator[SharedRedis]:
-    with closing(SharedRedis(servers.redis_url, 2.0)) as opened:
+def shared(redis_url: str) -> Iterator[SharedRedis]:
+    with closing(SharedRedis(redis_url, 2.0)) as opened:
         yield opened
 
 
@@ -86,8 +86,8 @@ def test_more_threads_than_the_library_foresees_can_have_a_connection(
         assert [each.result(20) for each in blocked] == [None] * 150
 
 
-def test_an_answer_that_comes_late_is_nobody_elses(servers: Servers) -> None:
-    with Relay(servers.redis_url) as relay, closing(SharedRedis(relay.url, 0.5)) as shared:
+def test_an_answer_that_comes_late_is_nobody_elses(redis_url: str) -> None:
+    with Relay(redis_url) as relay, closing(SharedRedis(relay.url, 0.5)) as shared:
         assert run(shared, "ECHO", "before") == "before"
         relay.answering.clear()
         with pytest.raises(LedgerUnavailable, match=r"^Redis: TimeoutError$"):
@@ -113,8 +113,8 @@ def check_interrupted(shared: SharedRedis, key: str) -> None:
     assert [run(shared, "ECHO", str(n)) for n in range(20)] == [str(n) for n in range(20)]
 
 
-def test_nor_is_that_to_a_command_that_was_interrupted(servers: Servers, key: str) -> None:
-    with closing(SharedRedis(servers.redis_url, 30.0)) as shared:
+def test_nor_is_that_to_a_command_that_was_interrupted(redis_url: str, key: str) -> None:
+    with closing(SharedRedis(redis_url, 30.0)) as shared:
         check_interrupted(shared, key)
 
 
@@ -129,11 +129,11 @@ def frozen(own: PrivateServers) -> Iterator[None]:
 
 @pytest.mark.promise
 def test_a_frozen_server_holds_nobody_and_nothing_is_repeated(
-    restartable: PrivateServers, servers: Servers, key: str, pool: ThreadPoolExecutor
+    restartable_redis: PrivateServers, redis_url: str, key: str, pool: ThreadPoolExecutor
 ) -> None:
-    with closing(SharedRedis(servers.redis_url, 0.5)) as shared:
+    with closing(SharedRedis(redis_url, 0.5)) as shared:
         assert run(shared, "INCR", key) == 1
-        with frozen(restartable):
+        with frozen(restartable_redis):
             started = time.monotonic()
             asked = [pool.submit(run, shared, "INCR", key) for _ in range(50)]
             assert {failed(each) for each in asked} == {"Redis: TimeoutError"}
@@ -168,7 +168,7 @@ def test_a_connection_that_ended_while_it_was_idle_costs_no_command(
 
 @pytest.mark.parametrize("scripted", [False, True])
 def test_a_server_that_became_a_replica_is_left(
-    restartable: PrivateServers,
+    restartable_redis: PrivateServers,
     shared: SharedRedis,
     key: str,
     raw: redis.Redis,
@@ -223,8 +223,8 @@ print(run("CLIENT ID"), flush=True)
 """
 
 
-def test_a_forked_process_makes_its_own_connection(servers: Servers) -> None:
-    arguments = [sys.executable, "-c", _FORKING, servers.redis_url]
+def test_a_forked_process_makes_its_own_connection(redis_url: str) -> None:
+    arguments = [sys.executable, "-c", _FORKING, redis_url]
     done = subprocess.run(arguments, capture_output=True, text=True, timeout=60, check=True)
     before, in_the_child, afterwards = done.stdout.split()
     assert before == afterwards != in_the_child
@@ -262,10 +262,10 @@ def test_what_is_no_text_breaks_nothing(shared: SharedRedis) -> None:
     assert run(shared, "ECHO", b"\xff\xfe") == "\ufffd\ufffd"
 
 
-def test_what_is_no_text_can_be_read_and_written_back(servers: Servers) -> None:
+def test_what_is_no_text_can_be_read_and_written_back(redis_url: str) -> None:
     """Somebody else's names: whoever finds one must be able to ask for it, and remove it."""
     name = f"t{uuid4().hex[:8]}".encode() + b"\xff"
-    with open_redis(servers.redis_url, 2.0, errors="surrogateescape") as client:
+    with open_redis(redis_url, 2.0, errors="surrogateescape") as client:
         client.set(name, b"\xfe")
         (found,) = client.keys(name[:-1] + b"*")
         assert found == name.decode(errors="surrogateescape")
@@ -328,9 +328,9 @@ def test_who_reads_nothing_does_not_hold_the_sender() -> None:
         done.set()
 
 
-def test_tls_works_and_keeps_to_the_time(servers: Servers, tmp_path: Path) -> None:
+def test_tls_works_and_keeps_to_the_time(redis_url: str, tmp_path: Path) -> None:
     silent = threading.Event()
-    address = urlsplit(servers.redis_url)
+    address = urlsplit(redis_url)
 
     def relay(connection: socket.socket) -> None:
         with (

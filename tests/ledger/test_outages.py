@@ -13,7 +13,7 @@ import redis
 
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger, SharedRedis
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import PrivateServers
 from tests.ledger.driver import ID, LedgerDriver
 from tests.waiting import eventually
 
@@ -76,18 +76,18 @@ def test_a_refused_connection(act: Callable[[LedgerDriver], object], raw: redis.
 def test_a_frozen_server(
     act: Callable[[LedgerDriver], object],
     raw: redis.Redis,
-    servers: Servers,
-    restartable: PrivateServers,
+    redis_url: str,
+    restartable_redis: PrivateServers,
 ) -> None:
     """Over a connection that is open, and over one that is not yet."""
-    driver = LedgerDriver(Ledger(SharedRedis(servers.redis_url, 0.3)), raw, "frozen")
+    driver = LedgerDriver(Ledger(SharedRedis(redis_url, 0.3)), raw, "frozen")
     driver.ledger.now()
-    os.kill(restartable.redis_pid, signal.SIGSTOP)
+    os.kill(restartable_redis.redis_pid, signal.SIGSTOP)
     try:
         assert "Timeout" in refusal(driver, act, 0.7)
         assert "Timeout" in refusal(driver, act, 0.7)
     finally:
-        os.kill(restartable.redis_pid, signal.SIGCONT)
+        os.kill(restartable_redis.redis_pid, signal.SIGCONT)
     driver.ledger.now()
     driver.ledger.close()
 
@@ -102,7 +102,7 @@ def test_a_full_server_takes_no_claims_but_answers(
     act: Callable[[LedgerDriver], object],
     driver: LedgerDriver,
     raw: redis.Redis,
-    restartable: PrivateServers,
+    restartable_redis: PrivateServers,
 ) -> None:
     with setting(raw, "maxmemory", "1"):
         assert "OutOfMemory" in refusal(driver, act) or "OOM" in refusal(driver, act)
@@ -115,7 +115,7 @@ def test_a_replica_takes_no_claims(
     act: Callable[[LedgerDriver], object],
     driver: LedgerDriver,
     raw: redis.Redis,
-    restartable: PrivateServers,
+    restartable_redis: PrivateServers,
 ) -> None:
     raw.execute_command("REPLICAOF", "127.0.0.1", "1")
     try:
@@ -125,8 +125,8 @@ def test_a_replica_takes_no_claims(
     assert isinstance(driver.claim(), Claimed)
 
 
-def test_a_wrong_password(raw: redis.Redis, servers: Servers) -> None:
-    address = urlsplit(servers.redis_url).netloc.rpartition("@")[2]
+def test_a_wrong_password(raw: redis.Redis, redis_url: str) -> None:
+    address = urlsplit(redis_url).netloc.rpartition("@")[2]
     driver = LedgerDriver(
         Ledger(SharedRedis(f"redis://nobody:wr0ng@{address}/0", 1)), raw, "notify"
     )
@@ -135,7 +135,7 @@ def test_a_wrong_password(raw: redis.Redis, servers: Servers) -> None:
     driver.ledger.close()
 
 
-def test_a_missing_password(raw: redis.Redis, restartable: PrivateServers) -> None:
+def test_a_missing_password(raw: redis.Redis, restartable_redis: PrivateServers) -> None:
     raw.ping()
     with setting(raw, "requirepass", "s3cret"):
         driver = LedgerDriver(Ledger(SharedRedis(url_without_password(raw), 1)), raw, "notify")
@@ -157,7 +157,7 @@ def test_settings_that_would_lose_the_ledger(
     problem: str,
     driver: LedgerDriver,
     raw: redis.Redis,
-    restartable: PrivateServers,
+    restartable_redis: PrivateServers,
 ) -> None:
     assert driver.ledger.check() == []
     with setting(raw, name, value):
@@ -169,7 +169,7 @@ def test_settings_that_would_lose_the_ledger(
 
 
 def test_a_server_that_forgot_the_scripts_is_told_them_again(
-    driver: LedgerDriver, raw: redis.Redis, restartable: PrivateServers
+    driver: LedgerDriver, raw: redis.Redis, restartable_redis: PrivateServers
 ) -> None:
     driver.claim()
     raw.script_flush()
@@ -177,10 +177,10 @@ def test_a_server_that_forgot_the_scripts_is_told_them_again(
 
 
 def test_a_restart_of_redis_keeps_the_records(
-    driver: LedgerDriver, restartable: PrivateServers
+    driver: LedgerDriver, restartable_redis: PrivateServers
 ) -> None:
     driver.arrange("dead!", 1, 2)
     before = driver.dump()
-    restartable.restart_redis()
+    restartable_redis.restart_redis()
     driver.raw.close()
     assert driver.dump() == before

@@ -12,7 +12,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from notify.ledger import Claimed, Duplicate, Ledger, Record, SharedRedis, Stale, Unpublished
-from notify.testing.local import Servers
 from tests.ledger.driver import ID, STEPS, LedgerDriver
 
 pytestmark = pytest.mark.redis
@@ -22,8 +21,8 @@ attempts = st.integers(1, 4)
 
 
 @pytest.fixture
-def shared(servers: Servers) -> Iterator[SharedRedis]:
-    with closing(SharedRedis(servers.redis_url, 5)) as opened:
+def shared(redis_url: str) -> Iterator[SharedRedis]:
+    with closing(SharedRedis(redis_url, 5)) as opened:
         yield opened
 
 

@@ -7,15 +7,14 @@ import pytest
 
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.stream import RecordStream
-from notify.testing.local import Servers
 from tests.ledger.driver import ID, LedgerDriver
 
 pytestmark = pytest.mark.redis
 
 
 @pytest.fixture
-def stream(servers: Servers, driver: LedgerDriver) -> Iterator[RecordStream]:
-    with closing(SharedRedis(servers.redis_url)) as redis:
+def stream(redis_url: str, driver: LedgerDriver) -> Iterator[RecordStream]:
+    with closing(SharedRedis(redis_url)) as redis:
         driver.ledger = Ledger(redis, prefix=driver.prefix, max_backlog=50)
         yield RecordStream(redis, prefix=driver.prefix)
 

@@ -8,13 +8,12 @@ import redis
 
 from notify.ledger import SharedRedis
 from notify.limits import Limits
-from notify.testing.local import Servers
 from tests.limits.driver import Clock, LimitsDriver
 
 
 @pytest.fixture
-def raw(servers: Servers) -> Iterator[redis.Redis]:
-    client = redis.Redis.from_url(servers.redis_url, decode_responses=True)
+def raw(redis_url: str) -> Iterator[redis.Redis]:
+    client = redis.Redis.from_url(redis_url, decode_responses=True)
     yield client
     client.close()
 
@@ -25,9 +24,9 @@ def prefix() -> str:
 
 
 @pytest.fixture
-def limits(servers: Servers, prefix: str) -> Iterator[Limits]:
+def limits(redis_url: str, prefix: str) -> Iterator[Limits]:
     """By the Redis server's clock."""
-    with_its_clock = Limits(SharedRedis(servers.redis_url), prefix=prefix)
+    with_its_clock = Limits(SharedRedis(redis_url), prefix=prefix)
     yield with_its_clock
     with_its_clock.close()
 
@@ -38,9 +37,9 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def driver(servers: Servers, raw: redis.Redis, prefix: str, clock: Clock) -> Iterator[LimitsDriver]:
+def driver(redis_url: str, raw: redis.Redis, prefix: str, clock: Clock) -> Iterator[LimitsDriver]:
     """By a clock that stands still."""
-    shared = SharedRedis(servers.redis_url)
+    shared = SharedRedis(redis_url)
     limits = Limits(shared, prefix=prefix, clock=clock, chance=lambda: 0.625)
     yield LimitsDriver(limits=limits, shared=shared, clock=clock, raw=raw, prefix=prefix)
     limits.close()

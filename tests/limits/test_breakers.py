@@ -10,7 +10,6 @@ import pytest
 from notify.config import BreakerSettings
 from notify.ledger import SharedRedis
 from notify.limits import Limits, ProviderAccount, ProviderState, Sample
-from notify.testing.local import Servers
 from tests.limits.driver import SMS, START, Clock, LimitsDriver
 
 pytestmark = pytest.mark.redis
@@ -109,10 +108,8 @@ SEQUENCES: dict[str, list[Step]] = {
 
 
 @pytest.fixture
-def reporters(servers: Servers, prefix: str, clock: Clock) -> Iterator[dict[str, Limits]]:
-    both = {
-        name: Limits(SharedRedis(servers.redis_url), prefix=prefix, clock=clock) for name in "ab"
-    }
+def reporters(redis_url: str, prefix: str, clock: Clock) -> Iterator[dict[str, Limits]]:
+    both = {name: Limits(SharedRedis(redis_url), prefix=prefix, clock=clock) for name in "ab"}
     yield both
     for limits in both.values():
         limits.close()

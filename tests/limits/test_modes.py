@@ -7,7 +7,7 @@ import pytest
 
 from notify.errors import InvalidInput
 from notify.limits import Limits, Mode, ProviderState
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import PrivateServers
 from tests.limits.driver import SMS, START, LimitsDriver
 
 pytestmark = pytest.mark.redis
@@ -57,8 +57,8 @@ def test_what_makes_no_sense_is_refused(wrong: dict[str, Any], driver: LimitsDri
 
 
 def test_it_survives_a_restart(
-    restartable: PrivateServers, servers: Servers, limits: Limits
+    restartable_redis: PrivateServers, redis_url: str, limits: Limits
 ) -> None:
     limits.set_mode(SMS, "disabled", by="ada")
-    restartable.restart_redis()
+    restartable_redis.restart_redis()
     assert limits.states("sms", ["texts"])["texts"].mode == "disabled"

@@ -13,7 +13,7 @@ from notify.config import BreakerSettings, ThrottleSettings, Window
 from notify.errors import LedgerUnavailable
 from notify.ledger import SharedRedis
 from notify.limits import Granted, Limits, Sample
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import PrivateServers
 from tests.limits.driver import SMS, limited
 
 pytestmark = pytest.mark.redis
@@ -57,30 +57,30 @@ def test_a_refused_connection(act: Callable[[Limits], object]) -> None:
 
 
 @pytest.fixture
-def impatient(servers: Servers, prefix: str) -> Iterator[Limits]:
-    limits = Limits(SharedRedis(servers.redis_url, 0.3), prefix=prefix)
+def impatient(redis_url: str, prefix: str) -> Iterator[Limits]:
+    limits = Limits(SharedRedis(redis_url, 0.3), prefix=prefix)
     yield limits
     limits.close()
 
 
 @pytest.mark.parametrize("act", ALL.values(), ids=list(ALL))
 def test_a_frozen_server(
-    act: Callable[[Limits], object], impatient: Limits, restartable: PrivateServers
+    act: Callable[[Limits], object], impatient: Limits, restartable_redis: PrivateServers
 ) -> None:
     """Over a connection that is open, and over one that is not yet."""
     act(impatient)
-    os.kill(restartable.redis_pid, signal.SIGSTOP)
+    os.kill(restartable_redis.redis_pid, signal.SIGSTOP)
     try:
         assert "Timeout" in refusal(impatient, act)
         assert "Timeout" in refusal(impatient, act)
     finally:
-        os.kill(restartable.redis_pid, signal.SIGCONT)
+        os.kill(restartable_redis.redis_pid, signal.SIGCONT)
     act(impatient)
 
 
 @pytest.mark.parametrize("name", ["release", "states", "take_trial_permit", "set_mode"])
 def test_a_full_server_answers_and_can_be_steered(
-    name: str, limits: Limits, raw: redis.Redis, restartable: PrivateServers
+    name: str, limits: Limits, raw: redis.Redis, restartable_redis: PrivateServers
 ) -> None:
     raw.config_set("maxmemory", "1")
     try:

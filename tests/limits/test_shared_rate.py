@@ -10,7 +10,6 @@ from itertools import pairwise
 import pytest
 
 from notify.limits import Granted, Limits
-from notify.testing.local import Servers
 from tests.forking import ROOT
 from tests.limits.driver import SMS, limited
 
@@ -54,11 +53,11 @@ for line in sys.stdin:
 
 
 def test_four_processes_with_fifty_threads_keep_the_rate(
-    servers: Servers, limits: Limits, prefix: str
+    redis_url: str, limits: Limits, prefix: str
 ) -> None:
     processes = [
         subprocess.Popen(
-            [sys.executable, "-c", SENDING, servers.redis_url, prefix],
+            [sys.executable, "-c", SENDING, redis_url, prefix],
             cwd=ROOT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

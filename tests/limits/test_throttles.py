@@ -12,7 +12,6 @@ from hypothesis import strategies as st
 from notify.config import ThrottleSettings, Window
 from notify.ledger import SharedRedis
 from notify.limits import Limits
-from notify.testing.local import Servers
 from tests.limits.driver import Clock, LimitsDriver
 
 pytestmark = pytest.mark.redis
@@ -165,13 +164,13 @@ class Model:
     st.lists(SENDS, max_size=25),
 )
 def test_it_throttles_like_the_model(
-    servers: Servers,
+    redis_url: str,
     raw: redis.Redis,
     wanted: ThrottleSettings,
     sends: list[tuple[float, str, str, int]],
 ) -> None:
     clock, model = Clock(), Model(wanted)
-    limits = Limits(SharedRedis(servers.redis_url), prefix=f"t{uuid4().hex[:8]}", clock=clock)
+    limits = Limits(SharedRedis(redis_url), prefix=f"t{uuid4().hex[:8]}", clock=clock)
     try:
         for pause, recipient, digest, number in sends:
             clock.pass_(pause)

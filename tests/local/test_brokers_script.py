@@ -112,6 +112,7 @@ def test_no_mirror_is_one_line(tmp_path: Path) -> None:
 
 
 @AS_ROOT
+@pytest.mark.needs_mounts
 def test_an_interrupted_build_is_done_again_and_a_complete_one_kept(tmp_path: Path) -> None:
     directory = tmp_path / "notify/brokers/4.3"
     half = "install_broker() { touch $1/root/half; kill -KILL $BASHPID; }\n"
@@ -128,6 +129,7 @@ def test_an_interrupted_build_is_done_again_and_a_complete_one_kept(tmp_path: Pa
 
 
 @AS_ROOT
+@pytest.mark.needs_mounts
 def test_a_failed_build_is_told_and_not_taken_for_a_broker(tmp_path: Path) -> None:
     (tmp_path / "var/log").mkdir(parents=True)
     steps = BUILDING.replace("step() {", "unused() {")
@@ -192,6 +194,7 @@ def environment(config: str) -> dict[str, str]:
 
 
 @AS_ROOT
+@pytest.mark.needs_mounts
 @pytest.mark.parametrize("name", ["{node}/rabbitmq.conf", "/proc/self/cwd/rabbitmq.conf"])
 def test_the_program_in_the_root_gets_all_that_was_given(
     name: str, bin_directory: Path, node: Path
@@ -211,6 +214,7 @@ def test_the_program_in_the_root_gets_all_that_was_given(
 
 
 @AS_ROOT
+@pytest.mark.needs_mounts
 def test_nothing_stays_mounted(bin_directory: Path, node: Path) -> None:
     with guarded(bin_directory, node) as process:
         mounts = Path(f"/proc/{process.pid}/mountinfo").read_text()
@@ -236,6 +240,7 @@ def guarded(bin_directory: Path, node: Path) -> Iterator[GuardedProcess]:
 
 
 @AS_ROOT
+@pytest.mark.needs_mounts
 def test_it_does_not_outlive_a_killed_guard(bin_directory: Path, node: Path) -> None:
     with guarded(bin_directory, node) as process:
         os.kill(process.guard_pid, 9)
@@ -243,6 +248,7 @@ def test_it_does_not_outlive_a_killed_guard(bin_directory: Path, node: Path) -> 
 
 
 @AS_ROOT
+@pytest.mark.needs_mounts
 def test_a_signal_reaches_the_program_itself(bin_directory: Path, node: Path) -> None:
     with guarded(bin_directory, node) as process:
         process.ask_to_stop()

@@ -18,7 +18,12 @@ from notify.testing.local import PrivateServers, Servers, ports
 
 from .processes import family, listening_addresses, runs, survivors, wait_for
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.broker,
+    pytest.mark.redis,
+    pytest.mark.slow,
+    pytest.mark.xdist_group("private-servers"),
+]
 
 IPV4_LOOPBACK = "0100007F"
 IPV6_LOOPBACK = "0" * 24 + "01000000"

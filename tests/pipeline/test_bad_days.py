@@ -119,10 +119,10 @@ def test_a_worker_consumes_again_after_a_broker_restart(
 
 @pytest.mark.promise
 def test_nothing_is_sent_while_redis_is_away_and_all_of_it_after(
-    deployment: Deployment, restartable: PrivateServers
+    deployment: Deployment, restartable_redis: PrivateServers
 ) -> None:
     worker = deployment.worker()
-    restartable.stop_redis()
+    restartable_redis.stop_redis()
     try:
         notifications = [sms() for _ in range(10)]
         deployment.send(*notifications)
@@ -130,7 +130,7 @@ def test_nothing_is_sent_while_redis_is_away_and_all_of_it_after(
         eventually(lambda: deployment.ready() == 10, "all messages back in the queue")
         assert deployment.sandbox.received() == []
     finally:
-        restartable.start_redis()
+        restartable_redis.start_redis()
     received = deployment.sandbox.wait_for(10, 30)
     assert {item.id for item in received} == {n.id for n in notifications}
     assert worker.popen.poll() is None
@@ -175,7 +175,7 @@ def test_a_send_that_ignores_its_deadline_ends_the_worker_and_loses_nothing(
 
 
 def test_nothing_is_sent_while_redis_refuses_writes(
-    deployment: Deployment, restartable: PrivateServers
+    deployment: Deployment, restartable_redis: PrivateServers
 ) -> None:
     """Full: reads still work, so only a write tells when it is over."""
     worker = deployment.worker()

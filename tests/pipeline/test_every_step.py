@@ -22,6 +22,7 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 PATCH = """
 import os, pathlib, signal
 from notify.broker import Publisher
+from notify.config.channels import SendSettings
 from notify.providers.http_provider import HttpProvider
 from notify.ledger import Ledger
 from notify.delivery import worker
@@ -36,6 +37,9 @@ STEPS = {{
     "mark published": (Ledger, "mark_published"),
 }}
 workers = []
+# Nobody need wait the usual six seconds for the claim of a worker that is about to be killed.
+if {harm!r} == "kill" and not pathlib.Path({flag!r}).exists():
+    SendSettings.lease = 3.0
 
 def remember(self, *arguments, original=WorkerConsumer.__init__, **options):
     original(self, *arguments, **options)

@@ -72,7 +72,7 @@ def test_a_gateway_slower_than_the_consumer_timeout_stops_nothing(
 
 @pytest.mark.promise
 def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
-    deployment: Deployment, restartable: PrivateServers
+    deployment: Deployment, restartable_redis: PrivateServers
 ) -> None:
     """Two sends are under way, two threads are free, and there is a backlog."""
     begun = [sms(recipient=f"+491700000000{n}") for n in range(2)]
@@ -81,7 +81,7 @@ def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
     worker = deployment.worker()
     deployment.send(*begun)
     deployment.sandbox.wait_for(2, 20)
-    os.kill(restartable.redis_pid, signal.SIGSTOP)
+    os.kill(restartable_redis.redis_pid, signal.SIGSTOP)
     frozen = time.monotonic()
     try:
         backlog = [sms() for _ in range(20)]
@@ -92,7 +92,7 @@ def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
         assert len(deployment.sandbox.received()) == len(begun)
         assert deployment.ready() == len(backlog)
     finally:
-        os.kill(restartable.redis_pid, signal.SIGCONT)
+        os.kill(restartable_redis.redis_pid, signal.SIGCONT)
     thawed = time.monotonic()
     deployment.sandbox.wait_for(len(begun) + 1, 30)
     assert time.monotonic() - thawed < WITHIN

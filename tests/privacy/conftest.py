@@ -14,7 +14,6 @@ from notify.core.message import Envelope
 from notify.delivery import provision
 from notify.ledger import Claimed, ClaimTerms, Ledger
 from notify.operations.privacy import PersonalData
-from notify.testing.local import Servers
 from tests.archive.letters import sms
 from tests.unit.configs import load
 
@@ -39,11 +38,11 @@ def store(archive_url: str) -> Iterator[Store]:
 
 
 @pytest.fixture
-def settings_for(tmp_path: Path, servers: Servers) -> Callable[[str], Settings]:
+def settings_for(tmp_path: Path, redis_url: str) -> Callable[[str], Settings]:
     """For the archive at an URL."""
 
     def make(url: str) -> Settings:
-        values = {"redis": servers.redis_url, "prefix": uuid4().hex[:8], "archive": url}
+        values = {"redis": redis_url, "prefix": uuid4().hex[:8], "archive": url}
         return load(tmp_path, {"notify.toml": MAIN.format(**values)})
 
     return make

@@ -1,7 +1,6 @@
 """One HTTP request, and what is said about it: on the wire, in the response, and without one."""
 
 import gzip
-import os
 import signal
 import socket
 import subprocess
@@ -22,6 +21,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.providers.http import MAX_BODY, HttpClient, Request, Response
+from tests.capabilities import UNSHARE
 from tests.providers.names import Resolver
 from tests.providers.peers import (
     OK,
@@ -350,15 +350,15 @@ thread.join()
 """
 
 
+@pytest.mark.needs_mounts
 def test_a_name_lookup_that_hangs_is_given_up(tmp_path: Path) -> None:
     """Neither the request waits for it, nor the thread or the process that ends."""
     (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:30\n")
     mount = 'mount --bind "$1" /etc/resolv.conf && exec "$2" -c "$3"'
-    as_root = ["--user", "--map-root-user"] if os.geteuid() else []
     started = monotonic()
     done = subprocess.run(
         [
-            *("unshare", *as_root, "--mount", "--net", "sh", "-c", mount, "sh"),
+            *(*UNSHARE, "--net", "sh", "-c", mount, "sh"),
             *(str(tmp_path / "resolv.conf"), sys.executable, _DEAD_RESOLVER),
         ],
         cwd=ROOT,

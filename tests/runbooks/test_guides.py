@@ -60,6 +60,7 @@ def shell(
 
 @pytest.mark.broker
 @pytest.mark.redis
+@pytest.mark.reuses_queues
 @pytest.mark.parametrize(
     "page", [page for page in GUIDES if page not in WITHOUT_COMMANDS], ids=lambda path: path.stem
 )
@@ -77,7 +78,7 @@ def test_commands_and_programs_run(
         piped = shlex.split(command.line)[1] if command.line.startswith("echo ") else ""
         monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(piped.encode())))
         ran = shell(*("order-7" if word == "ID" else word for word in words))
-        if ran.code not in ANSWERS or not (ran.out or ran.err):
+        if ran.crash or ran.code not in ANSWERS or not (ran.out or ran.err):
             wrong.append(f"{command.line}: {ran.code}: {ran.err or ran.out}")
     assert not wrong, "\n".join(wrong)
     for name, program in fenced(page, "python"):

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,7 +16,7 @@ from tests.deployment import Deployment
 from tests.runbooks.programs import NOTIFY_NOT_RUN, REDIS_CHANGES
 from tests.runbooks.reading import ALL, PAGES, ROOT, Command, commands
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis]
+pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.reuses_queues]
 
 PROVIDER = (
     '[[providers]]\nname = "{name}"\ntype = "profile"\n'
@@ -92,9 +93,18 @@ def test_each_command_of_ours_runs(shell: Callable[..., Ran], tmp_path: Path) ->
     for words in ours():
         ran = shell(*filled_in(words, tmp_path))
         refused = REFUSED.get(shlex.join(words)) == ran.err
-        if not (ran.out or ran.err) or (ran.code not in ANSWERS and not refused):
+        if ran.crash or not (ran.out or ran.err) or (ran.code not in ANSWERS and not refused):
             wrong.append(f"{shlex.join(words)}: {ran.code}: {ran.err or ran.out}")
     assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize("error", [KeyError("id"), PermissionError(13, "Permission denied")])
+def test_a_crash_is_not_taken_for_an_answer(shell, monkeypatch, error):
+    missing = shell("status", "never-sent")
+    assert (missing.code, missing.crash) == (1, None)
+    monkeypatch.setattr("notify.cli.context.Context.__init__", Mock(side_effect=error))
+    crashed = shell("status", "never-sent")
+    assert (crashed.code, crashed.crash) == (1, error)
 
 
 def test_none_is_left_out_that_is_not_there() -> None:

@@ -10,7 +10,6 @@ import pytest
 
 from notify.config import Settings
 from notify.schedules.store import Schedules
-from notify.testing.local import Servers
 from tests.cli.conftest import Ran
 from tests.cli.conftest import _runner as runner
 from tests.unit.configs import EMAIL, WEBHOOK, load
@@ -19,10 +18,10 @@ Shell = Callable[..., Ran]
 
 
 @pytest.fixture
-def settings(tmp_path: Path, servers: Servers, monkeypatch: pytest.MonkeyPatch) -> Settings:
+def settings(tmp_path: Path, redis_url: str, monkeypatch: pytest.MonkeyPatch) -> Settings:
     environ = {
         "NOTIFY_ARCHIVE_URL": f"sqlite:///{tmp_path}/archive.sqlite3",
-        "NOTIFY_REDIS_URL": servers.redis_url,
+        "NOTIFY_REDIS_URL": redis_url,
         "NOTIFY_REDIS_PREFIX": f"t{uuid4().hex[:8]}",
         "NOTIFY_BROKER_URLS": "amqp://guest:guest@127.0.0.1:1/notify",
     }

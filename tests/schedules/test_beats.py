@@ -221,19 +221,19 @@ def test_a_beat_that_is_stopped_makes_way_at_once(deployment: Deployment, shell:
 
 @pytest.mark.slow
 def test_redis_that_is_frozen_for_ten_seconds_costs_no_occurrence(
-    deployment: Deployment, schedules: Schedules, restartable: PrivateServers
+    deployment: Deployment, schedules: Schedules, restartable_redis: PrivateServers
 ) -> None:
     with Queue(deployment) as queue:
         running = beat(deployment)
         wanted = many(schedules, 20, 8, soon(3), 2)
         eventually(queue.drain, "the first occurrences", 20)
-        os.kill(restartable.redis_pid, signal.SIGSTOP)
+        os.kill(restartable_redis.redis_pid, signal.SIGSTOP)
         try:
             deployment.until_logged(running, "schedules wait")
             frozen = datetime.now(UTC)
             eventually(lambda: datetime.now(UTC) - frozen > timedelta(seconds=10), "ten seconds")
         finally:
-            os.kill(restartable.redis_pid, signal.SIGCONT)
+            os.kill(restartable_redis.redis_pid, signal.SIGCONT)
         eventually(lambda: queue.drain() >= len(wanted), "all occurrences", 30)
         assert running.stop() == 0
     assert set(queue.counts) == wanted
@@ -296,7 +296,7 @@ def until_notified(listening: socket.socket, text: str) -> list[str]:
 
 
 def test_redis_that_would_lose_schedules_or_is_away_is_refused(
-    deployment: Deployment, restartable: PrivateServers
+    deployment: Deployment, restartable_redis: PrivateServers
 ) -> None:
     with closing(redis.Redis.from_url(deployment.settings.redis.url)) as raw:
         raw.config_set("maxmemory-policy", "allkeys-lru")

@@ -13,7 +13,6 @@ from notify.cli.caller import Caller, FileOpener
 from notify.core.notification import Notification
 from notify.schedules import files
 from notify.schedules.store import Schedules
-from notify.testing.local import Servers
 from tests.cli.conftest import Ran
 from tests.schedules.conftest import Shell
 from tests.schedules.people import table
@@ -323,10 +322,10 @@ def test_send_at_returns_only_when_redis_has_it_on_disk(
 
 
 def test_without_a_file_of_its_own_redis_keeps_nothing(
-    shell: Shell, schedules: Schedules, servers: Servers
+    shell: Shell, schedules: Schedules, redis_url: str
 ) -> None:
     """``send --at`` returns when it is on disk, and is refused where it never would be."""
-    with redis.Redis.from_url(servers.redis_url) as raw:
+    with redis.Redis.from_url(redis_url) as raw:
         raw.config_set("appendonly", "no")
         try:
             ran = shell(f"send sms {PHONE} --body x --at 2030-03-01T09:00Z")

@@ -19,7 +19,6 @@ from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.suppressions import SuppressionList
 from notify.telemetry.metrics import ArchiverMetrics
-from notify.testing.local import Servers
 from tests.archive.letters import NOW
 from tests.archive.test_records import ADA, DAY, sent
 from tests.settling.values import receipt, unknown
@@ -121,7 +120,7 @@ def test_strays_are_counted_once_and_deleted_unless_their_record_comes(
 
 
 def test_a_suppression_waits_for_redis_and_stays_lifted(
-    records: RecordStore, servers: Servers
+    records: RecordStore, redis_url: str
 ) -> None:
     opt_out, metrics = receipt("opted_out"), ArchiverMetrics()
     records.add([sent()])
@@ -129,7 +128,7 @@ def test_a_suppression_waits_for_redis_and_stays_lifted(
     with pytest.raises(LedgerUnavailable):
         without_redis(records, metrics).carry_out()
 
-    with closing(SharedRedis(servers.redis_url, 10)) as redis:
+    with closing(SharedRedis(redis_url, 10)) as redis:
         suppressions = SuppressionList(redis, prefix=uuid4().hex)
         archive = ReceiptArchive(records, Ledger(redis), suppressions, metrics)
         # It ends between the change in Redis and the note that this was made.

@@ -9,13 +9,12 @@ import redis
 
 from notify.ledger import SharedRedis
 from notify.ledger.suppressions import SuppressionList
-from notify.testing.local import Servers
 from tests.suppressions.values import Clock
 
 
 @pytest.fixture
-def raw(servers: Servers) -> Iterator[redis.Redis]:
-    client = redis.Redis.from_url(servers.redis_url, decode_responses=True)
+def raw(redis_url: str) -> Iterator[redis.Redis]:
+    client = redis.Redis.from_url(redis_url, decode_responses=True)
     yield client
     client.close()
 
@@ -31,8 +30,8 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def shared(servers: Servers) -> Iterator[SharedRedis]:
-    with closing(SharedRedis(servers.redis_url)) as opened:
+def shared(redis_url: str) -> Iterator[SharedRedis]:
+    with closing(SharedRedis(redis_url)) as opened:
         yield opened
 
 

@@ -9,7 +9,6 @@ from notify.errors import InvalidInput, LedgerUnavailable
 from notify.ledger import SharedRedis
 from notify.ledger.suppressions import Suppression, SuppressionList
 from notify.recipients import digest
-from notify.testing.local import Servers
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 
 pytestmark = pytest.mark.redis
@@ -115,8 +114,8 @@ def test_of_twenty_that_add_one_does(suppressions: SuppressionList) -> None:
     assert len([each for each in added if each is not None]) == 1
 
 
-def test_redis_tells_the_time(servers: Servers, prefix: str, raw: redis.Redis) -> None:
-    suppressions = SuppressionList(SharedRedis(servers.redis_url), prefix=prefix)
+def test_redis_tells_the_time(redis_url: str, prefix: str, raw: redis.Redis) -> None:
+    suppressions = SuppressionList(SharedRedis(redis_url), prefix=prefix)
     add(suppressions)
     found = suppressions.get("sms", PHONE)
     assert found is not None

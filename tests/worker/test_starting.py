@@ -12,7 +12,7 @@ import pytest
 import redis
 
 from notify.broker.topology import DEAD, work_queue
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import PrivateServers
 from tests.amqpclient import connect, drop
 from tests.broker.fronts import Fronts
 from tests.deployment import Deployment, sms
@@ -62,15 +62,15 @@ def test_without_its_virtual_host(deployment: Deployment) -> None:
 
 
 @pytest.fixture
-def eviction(servers: Servers) -> Iterator[Callable[[str], Any]]:
-    client = redis.Redis.from_url(servers.redis_url)
+def eviction(redis_url: str) -> Iterator[Callable[[str], Any]]:
+    client = redis.Redis.from_url(redis_url)
     yield lambda policy: client.config_set("maxmemory-policy", policy)
     client.config_set("maxmemory-policy", "noeviction")
     client.close()
 
 
 def test_with_a_redis_that_evicts(
-    deployment: Deployment, eviction: Callable[[str], Any], restartable: PrivateServers
+    deployment: Deployment, eviction: Callable[[str], Any], restartable_redis: PrivateServers
 ) -> None:
     eviction("allkeys-lru")
     assert "maxmemory-policy must be noeviction" in refused(deployment, 3)

@@ -225,7 +225,7 @@ class Deployment:
         return process
 
     def api_key(self, name: str, *options: str) -> str:
-        """A new key, by default for sending and reading. A running API needs SIGHUP to know it."""
+        """A new key, by default for sending and reading. A running API knows it a moment later."""
         scopes = () if "--scope" in options else ("--scope", "send", "--scope", "read")
         created = self.cli("api-key", "create", name, *scopes, *options)
         assert created.returncode == 0, created.stderr

@@ -147,6 +147,28 @@ def test_the_recipients_url_is_guarded_and_the_configurations_is_not(sandbox: Sa
     assert build_provider(gateway).send(sms(), deadline=2).provider_id == "sms-000001"
 
 
+@pytest.mark.parametrize(
+    ("url", "recorded"),
+    [
+        ("https://shop.invalid/orders/7?token=x", "/hook/shop.invalid/orders/7"),
+        ("https://shop.invalid", "/hook/shop.invalid"),
+        ("http://shop.invalid:8080/a%20b", "/hook/shop.invalid:8080/a b"),
+        ("https://shop.invalid/../../sms", "/hook/shop.invalid/../../sms"),
+    ],
+)
+def test_a_sandbox_gets_the_webhooks_for_other_machines(url, recorded, sandbox):
+    build_provider(hook_settings(sandbox=sandbox.http_url)).send(hook(url, id="n1"), deadline=10)
+    assert [(each.recipient, each.id) for each in sandbox.received()] == [(recorded, "n1")]
+
+
+def test_a_sandbox_does_not_get_the_webhooks_for_this_machine(sandbox):
+    with Sandbox() as receiver:
+        provider = build_provider(hook_settings(sandbox=sandbox.http_url))
+        provider.send(hook(f"{receiver.http_url}/hook/mine"), deadline=10)
+        assert [each.recipient for each in receiver.received()] == ["/hook/mine"]
+    assert sandbox.received() == []
+
+
 def test_a_robot_by_another_name(sandbox: Sandbox) -> None:
     """Whoever publishes knows no token: the URL that has it is in a file of the configuration."""
     settings = described(

@@ -164,7 +164,6 @@ def test_a_text_goes_through_the_api_which_refuses_no_connection_in_a_restart(ho
     create = "notify api-key create web --scope send --priority urgent 2>/dev/null"
     key = host.as_ada(f"sudo su - -c '{create}'").strip()
     send = SEND.format(key=key)
-    host.run("systemctl", "reload", "notify-api")
     eventually(lambda: requesting(host, f"{send}print(send('first'))") == "202", "the key works")
     until_printed(host, "find +491701234583", r"web:first.*delivered|delivered.*web:first")
 

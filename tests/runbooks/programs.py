@@ -10,6 +10,7 @@ _SERVER: Final = "changes, or asks, a system's own RabbitMQ; its subcommands are
 _MACHINE: Final = "looks at the machine itself, and may say anything"
 _CHANGES: Final = "changes the system"
 _PACKAGE: Final = "tests/systemd/test_package.py builds and installs the Debian package"
+_INSTALLED: Final = "tests/local/test_installed.py installs the wheel and runs notify up"
 _BACKUP: Final = "tests/runbooks/test_backups.py runs them on archives of its own"
 
 NOT_RUN: Final = {
@@ -61,6 +62,9 @@ NOT_RUN: Final = {
     "ops/demo": "installs what is missing: tests/local; then it is notify drill demo: tests/drill",
     "ops/test": "runs the tests",
     ".venv/bin/notify": "up and drills run for long: tests/local/test_crashes.py, tests/drill",
+    "python3": _INSTALLED,
+    "~/notify-env/bin/pip": _INSTALLED,
+    "~/notify-env/bin/notify": _INSTALLED,
     "celery": "tests/worker/test_tools.py",
 }
 
@@ -70,6 +74,7 @@ REDIS_CHANGES: Final = (("config", "set"), ("config", "rewrite"), ("del",), ("-e
 # Of notify; the others are run.
 NOTIFY_NOT_RUN: Final = {
     ("worker",): "runs until it is stopped: tests/pipeline",
+    ("up",): _INSTALLED,
     ("archiver",): "runs until it is stopped: tests/archive",
     ("dead", "copy"): "needs a PostgreSQL: tests/archive/test_copying.py",
     ("drill",): "takes minutes: tests/drill",

@@ -43,7 +43,7 @@ def _number(program: Path) -> int:
     return int(name) if name.isdecimal() else 0
 
 
-def _as_account() -> list[str]:
+def as_account() -> list[str]:
     if os.geteuid() != 0:
         return []
     return ["setpriv", f"--reuid={ACCOUNT}", f"--regid={ACCOUNT}", "--init-groups", "--"]
@@ -77,12 +77,12 @@ class PostgresServer:
         options += ["--auth-local=trust"]  # the socket is in a private directory
         options += ["--encoding=UTF8", "--locale=C.UTF-8"]
         options += ["--locale-provider=icu", "--icu-locale=en"]
-        command = [*_as_account(), str(programs() / "initdb"), *options, "-D", str(self.data)]
+        command = [*as_account(), str(programs() / "initdb"), *options, "-D", str(self.data)]
         _run(command)
         subject = ["-subj", "/CN=localhost", "-addext", f"subjectAltName=IP:{ports.LOOPBACK}"]
         key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
         made = ["openssl", "req", "-x509", *key, "-days", "2", *subject]
-        _run([*_as_account(), *made, "-keyout", str(self.key), "-out", str(self.certificate)])
+        _run([*as_account(), *made, "-keyout", str(self.key), "-out", str(self.certificate)])
 
     @property
     def key(self) -> Path:
@@ -101,7 +101,7 @@ class PostgresServer:
         settings |= {"unix_socket_directories": self.directory, "ssl": "on"}
         settings |= {"ssl_cert_file": self.certificate, "ssl_key_file": self.key}
         given = [f"--{name}={value}" for name, value in settings.items()]
-        command = [*_as_account(), str(programs() / "postgres"), "-D", str(self.data)]
+        command = [*as_account(), str(programs() / "postgres"), "-D", str(self.data)]
         self._process = GuardedProcess(
             [*command, *given, *options],
             log=Path(f"{self.directory}.log"),

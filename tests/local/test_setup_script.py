@@ -157,6 +157,7 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
         "prometheus",
         "prometheus-alertmanager",
         "postgresql",
+        "pgbouncer",
         "sqlite3",
         "iproute2",
         *gateways,

@@ -26,6 +26,8 @@ def check(context: Context) -> None:
     schedules: dict[str, Schedule] = {}
     try:
         settings = load_settings(context.directory)
+        for line in settings.deprecations:
+            echo(f"notify: warning: {line}", err=True)
         problems.extend(settings.problems)
         if not problems:
             schedules, schedule_problems = read_folder(settings, context.templates)

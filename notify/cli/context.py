@@ -75,7 +75,7 @@ class Context:
     def settings(self) -> Settings:
         """Warns of errors in a channel's file. Only a command that needs that channel fails."""
         settings = load_settings(self.directory)
-        for problem in settings.problems:
+        for problem in (*settings.problems, *settings.deprecations):
             echo(with_priority(logging.WARNING, f"notify: warning: {problem}"), err=True)
         return settings
 

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
+from notify.compat.config.keys import OldKeys
 from notify.config.api_keys import KEY_ID, KEYS_FILE, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
@@ -107,11 +108,13 @@ class _Loader:
         self.unset: set[str] = set()
         # An invalid profile is None; its problems are listed under its own file.
         self.profiles: dict[str, Profile | MailProfile | None] = {}
+        self.old = OldKeys(lambda name: find_file(name, root, environ))
 
     def load(self) -> Settings:
         require_config(self.root)
         main, folder = self.root / "notify.toml", self.root / "channels"
-        settings = self._validate(Settings, self._with_environment(self._read(main) or {}), main)
+        values = self.old.translate_main(main, self._read(main) or {})
+        settings = self._validate(Settings, self._with_environment(values), main)
         self.profiles = dict(self._read_profiles())
         channels: dict[str, ChannelSettings] = {}
         listed = settings.application.channels if settings else ()
@@ -138,11 +141,11 @@ class _Loader:
         settings = settings.model_copy(
             update={"channels": channels, "callbacks": callbacks, "api_keys": api_keys}
         )
-        return with_passwords(settings.read_from(self.root, problems))
+        return with_passwords(self.old.noted_in(settings.read_from(self.root, problems)))
 
     def _read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
         for path in sorted((self.root / "providers").glob("*.toml")):
-            if path.stem in shipped_names():
+            if path.stem in shipped_names() and not self.old.keeps_profile(path):
                 self._add_problem(path, "a profile of this name is shipped; take another")
                 continue
             values = self._read(path)
@@ -204,6 +207,13 @@ class _Loader:
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
         values = {} if self.for_application and not path.exists() else self._read(path)
+        if values and (
+            errors := self.old.translate_channel(
+                path, values, self.profiles, with_providers=not self.for_application
+            )
+        ):
+            self.problems[path] += errors
+            return None
         if values and path.stem == "webhook":
             self._add_sandbox(values.get("providers"))
         channel = None if values is None else self._validate(MODELS[path.stem], values, path)
@@ -221,6 +231,10 @@ class _Loader:
         if keep is not None and keep < channel.send.retention:
             problem = "must not be longer than archive.keep: until then a letter can be replayed"
             self._add_problem(path, f"send.retention: {problem}")
+        for number, rule in enumerate(settings.archive.keep_less):
+            if rule.channel in (None, path.stem) and rule.keep < channel.send.retention:
+                problem = f"must not be longer than archive.keep_less.{number}.keep"
+                self._add_problem(path, f"send.retention: {problem}")
         report = channel.endpoints.report_channel if isinstance(channel, WebhookSettings) else None
         if report is not None and not path.with_name(f"{report}.toml").exists():
             self._add_problem(path, f"endpoints.report_channel: channel {report} is not configured")

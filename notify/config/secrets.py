@@ -11,6 +11,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 
 from pydantic import SecretStr, ValidationError
 
+from notify.compat.config.keys import old_secret_names
 from notify.config.settings import ArchiveSettings, Settings
 from notify.config.types import describe_error
 from notify.errors import UsageError
@@ -59,6 +60,7 @@ def secret_files(root: Path, environ: Mapping[str, str] | None = None) -> list[P
             # Certificates are no secret.
             if key.endswith("_file") and not key.startswith("ca_"):
                 found.add(Path(find_file(text, root, environment)))
+            found |= {Path(find_file(x, root, environment)) for x in old_secret_names(key, text)}
     return sorted(found)
 
 

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr, model_validator
 
+from notify.compat.config.attributes import OldBrokerSettings, OldSettings
 from notify.config.alertmanager import AlertReceiver, ReceiverName
 from notify.config.api_keys import ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
@@ -72,7 +73,7 @@ RetryDelays = Annotated[
 ]
 
 
-class BrokerSettings(Strict):
+class BrokerSettings(OldBrokerSettings):
     """RabbitMQ: where it is, and how long we wait for it."""
 
     urls: tuple[AmqpUrl, ...] = Field(
@@ -264,7 +265,7 @@ class ApplicationSettings(Strict):
     files and have no providers, so a worker does not start if this key is set."""
 
 
-class Settings(Strict):
+class Settings(OldSettings):
     """Everything, as read from ``notify.toml`` and ``channels/*.toml``."""
 
     broker: BrokerSettings = BrokerSettings()

@@ -17,6 +17,7 @@ from time import monotonic
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
+from notify.compat.providers import with_old_rules
 from notify.config.profiles import (
     OF_RECIPIENT,
     PLACEHOLDER,
@@ -160,7 +161,7 @@ class HttpProvider:
         private = partial(self._private, notification, *tokens, receipts_to=receipts_to)
         failure = classify(
             response,
-            self._answers,
+            with_old_rules(self._answers, response),
             parsed,
             datetime.now(UTC),
             may_quote=lambda code: excerpt(code.encode(), private()) == code,

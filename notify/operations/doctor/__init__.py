@@ -74,6 +74,8 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         return
     problems = (critical("config-valid", problem) for problem in settings.problems)
     yield from unless_fine("config-valid", problems, f"channels: {', '.join(settings.channels)}")
+    old_keys = (warning("config-old", line) for line in settings.deprecations)
+    yield from unless_fine("config-old", old_keys, "no key of an earlier release is in use")
     yield from host.check_secrets(secret_files(root))
     yield from _check_templates(settings.templates)
     unmerged = (

@@ -138,6 +138,7 @@ ALL_CHECKS: Final = (
         "template-is-refused",
         "what names such a template is refused when it is published",
     ),
+    Check("config-old", "deploy", "some keys of an earlier release no longer have their effect"),
     Check("config-new", "deploy", "what the new version changed in that file is not in use"),
     Check(
         "providers-real",

@@ -31,10 +31,12 @@ class Sent:
 
 
 class Client:
-    """Publishes notifications. One per process is enough: safe in threads and after fork.
+    """Publishes notifications. It is thread-safe and fork-safe, so one per process is enough.
 
-    with Client(load_settings()) as client:
-        client.send(Notification(channel="sms", recipient="+491701234567", body="Hello"))
+    For example:
+
+        with Client(load_settings()) as client:
+            client.send(Notification(channel="sms", recipient="+491701234567", body="Hello"))
     """
 
     def __init__(self, settings: Settings, *, publisher: Publisher | None = None) -> None:
@@ -45,12 +47,13 @@ class Client:
         load_numbering_plans()
 
     def send(self, notification: Notification, *, timeout: float | None = None) -> str:
-        """Returns the id once a majority of brokers has the notification.
+        """Publishes a notification, and returns its id once a majority of the brokers has it.
 
-        ``timeout`` in seconds bounds the whole call (default: ``broker.confirm_timeout``).
-        Raises ``InvalidNotification``; ``Unroutable`` and ``QueueFull``, where nothing was
-        queued; ``BrokerBlocked``, ``BrokerUnavailable`` and ``Unconfirmed``, after which
-        sending again with the same id is safe. Each has that id as ``error.id``.
+        ``timeout`` limits the whole call, in seconds (default: ``broker.confirm_timeout``).
+
+        After ``InvalidNotification``, ``Unroutable`` or ``QueueFull``, nothing was queued. After
+        ``BrokerBlocked``, ``BrokerUnavailable`` or ``Unconfirmed``, it may have been. Retrying with
+        the same id is always safe, and each error has that id as ``error.id``.
         """
         try:
             item = self._outgoing(notification)
@@ -61,19 +64,19 @@ class Client:
         return notification.id
 
     def send_template(self, name: str, variables: Mapping[str, Any], **fields: Any) -> str:
-        """``send`` with what ``render`` makes.
+        """Renders a template as ``render`` does, sends the result, and returns its id.
 
-        To send it again after an error, give ``id=error.id``.
+        To retry after an error, pass ``id=error.id``.
         """
         return self.send(self.render(name, variables, **fields))
 
     def render(self, name: str, variables: Mapping[str, Any], **fields: Any) -> Notification:
-        """A notification from a template, to send or to give to ``send_many``.
+        """Renders a template into a notification for ``send`` or ``send_many``.
 
-        ``fields`` are a notification's: ``channel`` and ``recipient``, and perhaps ``id``,
-        ``priority``, ``expires_at`` and ``labels``. A phone number without country code is one
-        of ``texts.default_region``. Raises ``InvalidNotification``, for a
-        variable as ``variables.NAME``; ``ConfigError`` for a template that is not valid.
+        ``fields`` are the notification's other fields: ``channel`` and ``recipient``, and
+        optionally ``id``, ``priority``, ``expires_at`` and ``labels``. A phone number without a
+        country code is read with ``texts.default_region``. Raises ``InvalidNotification``, which
+        names a variable as ``variables.NAME``, and ``ConfigError`` if the template is invalid.
         """
         for field in TIMING:
             if field in fields:
@@ -84,10 +87,10 @@ class Client:
     def send_many(
         self, notifications: Iterable[Notification], *, window: int = 500
     ) -> Iterator[Sent]:
-        """Publishes many with up to ``window`` unconfirmed at once; one ``Sent`` for each.
+        """Publishes many notifications, with up to ``window`` unconfirmed at a time.
 
-        Results come as the confirms do, not in the order given. An invalid notification is
-        reported like a failed one; the others go on.
+        Yields one ``Sent`` for each, in the order of the confirms. Nothing is published until you
+        iterate. An invalid notification is reported like a failed one, and the others continue.
         """
         invalid: list[Sent] = []
 
@@ -107,6 +110,7 @@ class Client:
         yield from invalid
 
     def close(self) -> None:
+        """Closes the connections. They are reopened on the next use."""
         self._publisher.close()
 
     def __enter__(self) -> Self:

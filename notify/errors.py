@@ -111,7 +111,7 @@ class ForgedReceipt(NotifyError):
 
 
 class Unavailable(NotifyError):
-    """A service Notify depends on does not answer."""
+    """A service that Notify depends on does not respond."""
 
 
 class BrokerUnavailable(Unavailable):

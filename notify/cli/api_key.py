@@ -34,7 +34,11 @@ def api_key() -> None:
 @api_key.command()
 @click.argument("name")
 @click.option(
-    "--scope", "scopes", multiple=True, type=click.Choice(get_args(Scope)), help="Allow this."
+    "--scope",
+    "scopes",
+    multiple=True,
+    type=click.Choice(get_args(Scope)),
+    help="Grant this permission.",
 )
 @click.option(
     "--channel",
@@ -50,10 +54,15 @@ def api_key() -> None:
     type=click.Choice(PRIORITIES),
     help="Allow only this priority (default: normal).",
 )
-@click.option("--template", "templates", multiple=True, help="Allow no content but this template.")
-@click.option("--rate", help="Allow so many notifications, such as 600/m.")
+@click.option(
+    "--template",
+    "templates",
+    multiple=True,
+    help="Allow only this template, and no free-form content.",
+)
+@click.option("--rate", help="Limit notifications to this rate, such as 600/m.")
 @click.option("--callback", metavar="NAME", help="Report its notifications to this callback.")
-@click.option("--expires", metavar="TIME", help="Refuse the key after this long, such as 90d.")
+@click.option("--expires", metavar="TIME", help="Let the key expire after this long, such as 90d.")
 @click.option("--test", is_flag=True, help="Make a key that sends nothing and sees no live data.")
 @click.option("--like", type=_key_id, metavar="ID", help="Start from the permissions of this key.")
 @by_option

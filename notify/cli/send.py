@@ -63,14 +63,14 @@ _STDOUT: Final = "-"
     show_default=True,
     help="Use the queue of this priority.",
 )
-@click.option("--subject", help="Set the subject of a mail or webhook.")
+@click.option("--subject", help="Set the subject of an email or webhook.")
 @click.option("--body", type=PipedText(), help="Send this text.")
-@click.option("--html", type=PipedText(), help="Send this HTML in a mail.")
+@click.option("--html", type=PipedText(), help="Send this HTML in an email.")
 @click.option("--data", type=PipedText(), help="Post this JSON to a webhook.")
-@click.option("--unsubscribe", metavar="URL", help="Give a mail this https link for unsubscribing.")
+@click.option("--unsubscribe", metavar="URL", help="Add this https unsubscribe link to an email.")
 @click.option("--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00.")
 @click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
-@click.option("--callback", metavar="NAME", help="Tell this application what becomes of it.")
+@click.option("--callback", metavar="NAME", help="Report the result to this callback.")
 @content_options
 @click.option(
     "--preview",
@@ -78,7 +78,7 @@ _STDOUT: Final = "-"
     is_flag=False,
     flag_value=_STDOUT,
     metavar="[FILE]",
-    help="Show it instead of sending it, or write a mail to FILE.",
+    help="Show the notification instead of sending it, or write an email to FILE.",
 )
 @time_options
 @file_options

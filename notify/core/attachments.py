@@ -31,9 +31,10 @@ _BIDI_CONTROLS: Final = frozenset(
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Attachment:
-    """A file below a declared folder; ``inline`` if the HTML shows it (``cid:`` and ``file``).
+    """A file in a configured attachment folder. Create one with ``attach``.
 
-    Raises ``InvalidNotification`` that names the field but not the file.
+    ``inline`` is true if the HTML refers to it as ``cid:`` followed by ``file``. Invalid values
+    raise ``InvalidNotification``, which names the field but not the file.
     """
 
     folder: str

@@ -63,13 +63,12 @@ def new_id() -> str:
 class Notification:
     """One message for one recipient through one channel.
 
-    ``id`` is the caller's idempotency key: publishing the same content twice under one id
-    delivers it once. ``recipient`` is a phone number in E.164 form (sms), an address
-    (email) or an http(s) URL (webhook). ``data`` is any JSON value and is what a webhook
-    posts; without it ``subject`` and ``body`` are posted. An email may have ``attachments``
-    and an https URL to ``unsubscribe``. Nothing is sent after ``expires_at``. ``callback``
-    names the application in ``callbacks.toml`` that is told what becomes of it. Raises
-    ``InvalidNotification``, naming the field.
+    ``id`` is the caller's idempotency key: content that is published twice under one id is sent
+    once. ``recipient`` is a phone number in E.164 form (sms), an address (email) or an http(s) URL
+    (webhook). ``data`` is any JSON value, which a webhook posts in place of ``subject`` and
+    ``body``. An email may have ``attachments`` and an https ``unsubscribe`` URL. Nothing is sent
+    after ``expires_at``. ``callback`` names the entry in ``callbacks.toml`` that receives the
+    result. An invalid field raises ``InvalidNotification``, which names it.
     """
 
     channel: str
@@ -156,7 +155,7 @@ class Notification:
         return self.expires_at is not None and now >= self.expires_at
 
     def evolve(self, **changes: Any) -> Self:
-        """A copy with other values, checked like a new one."""
+        """Returns a copy with some fields changed, validated like a new notification."""
         copy = replace(self, **changes)
         if self._request_hash and DELIVERY_FIELDS.issuperset(changes):
             return copy.for_request(self._request_hash)
@@ -179,7 +178,7 @@ class Notification:
         return _JSON_OVERHEAD + self._data_size + 8 * len(texts) + 6 * sum(map(len, texts))
 
     def to_dict(self) -> dict[str, Any]:
-        """The versioned JSON form; fields without a value are left out."""
+        """Returns the versioned JSON form, without the fields that have no value."""
         values: dict[str, Any] = {"v": VERSION}
         for name in _FIELDS:
             value = getattr(self, name)

@@ -16,11 +16,11 @@ _COMPRESSED_TYPES: Final = {"gzip": "application/gzip", "bzip2": "application/x-
 
 
 def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) -> Attachment:
-    """Makes an attachment of a file. A worker sends it only if the file has not changed since.
+    """Creates an attachment from a file. A worker sends it only if the file has not changed.
 
-    ``folder`` is one of ``[attachments]`` in ``channels/email.toml``, ``file`` a path below
-    it. With ``inline`` the HTML shows it as ``cid:`` and ``file``. Raises
-    ``InvalidNotification``.
+    ``folder`` is a name from ``[attachments]`` in ``channels/email.toml``, and ``file`` is a path
+    inside that folder. With ``inline``, the HTML can refer to it as ``cid:`` followed by ``file``.
+    Raises ``InvalidNotification``.
     """
     check_path(folder, file)
     declared = settings.attachments.folders

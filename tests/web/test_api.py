@@ -41,6 +41,7 @@ EVERYTHING = {"scopes": ["send", "read", "reveal", "suppress"], "priorities": ["
 KEYS: dict[str, dict[str, Any]] = {
     "shop": EVERYTHING,
     "trial": EVERYTHING | {"name": "shop", "test": True},
+    "isolated": EVERYTHING | {"name": "shop", "test": True, "isolated": True},
     "shop-eu": {},
     "lister": {},
     "filters": {},
@@ -342,6 +343,22 @@ def test_a_test_key_checks_all_and_changes_nothing(apps: Applications, site: Dep
     assert (trial.cancel("tried").status_code, shop.state("tried")) == (204, "queued")
 
 
+def test_an_isolated_test_key_sees_no_live_notification(apps: Applications) -> None:
+    shop, isolated = apps["shop"], apps["isolated"]
+    person = {"channel": "sms", "recipient": "+491701110006"}
+    shop.send("live", **person)
+    eventually(
+        lambda: shop.call("POST", "notifications/search", person).json()["notifications"], "it"
+    )
+    assert apps["trial"].state("live") in ("sent", "delivered")
+    for answer in (isolated.get("live"), isolated.get("live?reveal=true"), isolated.cancel("live")):
+        assert problem(answer) == (404, "not-found")
+    empty = {"notifications": [], "next": None}
+    assert isolated.page() == isolated.call("POST", "notifications/search", person).json() == empty
+    assert isolated.page("changed_after=0") == empty | {"next": "0"}
+    assert isolated.send("live", body="Other").status_code == 202
+
+
 def test_a_key_is_rotated_without_a_gap(shop: Application, site: Deployment) -> None:
     def reload() -> None:
         before = process.text().count("read again")
@@ -495,7 +512,12 @@ def test_errors_use_our_words(shop: Application, path: str, body: Any, detail: s
 
 @pytest.mark.parametrize(
     ("path", "allowed"),
-    [("notifications", "GET, POST"), ("notifications/7", "DELETE, GET"), ("suppressions", "POST")],
+    [
+        ("notifications", "GET, POST"),
+        ("notifications/7", "DELETE, GET"),
+        ("notifications/batch", "POST"),
+        ("openapi.json", "GET, HEAD"),
+    ],
 )
 def test_a_405_lists_all_allowed_methods(shop: Application, path: str, allowed: str) -> None:
     assert shop.call("PUT", path).headers["Allow"] == allowed

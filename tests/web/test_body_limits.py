@@ -6,7 +6,7 @@ import re
 import resource
 import shutil
 import socket
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -29,6 +29,9 @@ MB = 1_000_000
 JSON = {"Content-Type": "application/json"}
 HOOK = {"channel": "webhook", "recipient": "https://example.com/hook"}
 MAIL = {"channel": "email", "recipient": "ada@example.com", "subject": "Hi"}
+EXPIRED = {"expires_at": "2020-01-01T00:00:00Z"}
+# 200 KB as JSON, and 5.6 MB as objects.
+BULKY = {"data": [{"a": {"a": {"a": 0}}}] * 10_000}
 ALERT = {"status": "firing", "labels": {"a": "b"}, "startsAt": "2026-01-01T00:00:00Z"}
 GROUP = {"version": "4", "groupKey": "g", "status": "firing"}
 ONE, BATCH, ALERTS = "notifications", "notifications/batch", "alertmanager/oncall"
@@ -43,11 +46,12 @@ CONFIGURATION = {
 
 
 class Api:
-    """An API process whose memory is capped, and two keys for it."""
+    """An API process whose memory is capped, and keys for it."""
 
     def __init__(self, site):
         self.sender = Application(site.api_url, site.api_key("shop"))
         self.reader = Application(site.api_url, site.api_key("reader", "--scope", "read"))
+        self.slow = Application(site.api_url, site.api_key("slow", "--rate", "6/h"))
         self.pid = site.api().popen.pid
         assert self.sender.send().status_code == 202
         # The cap counts reserved memory too, such as the stacks of new threads.
@@ -117,7 +121,13 @@ REFUSED = {
     "a batch of numbers": (BATCH, 413, lambda: {"notifications": [0] * 4 * MB}),
     "too many rows": (BATCH, 422, lambda: {"notifications": [{}] * 3 * MB}),
     "one huge row": (BATCH, 422, lambda: {"notifications": [HOOK | {"data": [{}] * 3 * MB}]}),
-    "many large rows": (BATCH, 422, lambda: {"notifications": [{"data": [{}] * 60_000}] * 50}),
+    "many large rows": (BATCH, 422, lambda: {"notifications": [BULKY] * 22}),
+    "many expired rows": (
+        BATCH,
+        422,
+        lambda: {"notifications": [HOOK | EXPIRED | BULKY] * 22},
+    ),
+    "a wide row": (BATCH, 422, lambda: {"notifications": [MAIL | {"body": "😀\n" + "x" * 6 * MB}]}),
     "empty alerts": (ALERTS, 422, lambda: GROUP | {"alerts": [{}] * 300_000}),
     "a bad last alert": (ALERTS, 422, lambda: GROUP | {"alerts": [ALERT] * 49_999 + [{}]}),
     "alert labels": (ALERTS, 413, lambda: GROUP | {"alerts": [{"labels": keys(10_000)}] * 90}),
@@ -134,7 +144,7 @@ def test_refusing_a_body_takes_little_memory_and_delays_nobody(api, case):
     before = api.reset_peak_memory()
     with ThreadPoolExecutor(1) as pool:
         refusal = pool.submit(api.post, path, body)
-        while not refusal.done():
+        while not wait([refusal], timeout=0.03).done:
             start = api.cpu_seconds()
             assert api.reader.call("GET", "templates").status_code == 200
             delays.append(api.cpu_seconds() - start)
@@ -201,11 +211,21 @@ def test_the_largest_valid_notifications_are_accepted(api):
 
 
 def test_a_batch_of_10_mb_is_accepted_except_for_an_oversized_row(api):
-    rows = [HOOK | {"data": [0] * 9700}] * 499
+    rows = [HOOK | {"data": ["x" * 90] * 205}] * 499
+    rows[0] = rows[-1] = rows[0] | {"id": "first-and-last"}
     rows.insert(7, HOOK | {"data": [0] * 140_000})
     answer = api.post(BATCH, encode({"notifications": rows}).ljust(10 * MB))
     assert (answer.status_code, answer.json()["accepted"]) == (207, 499)
+    assert answer.json()["results"][-1]["duplicate"]
     assert "131072 keys and array items" in answer.json()["results"][7]["problem"]["detail"]
+
+
+def test_a_large_batch_stays_within_the_rate(api):
+    body = encode({"notifications": [HOOK | BULKY] * 8})
+    answer = api.slow.call("POST", BATCH, data=body, headers=JSON)
+    assert (answer.status_code, answer.json()["accepted"]) == (207, 6)
+    assert answer.headers["RateLimit-Remaining"] == "0"
+    assert problem(api.slow.call("POST", BATCH, data=body, headers=JSON)) == (429, "too-fast")
 
 
 def test_a_large_batch_with_a_syntax_error_sends_nothing(api):

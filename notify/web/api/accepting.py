@@ -1,8 +1,10 @@
 """Translates between the API's JSON and ``intake``, which decides what is accepted."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import partial
+from typing import Final
 
 from notify.broker.publisher import publish_outcome
 from notify.config.api_keys import ApiKey
@@ -22,6 +24,9 @@ from notify.web.api.models import (
 from notify.web.api.problems import problem_of
 from notify.web.services import Services
 
+# The bytes that the parsed rows of one batch may take at a time.
+_GROUP_MEMORY: Final = 45_000_000
+
 
 def submit_new(services: Services, key: ApiKey, new: NewNotification) -> Submission:
     """Raises ``NotAllowed``, ``InvalidNotification`` and ``ConfigError``."""
@@ -38,6 +43,46 @@ def accept_all(
     return accept(
         submissions, key, admissions, publish, services.schedules, rate_limited=rate_limited
     )
+
+
+def accept_in_groups(
+    services: Services, key: ApiKey, rows: Iterable[tuple[Submission | Problem, int]]
+) -> tuple[list[Submission | Problem], Allowance | None]:
+    """Like ``accept_all``, for rows that are built on demand, each with the memory that it takes.
+
+    An ordinary batch is one group. A larger one could take hundreds of megabytes as objects, so
+    each group is accepted and its content dropped before the next one is built.
+    """
+    items: list[Submission | Problem] = []
+    allowances: list[Allowance] = []
+    outage: NotifyError | None = None
+
+    def accept_group(group: list[Submission]) -> None:
+        nonlocal outage
+        for each in group:
+            # Otherwise every group would wait for the same timeout.
+            each.error = each.error or outage
+        if allowance := accept_all(services, key, group):
+            allowances.append(allowance)
+        for each in group:
+            each.notification = each.schedule = None
+            if isinstance(each.error, BrokerUnavailable | Unconfirmed):
+                outage = each.error
+
+    group: list[Submission] = []
+    held = 0
+    for item, memory in rows:
+        items.append(item)
+        if isinstance(item, Submission):
+            group.append(item)
+            held += memory
+        if held > _GROUP_MEMORY:
+            accept_group(group)
+            group, held = [], 0
+    accept_group(group)
+    if not allowances:
+        return items, None
+    return items, replace(allowances[-1], granted=sum(each.granted for each in allowances))
 
 
 def _publish(services: Services, notifications: Sequence[Notification]) -> list[NotifyError | None]:

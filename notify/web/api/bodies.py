@@ -62,10 +62,12 @@ class RowLimits:
 class _Row:
     """A row that is parsed on demand, so that a large body is never in memory as objects."""
 
-    __slots__ = ("_body", "_exceeded", "_span")
+    __slots__ = ("_body", "_exceeded", "_span", "memory")
 
-    def __init__(self, body: bytes, span: slice, exceeded: str | None) -> None:
-        self._body, self._span, self._exceeded = body, span, exceeded
+    def __init__(self, body: bytes, span: slice, outline: bytearray, limits: BodyLimits) -> None:
+        self._body, self._span, self._exceeded = body, span, limits.exceeded_by(outline)
+        # At worst, a character takes 4 bytes, and a value is a dict of its own.
+        self.memory = 0 if self._exceeded else 4 * len(outline) + 200 * count_values(outline)
 
     def check_syntax(self) -> None:
         if not self._exceeded:
@@ -77,6 +79,16 @@ class _Row:
         return _parse_json(self._body[self._span], f"The item at byte {self._span.start}")
 
 
+def memory_to_read(item: Any) -> int:
+    """Returns the most bytes that ``inputs.read_row`` allocates for a row."""
+    return item.memory if isinstance(item, _Row) else 0
+
+
+def had_large_body(request: Request) -> bool:
+    """Whether processing the body could take long enough to stall the event loop."""
+    return "large_body" in request.scope
+
+
 async def read_body(request: Request, model: type[BaseModel], limits: BodyLimits) -> BaseModel:
     """Returns the validated body. Raises ``NotifyError`` or ``RequestValidationError``."""
     if request.headers.get("content-encoding", "identity").lower() != "identity":
@@ -86,6 +98,7 @@ async def read_body(request: Request, model: type[BaseModel], limits: BodyLimits
     body = await _receive(request, limits.size)
     if len(body) <= _PARSED_INLINE:
         return _validate(body, model, limits)
+    request.scope["large_body"] = True
     loop = asyncio.get_running_loop()
     return await loop.run_in_executor(_PARSERS, _validate, body, model, limits)
 
@@ -138,7 +151,7 @@ def _parse_by_rows(body: bytes, outline: bytearray, limits: RowLimits) -> Any:
         if len(rows) == limits.count:
             raise InvalidNotification(limits.field, f"must have at most {limits.count} items")
         rest += body[end : span.start] + b"[%d]" % len(rows)
-        rows.append(_Row(body, span, limits.each.exceeded_by(outline[span])))
+        rows.append(_Row(body, span, outline[span], limits.each))
         end = span.stop
     rest += body[end:]
     if exceeded := limits.each.exceeded_by(outline_of(bytes(rest))):

@@ -8,15 +8,14 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable
 from html import escape
-from http import HTTPMethod
 from typing import Any, Final, NamedTuple
 
 from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import HTMLResponse
+from fastapi.routing import iter_route_contexts
 from pydantic import ValidationError
 from starlette.exceptions import HTTPException
-from starlette.routing import Match
 
 from notify import errors
 from notify.telemetry.logs import recurring
@@ -204,15 +203,10 @@ def problem_of(error: Exception) -> Problem:
 
 
 def _allowed_methods(request: Request) -> list[str]:
-    """Starlette names only the methods of the first route whose path matches."""
-    return [
-        method
-        for method in HTTPMethod
-        if any(
-            route.matches({**request.scope, "method": method.value})[0] is Match.FULL
-            for route in request.app.routes
-        )
-    ]
+    """Starlette names only the methods of the first route with the path; each has its own route."""
+    path = getattr(request.scope.get("route"), "path_format", request.url.path)
+    routes = (each for each in iter_route_contexts(request.app.routes) if each.path_format == path)
+    return sorted({method for each in routes for method in each.methods or ()})
 
 
 def answer_with_problems(app: FastAPI) -> None:

@@ -1,9 +1,10 @@
 """``POST /v1/notifications``, and its batch."""
 
 import math
-from typing import Final
+from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
+from fastapi.concurrency import run_in_threadpool
 from pydantic import ValidationError
 
 from notify.errors import NotifyError, RateExceeded
@@ -11,13 +12,14 @@ from notify.intake.accepting import Submission
 from notify.intake.permissions import full_id, id_from_text
 from notify.ledger.admissions import Allowance
 from notify.web.api.accepting import (
-    accept_all,
+    accept_in_groups,
     batch_answer,
     rate_headers,
     single_answer,
     submit_new,
 )
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
+from notify.web.api.bodies import had_large_body, memory_to_read
 from notify.web.api.inputs import read_row
 from notify.web.api.models import (
     AcceptedNotification,
@@ -39,8 +41,8 @@ _PROBLEMS: Final = (
 _IDEMPOTENCY_KEY: Final = {
     "name": "Idempotency-Key",
     "in": "header",
-    "description": "Another way to give the id. Any text will do.",
-    "schema": {"type": "string"},
+    "description": "Another way to give the id. It may be any string.",
+    "schema": {"type": "string", "minLength": 1},
 }
 
 
@@ -85,7 +87,10 @@ async def send_notification(
         if new.id is not None and full_id(key, new.id) != id:
             raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
         new.id = id
-    submission = submit_new(state.services, key, new)
+    if had_large_body(request):
+        submission = await run_in_threadpool(submit_new, state.services, key, new)
+    else:
+        submission = submit_new(state.services, key, new)
     _report_rate(request, response, await state.group_commit.accept(key, submission))
     accepted = single_answer(submission)
     response.status_code = 200 if accepted.duplicate else 202
@@ -119,17 +124,21 @@ def send_batch(
     that the whole request can be repeated.
     """
     prefix = _id_from_header(request)
-    items: list[Submission | Problem] = []
-    for number, item in enumerate(batch.notifications, start=1):
+
+    def submit_row(number: int, row: Any) -> Submission | Problem:
         try:
-            new = NewNotification.model_validate(read_row(item))
+            new = NewNotification.model_validate(read_row(row))
             if prefix and new.id is None:
                 new.id = id_from_text(key, f"{prefix}:{number}")
-            items.append(submit_new(services, key, new))
+            return submit_new(services, key, new)
         except (ValidationError, NotifyError) as error:
-            items.append(problem_of(error))
+            return problem_of(error)
+
+    rows = enumerate(batch.notifications, start=1)
+    items, allowance = accept_in_groups(
+        services, key, ((submit_row(number, row), memory_to_read(row)) for number, row in rows)
+    )
     submissions = [each for each in items if isinstance(each, Submission)]
-    allowance = accept_all(services, key, submissions)
     _report_rate(request, response, allowance)
 
     answer = batch_answer(items)

@@ -62,13 +62,13 @@ def _receiver_for(key: ApiKey, name: str, services: Services) -> AlertReceiver:
     response_model_exclude_none=True,
     responses=documented([*BODY_PROBLEMS, "not-found"])
     | {
-        207: {"model": BatchAnswer, "description": "Some recipients cannot be written to."},
+        207: {"model": BatchAnswer, "description": "Some recipients were refused."},
         422: {
             "model": BatchAnswer,
-            "description": "No recipient can be written to; or, as a problem, the body is invalid.",
+            "description": "All recipients were refused; or, as a problem, the body is invalid.",
             "content": {"application/json": {}} | documented()[422]["content"],
         },
-        503: {"model": BatchAnswer, "description": "Post it again; nobody gets it twice."},
+        503: {"model": BatchAnswer, "description": "Retry the request; nobody is paged twice."},
     },
 )
 def receive_alerts(

@@ -26,7 +26,7 @@ def health_router() -> APIRouter:
         responses={503: {"description": "RabbitMQ cannot be reached."}},
     )
     async def check_health(services: ServicesDep) -> Response:
-        """Says by its status alone whether this process can send, which needs only RabbitMQ."""
+        """Reports by its status code whether this process can send, which needs only RabbitMQ."""
         nonlocal status, valid_until
         async with looking:
             if time.monotonic() >= valid_until:

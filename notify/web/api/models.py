@@ -71,7 +71,7 @@ class Problem(_Answer):
     """An error, as in RFC 9457."""
 
     type: str = Field(examples=["/problems/invalid"])
-    """What programs compare; also the path of a page that explains it."""
+    """A stable identifier for programs; also the path of a page that explains it."""
     title: str
     status: int
     detail: str
@@ -79,7 +79,7 @@ class Problem(_Answer):
     retryable: bool
     """Whether the same request can succeed later. With the same id, repeating it is always safe."""
     id: str | None = None
-    """The notification's id. If the request gave none, repeat it with this one."""
+    """The notification's id. If the request gave none, retry with this one."""
     errors: list[FieldError] | None = None
 
 
@@ -137,7 +137,7 @@ class AcceptedNotification(_Answer):
 
     id: str = Field(examples=["shop:order-7"])
     state: State
-    """`queued` or `scheduled`. A repeat gets the same answer, or `cancelled`."""
+    """`queued` or `scheduled`. A duplicate gets the same state, or `cancelled`."""
     duplicate: bool
     """Whether it was accepted before. It is delivered once."""
 
@@ -149,7 +149,7 @@ class NewBatch(_Request):
 
 
 class BatchItem(_Answer):
-    """The answer for one notification: a `state`, or a `problem`."""
+    """The result for one notification: a `state`, or a `problem`."""
 
     id: str | None = None
     state: State | None = None
@@ -168,11 +168,11 @@ class BatchAnswer(_Answer):
 
 
 class NotificationSummary(_Answer):
-    """Where a notification stands. What is not known yet, or not any more, is null."""
+    """The status of a notification. Fields that are not known are null."""
 
     id: str
     state: State
-    """`sent` means that a provider has taken it; only a receipt makes it `delivered`."""
+    """`sent` means that a provider has accepted it; only a receipt makes it `delivered`."""
     channel: str | None = None
     priority: str | None = None
     recipient: str | None = None
@@ -182,11 +182,11 @@ class NotificationSummary(_Answer):
     provider: str | None = None
     provider_id: str | None = None
     reason: str | None = Field(default=None, examples=["recipient_refused"])
-    """Why it did not arrive, as one of a closed set of words."""
+    """Why it did not arrive, from a fixed set of reasons."""
     code: str | None = None
-    """The provider's code for that."""
+    """The provider's error code."""
     generation: int = 1
-    """Grows when an operator sends it again."""
+    """Increases when an operator replays it."""
     created_at: datetime | None = None
     sent_at: datetime | None = None
     changed_at: datetime | None = None
@@ -214,12 +214,12 @@ class ReceiptSummary(_Answer):
 
 
 class NotificationStatus(NotificationSummary):
-    """Where a notification stands, and how it got there."""
+    """The status of a notification, with its attempts and receipt."""
 
     explanation: str
     """The state in words, for people."""
     send_at: datetime | None = None
-    """While it is scheduled."""
+    """Set while the notification is scheduled."""
     attempts: list[AttemptSummary]
     receipt: ReceiptSummary | None = None
     """The receipt that decided the state, or else the latest."""
@@ -298,9 +298,9 @@ class TemplatePreview(_Answer):
     html: str | None
     data: Any
     segments: int | None = None
-    """How many parts a text message has; each is paid for."""
+    """The number of segments of an SMS. Providers charge for each."""
     encoding: str | None = None
-    """That of a text message."""
+    """The encoding of an SMS."""
 
 
 class NewSuppression(_Request):

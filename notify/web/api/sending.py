@@ -77,9 +77,9 @@ def _report_rate(request: Request, response: Response, allowance: Allowance | No
 async def send_notification(
     new: NewNotification, request: Request, response: Response
 ) -> AcceptedNotification:
-    """Answers once RabbitMQ has confirmed the notification or, with `send_at`, Redis has stored it.
+    """Returns once RabbitMQ has confirmed it or, with `send_at`, Redis has stored it.
 
-    Give an id, and repeat the request after a timeout or a retryable problem: it is delivered once.
+    Give an id, and retry the request after a timeout or a retryable problem: it is delivered once.
     """
     # Without dependencies: resolving them is a large part of what FastAPI spends on a request.
     key, state = request.auth, request.app.state
@@ -109,7 +109,7 @@ async def send_notification(
         207: {"model": BatchAnswer, "description": "Some were refused."},
         422: {
             "model": BatchAnswer,
-            "description": "All were refused; or, as a problem, the body is no batch.",
+            "description": "All were refused; or, as a problem, the body is invalid.",
             "content": {"application/json": {}} | documented()[422]["content"],
         },
         503: {"model": BatchAnswer, "description": "None was accepted; send them again later."},

@@ -24,7 +24,7 @@ router = APIRouter(prefix="/v1/suppressions", tags=["suppressions"], route_class
 def add_suppression(
     request: NewSuppression, key: SuppressKey, services: ServicesDep, response: Response
 ) -> SuppressedRecipient:
-    """Stops all applications' sending to a recipient on one channel. Only a person lifts that."""
+    """Stops all applications from sending to a recipient on a channel. Only operators undo it."""
     require_listed("channel", request.channel, key.channels)
     recipient = checked_recipient(request.channel, request.recipient, services.settings)
     if not key.test:

@@ -54,7 +54,7 @@ def list_notifications(
 ) -> NotificationPage:
     """Lists the application's notifications that have had an outcome, newest first.
 
-    With `changed_after` no change is ever missed, so that it can stand in for callbacks.
+    With `changed_after` no change is ever missed, so polling can replace callbacks.
     """
     for name in request.query_params:
         if name not in ListQuery.model_fields and not name.startswith(_LABEL):
@@ -96,7 +96,7 @@ def _wanted_labels(query: ListQuery, request: Request) -> dict[str, str]:
 def search_notifications(
     search: RecipientSearch, key: ReadKey, services: ServicesDep
 ) -> NotificationPage:
-    """Lists what the application has sent to one recipient, who thus never stands in a URL."""
+    """Lists the notifications to one recipient. It uses POST to keep the recipient out of URLs."""
     search.recipient = checked_recipient(search.channel, search.recipient, services.settings)
     return _page(services, key, **dict(search))
 
@@ -118,10 +118,10 @@ def get_notification(
     services: ServicesDep,
     reveal: Annotated[
         bool,
-        Query(description="Unmasks a dead letter's recipient, on record. Needs the scope reveal."),
+        Query(description="Unmasks a dead letter's recipient. Audit-logged; needs scope reveal."),
     ] = False,
 ) -> NotificationStatus:
-    """Says what became of a notification, from the moment when it was accepted."""
+    """Returns a notification's status. It is available as soon as the notification is accepted."""
     if reveal:
         require_scope(key, "reveal")
     _hide_from_isolated(key)

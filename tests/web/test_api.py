@@ -5,7 +5,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 from base64 import b64encode
@@ -360,20 +359,14 @@ def test_an_isolated_test_key_sees_no_live_notification(apps: Applications) -> N
 
 
 def test_a_key_is_rotated_without_a_gap(shop: Application, site: Deployment) -> None:
-    def reload() -> None:
-        before = process.text().count("read again")
-        process.popen.send_signal(signal.SIGHUP)
-        eventually(lambda: process.text().count("read again") > before, "the reload")
-
-    process = site.processes[0]
     old = Application(shop.url, site.api_key("rotating"))
     id = old.key.split("_")[2]
     new = Application(shop.url, site.api_key("rotating", "--like", id))
-    reload()
+    eventually(lambda: new.get("both").status_code == 404, "the new key")
     assert (old.send("both").status_code, new.send("both").status_code) == (202, 200)
     site.cli("api-key", "revoke", id)
-    reload()
-    assert (old.get("both").status_code, new.get("both").status_code) == (401, 200)
+    eventually(lambda: old.get("both").status_code == 401, "the revocation")
+    assert new.get("both").status_code == 200
 
 
 # What other languages write

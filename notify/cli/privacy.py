@@ -144,7 +144,7 @@ def _report_lines(report: PersonReport) -> Iterator[str]:
         yield f"  schedule {entry.name} {schedule_remark(report.person, entry)}"
     if suppression := report.suppression:
         since = f"{suppression.since:%Y-%m-%d}"
-        yield f"  suppressed since {since} ({suppression.reason}): stays so, by a digest alone"
+        yield f"  suppressed since {since} ({suppression.reason}): kept as a digest"
     for each in report.erasures:
         yield f"  erased before, at {utc(each.at)} UTC"
     yield "cannot be reached:"
@@ -152,7 +152,7 @@ def _report_lines(report: PersonReport) -> Iterator[str]:
     if report.queues is not None:
         numbers = ", ".join(f"{name} {number}" for name, number in report.queues.items())
         waiting = f"messages that wait, perhaps none of theirs: {numbers or 'none'}"
-    yield f"  queues: {waiting}; erase again when they are through"
+    yield f"  queues: {waiting}; erase again once they are processed"
     if report.files:
         files = ", ".join(report.files)
         yield f"  files: rows of batches and schedules: {files}, and files of rejects"
@@ -177,7 +177,7 @@ def erased(
         rows = [_erasure(each) for each in data.archive.erasures(person=person.key)]
     shown = mask(person.recipient)
     lines = [f"{shown} was erased at {row['at']} UTC" for row in rows]
-    show({"erased": rows}, "\n".join(lines) or f"{shown}: no erasure is noted", as_json=as_json)
+    show({"erased": rows}, "\n".join(lines) or f"{shown}: no erasure is recorded", as_json=as_json)
     command.exit(0 if rows else FAILED)
 
 

@@ -194,14 +194,14 @@ def test(
     deadline = context.settings.channel(channel).send.deadline if yes else None
     outcome = send_directly(settings, notification, deadline)
     if outcome is None:
-        echo("That was a dry run: nothing was sent. With --yes it is.")
+        echo("That was a dry run: nothing was sent. Add --yes to send it.")
     elif isinstance(outcome, Receipt):
         echo(f"sent{f', as {outcome.provider_id}' if outcome.provider_id else ''}")
     else:
         words = [f"{outcome.kind} failure, {outcome.reason}", outcome.detail, outcome.code]
         echo(": ".join(word for word in words if word))
         if outcome.retry_after:
-            echo(f"it asks for: patience for {outcome.retry_after:.0f} s")
+            echo(f"it asks for: a pause of {outcome.retry_after:.0f} s")
         if outcome.slow_down:
             echo("it asks for: fewer messages")
         if outcome.suppress:

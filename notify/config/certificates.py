@@ -13,7 +13,7 @@ _UNTRUSTED: Final = frozenset({2, 18, 19, 20, 21, 27})
 _MESSAGES: Final = {
     Reason.TLS_EXPIRED: "the certificate of {0} has expired, or is not valid yet",
     Reason.TLS_WRONG_HOST: "the certificate of {0} is for another name",
-    Reason.TLS_UNTRUSTED: "nobody whom we trust has signed the certificate of {0}",
+    Reason.TLS_UNTRUSTED: "the certificate of {0} is not signed by a trusted CA",
     Reason.TLS_FAILED: "the certificate of {0} cannot be verified",
 }
 

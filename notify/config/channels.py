@@ -173,7 +173,7 @@ class ChannelSettings(Strict):
             if rate is not None and concurrency / rate > MAX_RESERVATION_WAIT:
                 raise ValueError(
                     f"queues.{priority}.concurrency: {concurrency} messages at the rate of"
-                    f" {provider.name} wait longer than ten minutes for their turn"
+                    f" {provider.name} would wait more than ten minutes for its limit"
                 )
 
         horizon = max(self.retry.give_up_after.urgent, self.retry.give_up_after.normal)

@@ -146,7 +146,7 @@ class _Loader:
     def _read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
         for path in sorted((self.root / "providers").glob("*.toml")):
             if path.stem in shipped_names() and not self.old.keeps_profile(path):
-                self._add_problem(path, "a profile of this name is shipped; take another")
+                self._add_problem(path, "a built-in profile has this name; choose another")
                 continue
             values = self._read(path)
             if values is not None and "name" in values:

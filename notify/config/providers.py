@@ -183,12 +183,14 @@ class ProfileProvider(AnyProvider):
     @model_validator(mode="after")
     def _check_target(self) -> Self:
         if self.url_file is not None and not self.profile.request.to_recipient:
-            raise ValueError("url_file: this profile says itself where requests go")
+            raise ValueError("url_file: this profile sets its own URL")
         if self.url_file is not None and self.match is None:
             raise ValueError("url_file: needs match, to say which recipients it stands for")
         for key in ("allow", "ports", "schemes"):
             if key in self.model_fields_set and not self.to_recipient:
-                raise ValueError(f"{key}: is about URLs of recipients, and this one has its own")
+                raise ValueError(
+                    f"{key}: applies to recipient URLs, but this provider has a fixed URL"
+                )
         # A secret that is only used for signing is not sent.
         sent = {TOKEN, *(f"secret.{name.removesuffix('_file')}" for name in self.secrets)}
         if self.to_recipient and not self.matches and sent & self.profile.placeholders():

@@ -185,7 +185,7 @@ def _network(value: Any) -> IPv4Network | IPv6Network:
     except ValueError:
         raise ValueError('must be a network such as "10.20.0.0/16" or "fd12:3456::/32"') from None
     if network.prefixlen == 0:
-        raise ValueError("must not be every address there is")
+        raise ValueError("must not cover all addresses")
     return network
 
 
@@ -202,7 +202,7 @@ def _mailbox(value: str) -> str:
     if problem is not None:
         raise ValueError(problem)
     if not value.rpartition("@")[0].isascii():
-        raise ValueError("must be ASCII before the @, for every server to take it")
+        raise ValueError("must be ASCII before the @, so that every server accepts it")
     return value
 
 

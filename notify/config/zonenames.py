@@ -75,7 +75,7 @@ def _offset_problem(offset: timedelta) -> str:
     """The error for an offset, with up to three zones that have it."""
     found = [place for place in _EXAMPLE_ZONES if offset in _offsets(place)][:3]
     examples = f"{', '.join(found)} ({_format_offset(offset)})" if found else "Europe/Berlin"
-    return f"is an offset and no time zone: say a place whose clock is meant, like {examples}"
+    return f"is an offset, not a time zone: use an IANA name like {examples}"
 
 
 def _offsets(name: str) -> tuple[timedelta, timedelta]:
@@ -103,7 +103,7 @@ def _suggestion(name: str) -> str:
     if folded in known or folded in towns:
         return f"; is {known[towns.get(folded, folded)]} meant?"
     if _ABBREVIATION.fullmatch(name.upper()):
-        return ": abbreviations mean several; say a place like Europe/Berlin"
+        return ": abbreviations are ambiguous; use a name like Europe/Berlin"
     places = [each for each in (*known, *towns) if "/" in known[towns.get(each, each)]]
     close = get_close_matches(folded, places, n=1, cutoff=0.75)
     if not close or close[0].startswith("etc/"):

@@ -27,9 +27,9 @@ from notify.schedules.store import Entry, Schedules
 UNREACHABLE: Final[Mapping[str, str]] = {
     "backups": "copies of the archive, of schedules and of Redis: restoring one brings the person"
     " back, so erase again after it",
-    "logs": "recipients are masked in them; what other programs log of theirs is not known here",
-    "providers": "gateways and mail servers keep records of their own: ask them",
-    "attachments": "files in mails to others are not looked into",
+    "logs": "recipients are masked in them; Notify cannot check other programs' logs",
+    "providers": "providers and mail servers keep their own records: ask them",
+    "attachments": "files attached to other people's email are not searched",
 }
 # Letters may arrive during an erasure. After this many rounds, somebody is evidently sending to the
 # person right now.
@@ -267,7 +267,7 @@ class PersonalData:
             records += self._erase_in_ledger([*ids.values(), *recorded])
             notifications += self.archive.erase_records(person.keys, recorded)
             letters += self.archive.erase(list(ids))
-        raise StoreUnavailable("letters to this recipient keep arriving: stop sending, then go on")
+        raise StoreUnavailable("letters to this recipient keep arriving: stop sending, then retry")
 
     def _erase_in_ledger(self, ids: Iterable[str | None]) -> int:
         return sum(self._ledger.erase(id) for id in set(ids) if id is not None)
@@ -276,7 +276,7 @@ class PersonalData:
 def schedule_remark(person: Person, entry: Entry) -> str:
     """Tells the operator what erasing does with a schedule, or what to do about it."""
     if _is_only_to(person, entry):
-        return "is to nobody else: erasing removes it"
+        return "has no other recipient: erasing removes it"
     if entry.schedule is None:
         finding = "names them" if entry.definition else "was not searched"
         return f"cannot be read, and {finding}: notify schedule remove {entry.name} --yes"

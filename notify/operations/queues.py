@@ -149,7 +149,7 @@ def ledger_alarms(health: LedgerHealth) -> list[str]:
     """What is wrong with the ledger, one line each."""
     alarms = []
     if health.fill > _MEMORY_ALARM:
-        alarms.append(f"Redis: {health.fill:.0%} of its memory is used; full, nothing is sent")
+        alarms.append(f"Redis: {health.fill:.0%} of its memory is used; at 100% nothing is sent")
     if health.at_risk and health.intact_since:
         alarms.append(
             f"Redis: keys were lost before {utc(health.intact_since)} UTC; "

@@ -95,5 +95,5 @@ def test_a_certificate_that_is_not_trusted(
     (tmp_path / "other").mkdir()
     other, _ = make_certificate(tmp_path / "other")
     monkeypatch.setenv("SSL_CERT_FILE", str(other))
-    with pytest.raises(BrokerUnavailable, match="nobody whom we trust"):
+    with pytest.raises(BrokerUnavailable, match="not signed by a trusted CA"):
         Publisher(BrokerSettings(urls=(encrypted,))).publish("notify", message(), timeout=1)

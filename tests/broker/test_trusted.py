@@ -101,7 +101,7 @@ def test_a_certificate_that_does_not_fit(
 def test_a_certificate_of_a_stranger(way: Callable[..., None], own: bool, front: Fronts) -> None:
     server = front("IP:127.0.0.1")
     problem = refusal(way, server.url("127.0.0.1"), front.stranger() if own else None)
-    assert f"nobody whom we trust has signed the certificate of 127.0.0.1:{server.port}" in problem
+    assert f"the certificate of 127.0.0.1:{server.port} is not signed by a trusted CA" in problem
     assert server.heard == []
 
 

@@ -65,12 +65,12 @@ def test_a_file_of_ones_own_replaces_all_others(
     with Peer(answering(OK), server_side(certificate, key)) as peer:
         url = f"https://user:hunter2@127.0.0.1:{peer.port}"
         assert ask(url, None) == {}
-        with pytest.raises(ManagementUnavailable, match="nobody whom we trust has signed"):
+        with pytest.raises(ManagementUnavailable, match="not signed by a trusted CA"):
             ask(url, other.read_text(encoding="ascii"))
     monkeypatch.delenv("SSL_CERT_FILE")
     with (
         Peer(answering(OK), server_side(certificate, key)) as peer,
-        pytest.raises(ManagementUnavailable, match="nobody whom we trust has signed"),
+        pytest.raises(ManagementUnavailable, match="not signed by a trusted CA"),
     ):
         ask(f"https://user:hunter2@127.0.0.1:{peer.port}", None)
 

@@ -72,7 +72,7 @@ def test_a_failure_is_shown_with_what_it_means(
     ran = hooked("providers", "test", "robot", "--to", url, "--yes")
     assert ran.code == 1
     assert "temporary failure, provider_busy: too many messages: 130101" in ran.out
-    assert "it asks for: patience for 600 s\nit asks for: fewer messages\n" in ran.out
+    assert "it asks for: a pause of 600 s\nit asks for: fewer messages\n" in ran.out
     assert '"errmsg": "send too fast, ***"' in ran.out
     assert "271828" not in ran.out
 
@@ -136,4 +136,4 @@ def test_what_profiles_there_are_and_what_one_needs(offline: Callable[..., Ran])
 def test_a_mail_has_no_request_to_be_shown(hooked: Callable[..., Ran]) -> None:
     ran = hooked("providers", "test", "mails", "--to", "ada@example.com")
     assert ran.code == 0
-    assert ran.out == "That was a dry run: nothing was sent. With --yes it is.\n"
+    assert ran.out == "That was a dry run: nothing was sent. Add --yes to send it.\n"

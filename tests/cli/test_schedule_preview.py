@@ -10,7 +10,7 @@ DAILY = ("schedule", "preview", "--cron", "0 9 * * *", "--from", "2027-03-01T00:
 def test_an_offset_is_refused_and_its_zone_shows_what_it_is(offline: Callable[..., Ran]) -> None:
     refused = offline(*DAILY, "--zone", "GMT+8")
     assert refused.code == 2
-    assert "zone: is an offset and no time zone" in refused.err
+    assert "zone: is an offset, not a time zone" in refused.err
     assert "Asia/Shanghai" in refused.err
     given = offline(*DAILY, "--zone", "Etc/GMT+8")
     assert given.code == 0

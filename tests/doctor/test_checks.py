@@ -351,7 +351,7 @@ def test_units() -> None:
         ),
         (
             Severity.WARNING,
-            "notify-beat.service: does not start with the machine: it is not enabled",
+            "notify-beat.service: is not enabled, so it does not start at boot",
         ),
         (
             Severity.WARNING,

@@ -71,7 +71,7 @@ TIMES: list[tuple[dict[str, Any], str]] = [
     ({"every": "1h", "timezone": "UTC"}, "timezone: unknown key"),
     ({"every": "1h", "zone": "Europe/Berln"}, "zone: is not a known time zone; is Europe/Berlin"),
     ({"every": "1h", "zone": "GMT+8"}, "like Asia/Shanghai, Asia/Singapore"),
-    ({"every": "1h", "zone": "AEST"}, "abbreviations mean several"),
+    ({"every": "1h", "zone": "AEST"}, "abbreviations are ambiguous"),
     ({"every": "1h", "zone": "../zone"}, "zone: must be an IANA name"),
     ({"cron": 5}, "cron: "),
     ({"cron": "0 9 * *"}, "cron: must have five fields"),

@@ -63,7 +63,7 @@ def test_a_certificate_that_does_not_fit(
 def test_a_certificate_of_a_stranger(own: bool, front: Fronts) -> None:
     proxy = front("IP:127.0.0.1")
     message = refusal(proxy.url("127.0.0.1"), front.stranger() if own else None)
-    assert f"nobody whom we trust has signed the certificate of 127.0.0.1:{proxy.port}" in message
+    assert f"the certificate of 127.0.0.1:{proxy.port} is not signed by a trusted CA" in message
     assert proxy.heard == []
 
 

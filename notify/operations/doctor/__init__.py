@@ -79,11 +79,14 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     yield from host.check_secrets(secret_files(root))
     yield from _check_templates(settings.templates)
     unmerged = (
-        warning("config-new", f"{path}: left by an upgrade; compare, take what you want, remove it")
+        warning(
+            "config-new",
+            f"{path}: left by an upgrade; merge the changes that you want, then delete it",
+        )
         for path in sorted(root.rglob("*.new"))
         if path.with_suffix("").exists() and path.parent.name != "secrets"
     )
-    yield from unless_fine("config-new", unmerged, "no file of an upgrade waits to be compared")
+    yield from unless_fine("config-new", unmerged, "no file from an upgrade is waiting for review")
     if go_live:
         yield from _check_settings_for_go_live(settings)
     yield from check_servers(settings, go_live)
@@ -142,18 +145,18 @@ def _check_settings_for_go_live(settings: Settings) -> Iterator[Finding]:
             hostname = next(filter(None, hostnames), "")
             # A mail server on this machine may be a relay to real recipients.
             if hostname and is_loopback(hostname) and provider.type != "smtp":
-                problems.append(f"{name} leads to this machine, as a sandbox does")
+                problems.append(f"{name} points to this machine, as a sandbox does")
             elif getattr(provider, "sandbox", None):
                 problems.append(f"{name} sends to a sandbox instead of the recipients")
             elif any(network.is_loopback for network in getattr(provider, "allow", ())):
                 problems.append(f"{name} may send to this machine itself")
     findings = (critical("providers-real", problem) for problem in problems)
-    yield from unless_fine("providers-real", findings, "no provider leads to this machine")
+    yield from unless_fine("providers-real", findings, "no provider points to this machine")
 
     if settings.metrics.first_port:
         yield fine("metrics-shown", f"from port {settings.metrics.first_port} on")
     else:
-        yield warning("metrics-shown", "metrics.first_port is 0: nothing is shown")
+        yield warning("metrics-shown", "metrics.first_port is 0: metrics are disabled")
     if settings.log.level == "DEBUG":
         yield warning("logs-level", "log.level is DEBUG")
     else:

@@ -67,7 +67,7 @@ def check_addresses(settings: Settings, held: Mapping[str, str]) -> Iterator[Fin
                 "api-exposed", f"{name}.listen: is not used; notify-{name}.socket has {listen}"
             )
         if listen and not listen.startswith("/") and not is_loopback(listen.rpartition(":")[0]):
-            advice = "listen on this host alone, behind a proxy"
+            advice = "listen only on this host, behind a proxy"
             yield warning(
                 "api-exposed", f"{name}: other hosts reach {listen} without TLS; {advice}"
             )

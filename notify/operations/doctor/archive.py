@@ -61,7 +61,7 @@ def check(facts: ArchiveFacts) -> Iterator[Finding]:
     if facts.version is None:
         yield note(
             "archive-schema",
-            "the archive is empty: the archiver makes its tables at its first start",
+            "the archive is empty: the archiver creates its tables when it first starts",
         )
     elif facts.version != facts.newest:
         message = f"the archive has schema {facts.version}, this program makes {facts.newest}"
@@ -78,10 +78,10 @@ def check(facts: ArchiveFacts) -> Iterator[Finding]:
 
 def check_go_live(facts: ArchiveFacts) -> Iterator[Finding]:
     if facts.embedded:
-        yield note("archive-shared", "SQLite: right for one host; for several take PostgreSQL")
+        yield note("archive-shared", "SQLite: suitable for one host; use PostgreSQL for several")
     else:
         yield fine("archive-shared", "PostgreSQL")
     if facts.retention:
-        yield fine("archive-retention", "letters are kept for a time that is configured")
+        yield fine("archive-retention", "dead letters have a retention limit")
     else:
         yield warning("archive-retention", "neither archive.keep nor archive.keep_most is set")

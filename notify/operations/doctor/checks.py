@@ -84,7 +84,7 @@ def clock_skew(asked: datetime, server_time: datetime, answered: datetime) -> fl
 
 def check_clock(check: str, server: str, skew: float | None, tolerance: float) -> Finding:
     if skew is None:
-        return note(check, f"{server} does not say what time it is")
+        return note(check, f"{server} does not report its time")
     if abs(skew) > tolerance:
         direction = "ahead of" if skew > 0 else "behind"
         return warning(check, f"{server}'s clock is {abs(skew):.1f} s {direction} this machine's")
@@ -131,42 +131,43 @@ ALL_CHECKS: Final = (
     Check(
         "config-valid",
         "worker-does-not-start",
-        "no process starts with it, or not that of the channel, and a reload is refused",
+        "no process starts (or only that channel stops), and a reload is rejected",
     ),
     Check(
         "config-templates",
         "template-is-refused",
-        "what names such a template is refused when it is published",
+        "sending with an invalid template fails",
     ),
     Check("config-old", "deploy", "some keys of an earlier release no longer have their effect"),
-    Check("config-new", "deploy", "what the new version changed in that file is not in use"),
+    Check("config-new", "deploy", "the new version's changes to that file are not in effect"),
     Check(
         "providers-real",
         "add-a-provider",
-        "what is sent to a provider on this machine reaches nobody",
+        "notifications sent to a provider on this machine reach nobody",
     ),
-    Check("metrics-shown", "go-live", "nobody is told when something breaks"),
-    Check("logs-level", "go-live", "at DEBUG libraries may write what they send"),
+    Check("metrics-shown", "go-live", "no alert fires when something breaks"),
+    Check("logs-level", "go-live", "at DEBUG, libraries may log the content that they send"),
     # This machine.
     Check(
         "secrets-modes",
         "rotate-a-secret",
-        "others on this machine can read passwords, or change what is sent",
+        "other users of this machine can read passwords or change notifications",
     ),
     Check(
         "open-files",
         "worker-does-not-start",
-        "a worker that has no file left can neither send nor say so",
+        "a worker that runs out of file descriptors can neither send nor report the error",
     ),
     Check(
         "disk",
         "archive-away",
-        "an archive that cannot be written stops the archiver, and dead letters wait",
+        "a full disk stops the archiver: dead letters, receipts and callbacks wait, and records"
+        " can be dropped",
     ),
     Check(
         "units",
         "worker-does-not-start",
-        "a unit that does not run delivers nothing, and one that is not enabled misses a reboot",
+        "a stopped unit does no work, and a disabled unit does not start after a reboot",
         causes=(
             "config-valid",
             "rabbitmq-answers",
@@ -194,14 +195,14 @@ ALL_CHECKS: Final = (
     Check(
         "rabbitmq-policies",
         "rabbitmq-policies",
-        "such a policy drops messages, or refuses them, behind Notify's back",
+        "such a policy drops or rejects messages without Notify's knowledge",
     ),
     Check(
         "rabbitmq-alarms",
         "broker-alarm",
-        "with an alarm in force RabbitMQ takes no messages from anybody",
+        "during an alarm, RabbitMQ blocks all publishers",
     ),
-    Check("rabbitmq-room", "broker-alarm", "at its limit RabbitMQ takes no messages from anybody"),
+    Check("rabbitmq-room", "broker-alarm", "at its limit, RabbitMQ blocks all publishers"),
     Check(
         "rabbitmq-feature-flags",
         "upgrade-rabbitmq",
@@ -220,12 +221,12 @@ ALL_CHECKS: Final = (
     Check(
         "rabbitmq-members",
         "rabbitmq-node-was-killed",
-        "a queue without a majority of its members takes and gives nothing",
+        "a queue without a majority of its members neither accepts nor delivers messages",
     ),
     Check(
         "rabbitmq-consumers",
         "no-consumer",
-        "what is published to a queue that nothing consumes waits until it expires",
+        "messages in a queue without a consumer wait until they expire",
         causes=(*_REDIS_REFUSES, "config-valid", "rabbitmq-members", "archive-answers", "units"),
     ),
     Check(
@@ -238,11 +239,11 @@ ALL_CHECKS: Final = (
         "go-live",
         "with fewer than three nodes the loss of one stops everything",
     ),
-    Check("rabbitmq-login", "rotate-a-secret", "everybody knows the password of guest"),
+    Check("rabbitmq-login", "rotate-a-secret", "the password of guest is publicly known"),
     Check(
         "rabbitmq-tls",
         "go-live",
-        "recipients and texts would cross the network readable, or to somebody else",
+        "recipients and content could be read or intercepted on the network",
     ),
     # Redis.
     Check(
@@ -258,35 +259,36 @@ ALL_CHECKS: Final = (
     Check(
         "redis-eviction",
         "redis-evicts",
-        "an evicted record is a notification that may be sent twice, or a schedule that is gone",
+        "an evicted key can cause a duplicate notification or a lost schedule",
     ),
     Check(
         "redis-persistence",
         "redis-persistence",
-        "a restart would forget what was sent, and what is scheduled",
+        "a Redis restart would lose the ledger and the schedules",
     ),
-    Check("redis-memory", "redis-memory", "at its limit Redis refuses claims: nothing is sent"),
+    Check("redis-memory", "redis-memory", "at its limit, Redis rejects claims and nothing is sent"),
     Check(
         "redis-replicas",
         "redis-persistence",
-        "what no replica has is lost in a failover, and may then be sent twice",
+        "unreplicated claims are lost in a failover, which can cause duplicates",
     ),
     Check(
         "redis-records",
         "records-wait",
-        "what was sent is not found by its recipient yet, and never if its record is dropped",
+        "sent notifications cannot be found by recipient yet, and never if their records are"
+        " dropped",
         causes=("archive-schema", "rabbitmq-consumers"),
     ),
     Check(
         "redis-keys-lost",
         "ledger-lost-keys",
-        "what the lost records said is not known: some notifications may have been sent twice",
+        "ledger entries were lost, so some notifications may have been sent twice",
     ),
     Check("clock-redis", "clock-skew", "leases and schedules are timed by this clock"),
     Check(
         "redis-login",
         "rotate-a-secret",
-        "who can reach it without a password can read and change what was sent to whom",
+        "anyone who can reach Redis can read and change the ledger and the schedules",
     ),
     # Delivery.
     Check(
@@ -297,49 +299,49 @@ ALL_CHECKS: Final = (
     Check(
         "workers-paused",
         "worker-paused",
-        "notifications wait in the queue; the worker resumes by itself when the cause is gone",
+        "notifications wait in the queue; the worker resumes automatically when the cause is fixed",
         causes=(*_REDIS_REFUSES, "providers"),
     ),
     # The archive and the schedules.
     Check(
         "archive-answers",
         "archive-away",
-        "without its database the archiver stops, and dead letters wait in RabbitMQ",
+        "the archiver stops: dead letters, receipts and callbacks wait, and records can be dropped",
         causes=("disk",),
     ),
     Check(
         "archive-schema",
         "archive-away",
-        "a program of another version refuses the archive, or lacks what it looks for",
+        "a different version of Notify rejects the archive, or finds data missing",
     ),
     Check(
         "archive-backlog",
         "archiver-late",
-        "what died is not found in the archive yet, and RabbitMQ's disk fills",
+        "recent dead letters are not in the archive yet, and they use RabbitMQ's disk",
         causes=("archive-schema", "rabbitmq-consumers"),
     ),
     Check(
         "archive-shared",
         "move-to-postgresql",
-        "a file of SQLite is this host's alone: other hosts have other letters and schedules",
+        "a SQLite archive is local to this host, so other hosts do not share its data",
     ),
     Check(
         "archive-retention",
         "go-live",
-        "personal data that is kept without an end, and a database that only grows",
+        "personal data is kept indefinitely, and the database keeps growing",
     ),
     Check(
         "beat-leads",
         "beat-without-leader",
-        "no schedule is fired while no beat leads",
+        "no schedule fires while no beat is the leader",
         causes=(*_REDIS_REFUSES, "rabbitmq-answers", "rabbitmq-alarms", "units"),
     ),
     Check(
         "schedules-lost",
         "schedules",
-        "what Redis has lost is fired no more, until somebody brings it back from the copy",
+        "lost schedules do not fire until they are restored from the backup copy",
     ),
-    Check("schedules-quarantined", "schedule-quarantined", "what is in quarantine is not fired"),
+    Check("schedules-quarantined", "schedule-quarantined", "quarantined schedules do not fire"),
     # The HTTP API and the console.
     Check(
         "api-answers",
@@ -351,7 +353,7 @@ ALL_CHECKS: Final = (
     Check(
         "api-exposed",
         "go-live",
-        "strangers can read keys, passwords and recipients, or act as an operator",
+        "others on the network can read keys, passwords and recipients, or act as an operator",
     ),
 )
 _BY_NAME: Final = {check.name: check for check in ALL_CHECKS}

@@ -76,9 +76,9 @@ def check_secrets(paths: Iterable[Path]) -> Iterator[Finding]:
                 "secrets-modes", f"{path}: mode {stat.S_IMODE(mode):04o}, a group may change it"
             )
     if not checked:
-        yield note("secrets-modes", "no secret stands in a file")
+        yield note("secrets-modes", "no secret is stored in a file")
     elif not exposed:
-        yield fine("secrets-modes", f"{checked} secrets are closed to others")
+        yield fine("secrets-modes", f"{checked} secrets are not accessible to other users")
 
 
 def check_open_files(concurrency: int) -> Iterator[Finding]:
@@ -125,7 +125,7 @@ def check_units(states: Sequence[UnitState] | None, wanted: Sequence[str]) -> It
         elif unit.restarts > _MAX_RESTARTS:
             found.append(warning("units", f"{name}: was restarted {unit.restarts} times"))
         if not unit.enabled:
-            message = f"{name}: does not start with the machine: it is not enabled"
+            message = f"{name}: is not enabled, so it does not start at boot"
             found.append(warning("units", message))
         if unit.needs_reload:
             found.append(warning("units", f"{name}: its file has changed: systemctl daemon-reload"))

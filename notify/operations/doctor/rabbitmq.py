@@ -139,17 +139,19 @@ def check(facts: RabbitFacts) -> Iterator[Finding]:
     else:
         yield fine("rabbitmq-version", version)
     different = (critical("rabbitmq-topology", line) for line in facts.differences)
-    as_wanted = f"{len(facts.topology.queues)} queues are as they must be"
+    as_wanted = f"{len(facts.topology.queues)} queues match the expected topology"
     yield from unless_fine("rabbitmq-topology", different, as_wanted)
     harmless = "no policy drops or refuses messages"
     yield from unless_fine("rabbitmq-policies", _check_policies(facts), harmless)
     alarms = (critical("rabbitmq-alarms", alarm) for alarm in facts.alarms)
-    yield from unless_fine("rabbitmq-alarms", alarms, "no alarm is in force")
+    yield from unless_fine("rabbitmq-alarms", alarms, "no alarm is active")
     running = [node for node in facts.nodes if node.get("running")]
     shortages = (
         warning("rabbitmq-room", line) for node in running for line in _resource_shortages(node)
     )
-    yield from unless_fine("rabbitmq-room", shortages, "memory, disk and files have room")
+    yield from unless_fine(
+        "rabbitmq-room", shortages, "memory, disk and file descriptors have headroom"
+    )
     yield from _check_feature_flags(facts)
     yield from _check_permissions(facts)
     short = f"no message is held for longer than {facts.longest_hold:g} s"
@@ -179,7 +181,7 @@ def check_go_live(facts: RabbitFacts) -> Iterator[Finding]:
     yield (
         critical("rabbitmq-login", "Notify logs in as guest")
         if facts.user == "guest"
-        else fine("rabbitmq-login", "Notify logs in as a user of its own")
+        else fine("rabbitmq-login", "Notify logs in as its own user")
     )
     yield (
         warning("rabbitmq-tls", f"no TLS to {', '.join(facts.hosts)}: use amqps://")
@@ -214,7 +216,7 @@ def _resource_shortages(node: Mapping[str, Any]) -> Iterator[str]:
 
 def _check_feature_flags(facts: RabbitFacts) -> Iterator[Finding]:
     if facts.flags is None:
-        yield note("rabbitmq-feature-flags", "not looked at: that takes the tag administrator")
+        yield note("rabbitmq-feature-flags", "not looked at: this needs the tag administrator")
         return
     off = [
         flag["name"]
@@ -229,7 +231,7 @@ def _check_feature_flags(facts: RabbitFacts) -> Iterator[Finding]:
 
 def _check_permissions(facts: RabbitFacts) -> Iterator[Finding]:
     if facts.permissions is None:
-        yield note("rabbitmq-permissions", "not looked at: that takes the tag administrator")
+        yield note("rabbitmq-permissions", "not looked at: this needs the tag administrator")
         return
     names = [queue.name for queue in facts.topology.queues]
     exchanges = [exchange.name for exchange in facts.topology.exchanges]
@@ -243,7 +245,7 @@ def _check_permissions(facts: RabbitFacts) -> Iterator[Finding]:
         more = f" and {len(lacking) - 1} more" if len(lacking) > 1 else ""
         yield critical("rabbitmq-permissions", f"the user of broker.urls {lacking[0]}{more}")
     else:
-        yield fine("rabbitmq-permissions", "the user of broker.urls may do what it must")
+        yield fine("rabbitmq-permissions", "the user of broker.urls has the required permissions")
 
 
 def _allows(pattern: str, name: str) -> bool:

@@ -133,7 +133,7 @@ def check(facts: RedisFacts) -> Iterator[Finding]:
     yield check_clock("clock-redis", "Redis", facts.skew, _CLOCK_TOLERANCE)
     if facts.unlocked:
         yield warning(
-            "redis-login", "asks for no password, not even from other accounts of its machine"
+            "redis-login", "requires no password, so any account on its machine can use it"
         )
     else:
         yield fine("redis-login", "asks for a password")
@@ -174,7 +174,9 @@ def _check_persistence(facts: RedisFacts) -> Iterator[Finding]:
     if facts.config is None:
         yield note("redis-persistence", "appendfsync not looked at: CONFIG is not allowed")
     elif facts.config.get("appendfsync") == "no":
-        message = "appendfsync is no: a power cut forgets up to 30 s; everysec or always is better"
+        message = (
+            "appendfsync is no: a power failure loses up to 30 s of writes; use everysec or always"
+        )
         yield warning("redis-persistence", message)
 
 
@@ -182,7 +184,9 @@ def _check_memory(facts: RedisFacts) -> Iterator[Finding]:
     used, limit = int(facts.info.get("used_memory", 0)), int(facts.info.get("maxmemory", 0))
     megabytes = f"{used / 1024**2:.0f} MB in use"
     if not limit:
-        message = f"{megabytes}; maxmemory is not set: the kernel ends Redis where memory does"
+        message = (
+            f"{megabytes}; maxmemory is not set: the kernel will kill Redis when memory runs out"
+        )
         yield warning("redis-memory", message)
         return
     fill = used / limit
@@ -198,7 +202,7 @@ def _check_memory(facts: RedisFacts) -> Iterator[Finding]:
 def _check_replicas(facts: RedisFacts) -> Iterator[Finding]:
     info = facts.info
     if info.get("role") not in (None, "master"):
-        yield critical("redis-replicas", "redis.url leads to a replica, which takes no writes")
+        yield critical("redis-replicas", "redis.url points to a replica, which rejects writes")
         return
     online = online_replicas(info)
     wanted = facts.wanted_replicas
@@ -212,7 +216,7 @@ def _check_replicas(facts: RedisFacts) -> Iterator[Finding]:
     if lags and max(lags) > _LAG_BYTES:
         yield warning("redis-replicas", f"a replica is {max(lags) / 1024**2:.0f} MB behind")
     elif facts.sentinels and len(online) > 1 and "min_slaves_good_slaves" not in info:
-        message = "min-replicas-to-write is 0: a master that is cut off goes on taking claims"
+        message = "min-replicas-to-write is 0: a partitioned primary keeps accepting claims"
         yield note("redis-replicas", message)
     else:
         yield fine("redis-replicas", f"{len(online)} replicas online")
@@ -262,7 +266,7 @@ def check_schedules(facts: ScheduleFacts) -> Iterator[Finding]:
         command = "notify schedule apply --copy --yes"
         yield critical(
             "schedules-lost",
-            f"Redis has lost {facts.lost} schedules; to bring them back: {command}",
+            f"Redis has lost {facts.lost} schedules; to restore them: {command}",
         )
     else:
         yield fine("schedules-lost", "none")

@@ -19,6 +19,8 @@ GROUPS = {
     "queueing": ("priority", "scale", "soak"),
     "storing": ("schedules", "archive", "console"),
 }
+SMOKE_RUN = "publishing"
+"""The only group that CI runs."""
 # Where the same work of several is compared, and where it was counted.
 COMPARED = {"publish": "the queue", "deliver": "the gateway", "email": "smtp-sink"}
 
@@ -42,7 +44,13 @@ def test_each_scenario_is_tried() -> None:
 
 @pytest.mark.drill
 @pytest.mark.timeout(630)
-@pytest.mark.parametrize("group", GROUPS)
+@pytest.mark.parametrize(
+    "group",
+    [
+        pytest.param(name, marks=() if name == SMOKE_RUN else pytest.mark.benchmark)
+        for name in GROUPS
+    ],
+)
 def test_the_short_form_measures_tells_and_draws(group: str, tmp_path: Path) -> None:
     kept, plots = tmp_path / "results.json", tmp_path / "plots"
     names = [f"--only={name}" for name in GROUPS[group]]

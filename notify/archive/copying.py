@@ -14,6 +14,7 @@ from notify.archive.database import Database, disable_timeouts, insert_rows, tra
 from notify.archive.letters import clean
 from notify.archive.migrations import check_version, version
 from notify.archive.schema import META, METADATA
+from notify.compat.archive.tables import kept_tables
 from notify.errors import InvalidInput, StoreUnavailable
 
 OnProgress: TypeAlias = Callable[[str, int], None]
@@ -35,9 +36,11 @@ def copy_archive(source: Database, target: Database, on_progress: OnProgress) ->
         check_version(reading)
         _check_empty(writing)
         writing.execute(delete(META))
+        for table in kept_tables(reading).values():
+            table.create(writing, checkfirst=True)
         copied = {
             table.name: _copy_table(reading, writing, table, on_progress)
-            for table in METADATA.sorted_tables
+            for table in _tables(reading)
         }
         for table in METADATA.sorted_tables:
             _copy_sequence(reading, writing, table)
@@ -66,10 +69,14 @@ def check_target(database: Database) -> None:
         raise StoreUnavailable(f"the target: {error}") from error
 
 
+def _tables(connection: Connection) -> list[Table]:
+    return [*METADATA.sorted_tables, *kept_tables(connection).values()]
+
+
 def _count_rows(connection: Connection) -> dict[str, int]:
     return {
         table.name: int(connection.execute(select(func.count()).select_from(table)).scalar_one())
-        for table in METADATA.sorted_tables
+        for table in _tables(connection)
     }
 
 

@@ -35,6 +35,7 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from notify.archive import migrations
 from notify.archive.schema import METADATA
+from notify.compat.archive.tables import kept_tables
 from notify.errors import QueryTimeout, StoreUnavailable
 from notify.telemetry.logs import event as fields
 
@@ -149,8 +150,8 @@ class Database:
             # VACUUM cannot run inside a transaction.
             autocommit = self._engine.execution_options(isolation_level="AUTOCOMMIT")
             with translated(), autocommit.connect() as connection:
-                for table in METADATA.sorted_tables:
-                    connection.exec_driver_sql(f"VACUUM {table.name}")
+                for name in (*METADATA.tables, *kept_tables(connection)):
+                    connection.exec_driver_sql(f"VACUUM {name}")
             return False
         with translated(), self._engine.connect() as connection:
             driver = connection.connection.driver_connection

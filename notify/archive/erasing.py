@@ -42,6 +42,7 @@ from notify.archive.schema import (
     NOTIFICATIONS,
     REPLAY_LETTERS,
 )
+from notify.compat.archive.tables import kept_tables
 from notify.core.recipients import RECIPIENT_CHECKS
 from notify.core.record import NotificationRecord
 from notify.recipients import digest
@@ -154,6 +155,7 @@ class PrivacyStore(Database):
     def texts(self, keys: Sequence[str], names: NameTest) -> dict[str, int]:
         """Count the rows that name the person in each other table, except their own records."""
         tables = [table for table in METADATA.sorted_tables if table.name not in _NOT_SCRUBBED]
+        tables += self._kept_tables()
         only = {NOTIFICATIONS: [NOTIFICATIONS.c.recipient_key.not_in(keys)]}
         found = {
             table.name: sum(1 for _ in self._rows_naming(table, names, *only.get(table, ())))
@@ -201,11 +203,20 @@ class PrivacyStore(Database):
                         if table is NOTIFICATIONS:
                             _unlist_record(connection, key[0], texts, names)
                         new = {name: _redact_text(text, redact) for name, text in texts.items()}
-                        keys = zip(table.primary_key.columns, key, strict=True)
-                        this_row = [column == value for column, value in keys]
-                        connection.execute(update(table).where(*this_row).values(new))
+                        connection.execute(update(table).where(*_is_row(table, key)).values(new))
             changed |= {table.name: len(rows)} if rows else {}
+        for table in self._kept_tables():
+            if keys := [key for key, _ in self._rows_naming(table, names)]:
+                with self.writing() as connection:
+                    for key in keys:
+                        connection.execute(delete(table).where(*_is_row(table, key)))
+                changed[table.name] = len(keys)
         return changed
+
+    def _kept_tables(self) -> list[Table]:
+        """Tables of earlier releases. Nothing needs their rows, so an erasure deletes them."""
+        with self.reading() as connection:
+            return [*kept_tables(connection).values()]
 
     def _rows_naming(
         self, table: Table, names: NameTest, *conditions: ColumnElement[bool]
@@ -267,6 +278,10 @@ class PrivacyStore(Database):
         return hashlib.scrypt(
             person.encode(errors="replace"), salt=bytes.fromhex(key), **_SCRYPT_COST
         ).hex()
+
+
+def _is_row(table: Table, key: Sequence[Any]) -> list[ColumnElement[bool]]:
+    return [column == value for column, value in zip(table.primary_key.columns, key, strict=True)]
 
 
 def _is_theirs(row: Row[Any], keys: Sequence[str], names: NameTest) -> bool:

@@ -5,7 +5,8 @@ A change to a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<
 later releases will change. It also has a ``downgrade`` that keeps the rows, which ops/rollback
 runs. A released migration never changes.
 
-The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 4202b41.
+The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 4202b41, whose
+schema 7 is converted to 1 by ``from_schema_7``. There is no way back to it.
 """
 
 from importlib.resources import files
@@ -17,6 +18,7 @@ from sqlalchemy import Connection, func, inspect, select, text
 from notify.errors import StoreUnavailable
 
 NEWEST: Final = 8
+_OF_4202B41: Final = 7
 _VERSIONS: Final = "alembic_version"
 _LOCK: Final = 0x6E6F7469  # any number that is only ours
 # Alembic keeps its context in globals, so only one thread may use it at a time.
@@ -46,7 +48,7 @@ def migrate(connection: Connection, direction: Literal["upgrade", "downgrade"], 
     """Migrate to schema ``to``, if that lies in this direction.
 
     The first process does the work while the others wait. Raises ``StoreUnavailable`` if the
-    archive's schema is newer than this program.
+    archive's schema is newer than this program, or if no migration leads there.
     """
     if connection.dialect.name == "postgresql":
         connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
@@ -54,12 +56,18 @@ def migrate(connection: Connection, direction: Literal["upgrade", "downgrade"], 
     if found > NEWEST:
         check_version(connection)
     if found < to if direction == "upgrade" else found > to:
+        if not {found, to} <= {0, 1, 2, *range(_OF_4202B41, NEWEST + 1)} or to in (0, _OF_4202B41):
+            raise StoreUnavailable(f"no migration leads from the archive's schema {found} to {to}")
         # Alembic takes a while to load, and is rarely needed.
         from alembic import command
         from alembic.config import Config
+
+        from notify.archive.migrations import from_schema_7
 
         config = Config()
         config.set_main_option("script_location", str(files(__name__)).replace("%", "%%"))
         config.attributes["connection"] = connection
         with _one_at_a_time:
+            if found == _OF_4202B41:
+                from_schema_7.convert(connection)
             getattr(command, direction)(config, str(to))

@@ -23,6 +23,7 @@ from types import MappingProxyType
 from typing import Any, BinaryIO, Final, TextIO, cast
 
 from notify.batches.batch import Batch, Row
+from notify.compat.batches.fingerprints import earlier_fingerprints
 from notify.config import Settings
 from notify.core.message import read_json
 from notify.core.notification import VERSION, Notification
@@ -76,7 +77,7 @@ class RecipientFile:
     """The rows of a file, which can be read any number of times.
 
     ``fingerprint`` covers all that determines the rows: content, encoding, defaults and the
-    template's version.
+    template's version. ``fingerprints`` has it first, then those that earlier releases computed.
     """
 
     def __init__(
@@ -101,6 +102,10 @@ class RecipientFile:
                 hashed.update(chunk)
         template = file_format.defaults.get("template")
         version = templates.get(template).version if template else ""
+        texts = templates.get(template).texts if template else {}
+        earlier = earlier_fingerprints(
+            hashed.hexdigest(), file_format.encoding, file_format.defaults, texts
+        )
         options = [
             file_format.encoding,
             {k: v for k, v in file_format.defaults.items() if v},
@@ -109,10 +114,11 @@ class RecipientFile:
         if any(options):
             hashed.update(json.dumps(options, sort_keys=True).encode())
         self.fingerprint = hashed.hexdigest()
+        self.fingerprints = self.fingerprint, *earlier
 
     def check_same(self, batch: Batch) -> None:
         """Raises ``InvalidInput`` where these are not the rows that the batch began with."""
-        if batch.fingerprint != self.fingerprint:
+        if batch.fingerprint not in self.fingerprints:
             raise InvalidInput(f"{self.name}: it or its template is not what it was")
 
     def rows(self, batch: str, after: int = 0) -> Iterator[Row]:

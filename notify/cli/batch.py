@@ -318,8 +318,9 @@ def send_file(
         open_recipient_file(file_format, source, settings, context.templates) as file,
         open_batches(settings) as batches,
     ):
-        name = given.name or f"file-{file.fingerprint[:16]}"
-        batch = batches.find(name)
+        names = [given.name] if given.name else [f"file-{each[:16]}" for each in file.fingerprints]
+        batch = next(filter(None, map(batches.find, names)), None)
+        name = batch.name if batch else names[0]
         if batch is None:
             summary = _check_rows(context, file, name, given)
             if sys.stdout.isatty() and not as_json:
@@ -343,7 +344,7 @@ def send_file(
                 actor=context.by,
             )
             batches.add(batch)
-        elif batch.fingerprint != file.fingerprint:
+        elif batch.fingerprint not in file.fingerprints:
             raise InvalidInput(
                 f"batch {name} exists with another file, other options or another version of"
                 " the template; take another --name"

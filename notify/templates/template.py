@@ -90,6 +90,11 @@ class Template:
         self.version = hashlib.sha256(repr(sorted(self._texts.items())).encode()).hexdigest()[:12]
 
     @property
+    def texts(self) -> Mapping[str, str]:
+        """The text of each file that affects the result, by its name."""
+        return self._texts
+
+    @property
     def channels(self) -> tuple[str, ...]:
         return _channels(self._texts.keys())
 

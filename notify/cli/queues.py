@@ -109,6 +109,10 @@ def declare(context: Context) -> None:
 
     An existing queue is never changed.
     """
+    from notify.compat.schedules.draining import drain_warning
+
     provision.declare_all(context.settings)
+    if warning := drain_warning(context.settings):
+        echo(f"notify: warning: {warning}", err=True)
     plan = provision.wanted(context.settings)
     echo(f"declared {len(plan.exchanges)} exchanges and {len(plan.queues)} queues")

@@ -1,6 +1,7 @@
 """``notify schedule``: notifications that are sent at certain times."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
@@ -27,6 +28,7 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.tables import show_fields, show_rows
+from notify.compat.schedules.takeover import take_over_unless_led
 from notify.config.folders import private_file
 from notify.core.notification import CHANNELS, PRIORITIES
 from notify.core.times import utc
@@ -139,6 +141,13 @@ def schedule() -> None:
     """Manage notifications that are sent at set times."""
 
 
+@contextmanager
+def _open(context: Context) -> Iterator[Schedules]:
+    with Schedules(context.settings) as schedules:
+        take_over_unless_led(schedules)
+        yield schedules
+
+
 @schedule.command("list")
 @click.option("--prefix", default="", help="Select names that start with this.")
 @click.option(
@@ -160,7 +169,7 @@ def list_(
     context: Context, prefix: str, state: str | None, origin: str | None, limit: int, as_json: bool
 ) -> None:
     """List schedules, the next to fire first."""
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         wanted = (
             _facts(each)
             for each in schedules.entries()
@@ -202,7 +211,7 @@ def _local(instant: datetime, schedule: Schedule) -> str:
 @pass_context
 def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
     """Show a schedule with its next and its last firings."""
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         entry = schedules.get(name)
     if reveal:
         with context.store() as store:
@@ -288,7 +297,7 @@ def preview(
         except ValidationError as error:
             raise InvalidInput("\n".join(validation_problems(error))) from None
     else:
-        with Schedules(context.settings) as schedules:
+        with _open(context) as schedules:
             schedule = _readable(schedules.get(name))
     if not as_json:
         echo(schedule.describe())
@@ -333,7 +342,7 @@ def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
         --zone Europe/Berlin --spread 30m --misfire run-latest --grace 6h
     notify schedule add alive webhook https://example.com/hook --data '{"ok": true}' --every 5m
     """
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         schedule = schedules.add(name, _schedule_values(context.caller, given))
         facts = _facts(schedules.read([name])[0])
     show_fields(facts | {"remarks": "; ".join(schedule.remarks())}, as_json=as_json)
@@ -358,7 +367,7 @@ def edit(
     changes = _schedule_values(context.caller, given)
     if not changes and not clear:
         raise UsageError("give what is to be changed")
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         old, new = schedules.edit(name, changes, [key.replace("-", "_") for key in clear])
     show_rows(_changes(name, old, new), ["name", "key", "old", "new"], as_json=as_json)
     if old.origin == "file":
@@ -382,7 +391,7 @@ def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict
 @pass_context
 def pause(context: Context, names: tuple[str, ...]) -> None:
     """Pause schedules. Firings missed during the pause are not caught up."""
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         for name in names:
             schedules.pause(name)
             echo(f"{name}: paused")
@@ -394,7 +403,7 @@ def pause(context: Context, names: tuple[str, ...]) -> None:
 @pass_context
 def resume(context: Context, names: tuple[str, ...]) -> None:
     """Resume paused or quarantined schedules."""
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         for name in names:
             schedules.resume(name)
             echo(f"{name}: resumed")
@@ -407,7 +416,7 @@ def resume(context: Context, names: tuple[str, ...]) -> None:
 @pass_context
 def remove(context: Context, names: tuple[str, ...], yes: bool) -> None:
     """Remove schedules. Notifications that they have already published are still sent."""
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         for name in names:
             entry = schedules.get(name)
             if yes:
@@ -442,7 +451,7 @@ def apply_(
     "notify schedule export".
     """
     skipped: list[str] = []
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         if copy is not None:
             lost = _lost_entries(context.caller, schedules, copy)
             rows = [{"action": "bring back", "name": each.name} for each in lost]
@@ -496,7 +505,7 @@ def export(command: click.Context, context: Context, file: str | None, force: bo
     notify-schedules.timer does this every 15 minutes, into the state directory. The copy holds
     recipients and content, so only its owner can read it.
     """
-    with Schedules(context.settings) as schedules:
+    with _open(context) as schedules:
         if file is None:
             path = files.copy_path(context.settings)
             path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
@@ -557,7 +566,7 @@ def fire(
 
     if early and planned is None:
         raise UsageError("--early: needs --planned")
-    with Schedules(context.settings) as schedules, InternalClient(context.settings) as client:
+    with _open(context) as schedules, InternalClient(context.settings) as client:
         if planned is None and not yes:
             schedules.get(name)
             echo(f"{name}: would be fired now, beside its plan; repeat with --yes")

@@ -18,6 +18,7 @@ from typing import Any, Final, Literal
 from celery.concurrency.base import BasePool
 
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
+from notify.compat.delivery import is_old_heartbeat, own_envelope
 from notify.core.message import EXCHANGE, TASK, Envelope, decode, decode_published, read_json
 from notify.delivery.alone import deliver_alone
 from notify.delivery.heartbeats import deliver_heartbeat
@@ -68,10 +69,16 @@ class WorkQueue:
             published = int(published.timestamp() if hasattr(published, "timestamp") else published)
         try:
             notification = _read_body(message.body)
-            if info["exchange"] == EXCHANGE:
-                envelope = decode_published(message.headers, notification, published)
+            ledger, headers = self.pipeline.ledger, message.headers
+            if info["exchange"] != EXCHANGE:
+                envelope = decode(headers, notification)
+            elif is_old_heartbeat(ledger, headers, notification):
+                return Settlement("ack", "heartbeat dropped")
             else:
-                envelope = decode(message.headers, notification)
+                own = own_envelope(ledger, headers, notification)
+                envelope = own or decode_published(headers, notification, published)
+        except LedgerUnavailable as error:
+            return Settlement("requeue", "handed back", str(error))
         except MessageError as error:
             log.warning("message refused", extra=event(problem=str(error)))
             return Settlement("reject", "is not a notification")

@@ -5,6 +5,7 @@ from dataclasses import fields
 from datetime import UTC, datetime, tzinfo
 from typing import Any, Final, cast
 
+from notify.compat.intake import former_variables
 from notify.config import Settings
 from notify.config.settings import ChannelName
 from notify.config.zonenames import zone
@@ -68,7 +69,7 @@ def _render(request: SendRequest, templates: Templates | None) -> dict[str, Any]
         variables |= template.read({k: v for k, v in variables.items() if isinstance(v, str)})
     if request.send_at is not None:
         tz = zone(request.zone) if request.zone else UTC
-        variables = occurrence_variables(template, request.send_at, tz) | variables
+        variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
     rendered = template.render(request.channel, template.numbers_as_text(variables))
     content = {name: getattr(rendered, name) for name in RENDERED}
     return content | {"template": rendered.name, "template_version": rendered.version}
@@ -81,6 +82,7 @@ def occurrence_variables(template: Template, planned: datetime, tz: tzinfo) -> d
         "occurrence_planned": local.isoformat(),
         "occurrence_date": local.date().isoformat(),
         "occurrence_time": f"{local:%H:%M}",
+        **former_variables(local),
     }
     return {name: text for name, text in offered.items() if name in template.variables}
 

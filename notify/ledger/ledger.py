@@ -614,6 +614,13 @@ class Ledger:
             seconds, micros = self._redis.client.time()
         return datetime.fromtimestamp(seconds + micros / 1e6).astimezone()
 
+    def query(self, name: str, keys: Sequence[str], *arguments: Any) -> Any:
+        """Runs a Redis command that only reads. Its ``keys`` are given without the prefix."""
+        prefixed = (f"{self._prefix}:{key}" for key in keys)
+        command: Command[Any] = Command(name, *prefixed, *arguments, read_only=True)
+        self._redis.execute(command)
+        return command.reply
+
     def close(self) -> None:
         self._redis.close()
 

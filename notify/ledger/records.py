@@ -6,6 +6,7 @@ from dataclasses import asdict, dataclass, fields
 from datetime import UTC, datetime
 from typing import Any, Literal, Self
 
+from notify.compat.ledger import renamed_step
 from notify.core.outcomes import Reason
 from notify.ledger.connection import online_replicas
 from notify.ledger.scripts import MarkerField, RecordField
@@ -39,7 +40,7 @@ class NextStep:
     def from_json(cls, text: str) -> Self:
         """Ignores fields that only another version of Notify knows."""
         known = {item.name for item in fields(cls)}
-        return cls(**{k: v for k, v in json.loads(text).items() if k in known})
+        return cls(**{k: v for k, v in renamed_step(json.loads(text)).items() if k in known})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

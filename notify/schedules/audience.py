@@ -26,6 +26,7 @@ from notify.batches.preview import preview
 from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import FileFormat, RecipientFile
 from notify.client import InternalClient
+from notify.compat.schedules.audiences import needs_no_fingerprint
 from notify.config import Settings, state_directory
 from notify.config.folders import private_file
 from notify.core.notification import Notification
@@ -124,6 +125,7 @@ def run_audience(
                 return batch
             # The batch keeps the schedule as it was when it fired, despite later edits.
             schedule, _ = firing_of(batch)
+        unchecked = batch is not None and needs_no_fingerprint(batch, snapshot)
         if not snapshot.exists():
             _take_snapshot(schedule, planned, snapshot)
         with _open_file(snapshot) as file:
@@ -145,7 +147,8 @@ def run_audience(
                     actor="schedule",
                 )
                 batches.add(batch)
-            audience.check_same(batch)
+            if not unchecked:
+                audience.check_same(batch)
             rows = partial(audience.rows, name)
             batch = run(batches, name, rows, publish_with(client, name), options)
     if _has_ended(batch):
@@ -171,6 +174,7 @@ def open_audience(settings: Settings, batch: Batch) -> Iterator[Audience]:
     """
     schedule, planned = firing_of(batch)
     snapshot = _snapshot_path(settings, batch.name)
+    unchecked = needs_no_fingerprint(batch, snapshot)
     with ExitStack() as stack:
         if snapshot.exists():
             file = stack.enter_context(_open_file(snapshot))
@@ -179,7 +183,8 @@ def open_audience(settings: Settings, batch: Batch) -> Iterator[Audience]:
             _write_audience(schedule, planned, file)
             file.flush()
         audience = Audience(settings, schedule, planned, file)
-        audience.check_same(batch)
+        if not unchecked:
+            audience.check_same(batch)
         yield audience
 
 

@@ -30,6 +30,7 @@ from redis.exceptions import LockError
 
 from notify.broker.publisher import publish_outcome
 from notify.client import InternalClient, Sent
+from notify.compat.schedules.takeover import BeatTakeover
 from notify.config import Settings
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
@@ -134,6 +135,7 @@ class Scheduler(RedBeatScheduler):
         self._metrics = BeatMetrics()
         self._metrics.serve(settings, "beat")
         self._schedules = Schedules(settings)
+        self._takeover = BeatTakeover(self._schedules)
         self._client = CountedClient(settings, self._metrics)
         self._client_settings = settings
         self._batches = _BatchProcesses(settings)
@@ -157,6 +159,7 @@ class Scheduler(RedBeatScheduler):
         try:
             if not self._lead():
                 return _INTERVAL
+            self._takeover.look()
             delay = self._fire_due()
             self._metrics.tick_seconds.observe(time.monotonic() - began)
             return delay

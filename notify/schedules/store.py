@@ -23,6 +23,7 @@ from typing import Any, Final, Self, TypeVar
 
 from pydantic import ValidationError
 
+from notify.compat.schedules.entries import WATERMARK, current_texts
 from notify.config import Settings
 from notify.core.message import TASK
 from notify.core.notification import Notification
@@ -63,14 +64,14 @@ _TIMES: Final = ("cron", "every", "at")
 _Item = TypeVar("_Item")
 
 # KEYS: the sorted set, then the entries. ARGV, five for each entry: the expected meta ("" for none)
-# and definition ("" for any); the new definition and meta ("" keeps them); the new score (""
-# removes the entry). Returns 1 for each entry that was written, otherwise 0.
+# and definition ("" for any, if there is a meta); the new definition and meta ("" keeps them); the
+# new score ("" removes the entry). Returns 1 for each entry that was written, otherwise 0.
 _WRITE: Final = Script("""
 local done = {}
 for n = 2, #KEYS do
   local was, of, definition, meta, score = unpack(ARGV, 5 * n - 9, 5 * n - 5)
   local found = redis.pcall('HMGET', KEYS[n], 'meta', 'definition')
-  if (found[1] or '') ~= was or (of ~= '' and found[2] ~= of) then
+  if (found[1] or '') ~= was or ((of ~= '' or was == '') and (found[2] or '') ~= of) then
     done[n - 1] = 0
   else
     if definition ~= '' then redis.call('HSET', KEYS[n], 'definition', definition) end
@@ -437,7 +438,7 @@ class Schedules:
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
             pipe.zmscore(self._due_key, keys)
             for key in keys:
-                pipe.hmget(key, "definition", "meta")
+                pipe.hmget(key, "definition", "meta", WATERMARK)
             # A key of the wrong type is an error of that entry only.
             scores, *rows = pipe.execute(raise_on_error=False)
             if isinstance(scores, Exception):
@@ -544,8 +545,9 @@ def _definition(schedule: Schedule) -> str:
 def _parse_entry(name: str, row: Any, score: float | None) -> Entry:
     """Parses Redis's answer for one entry. A broken entry keeps its raw texts, so that they can
     be searched when a person is erased."""
-    definition, meta = (text or "" for text in row) if isinstance(row, list) else ("", "")
-    entry = partial(Entry, name=name, score=score, definition=definition, meta=meta)
+    texts = [text or "" for text in row] if isinstance(row, list) else ["", "", ""]
+    entry = partial(Entry, name=name, score=score, definition=texts[0], meta=texts[1])
+    definition, meta = current_texts(*texts)
     try:
         position = Position.decode(meta)
         kwargs = json.loads(definition)["kwargs"]

@@ -1,0 +1,117 @@
+"""Messages of release 4202b41 that still wait in a work queue.
+
+That release sent its own replays, schedule occurrences, reports and heartbeats through the
+publishers' exchange. Any publisher can write such headers and ids, so they prove nothing. They only
+tell what to look up, and a message counts as Notify's own if Redis has a trace of it. Every other
+one is read as a publisher's.
+"""
+
+import json
+import re
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from notify.compat.ledger import BOOKKEEPING, PUBLISHED, has_signature, signature
+from notify.core.message import (
+    ATTEMPT,
+    GENERATION,
+    HEARTBEAT,
+    Envelope,
+    decode,
+    is_heartbeat,
+    publishers_headers,
+)
+from notify.ledger import Ledger, Record
+
+# The ids that 4202b41 gave its own notifications.
+_OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9_-]+):([0-9]{8}T[0-9]{6})(?:_[0-9]{6})?Z")
+_ROW: Final = re.compile(r"(schedule-([a-z0-9_-]+)-([0-9]{8}T[0-9]{6})(?:[0-9]{6})?Z):([0-9]+)")
+_REPORT: Final = re.compile(r"endpoint-disabled:([0-9a-f]{32}):[0-9-]{10}:(\w+)")
+_OWN_PREFIXES: Final = ("schedule:", "schedule-", "endpoint-disabled:")
+# The clock of the beat's host may be this far ahead.
+_CLOCK_TOLERANCE: Final = timedelta(seconds=60)
+
+
+def own_envelope(ledger: Ledger, headers: Mapping[str, Any], notification: Any) -> Envelope | None:
+    """Return the envelope of a message from the publishers' exchange, if Notify published it.
+
+    An ordinary message causes no request to Redis. Raises ``MessageError`` and
+    ``LedgerUnavailable``.
+    """
+    step = headers.get(GENERATION, 1), headers.get(ATTEMPT, 1)
+    id = notification.get("id") if isinstance(notification, Mapping) else None
+    if not isinstance(id, str) or (step == (1, 1) and not id.startswith(_OWN_PREFIXES)):
+        return None
+    envelope = decode(publishers_headers(headers), notification)
+    record = ledger.record(id)
+    known = record is not None and record.digest == envelope.notification.digest
+    if record is not None and known and step == _awaited_step(ledger, record):
+        return envelope.evolve(
+            generation=record.generation,
+            attempt=record.attempt + 1,
+            first_queued=datetime.fromisoformat(record.first_queued),
+            provider=record.step.provider if record.step else "",
+        )
+    if not id.startswith(_OWN_PREFIXES) or not _is_upgrading(ledger):
+        return None
+    # A copy of what the ledger knows cannot take the place of another notification.
+    return envelope if known or _was_published(ledger, id, notification) else None
+
+
+def is_old_heartbeat(ledger: Ledger, headers: Mapping[str, Any], notification: Any) -> bool:
+    """Whether this looks like a heartbeat of 4202b41's exporter. It has no recipient, so it can be
+    dropped, and need not fill the archive. Raises ``LedgerUnavailable``."""
+    if HEARTBEAT not in headers or not isinstance(notification, Mapping):
+        return False
+    id, channel, recipient = (str(notification.get(key)) for key in ("id", "channel", "recipient"))
+    return is_heartbeat(headers, id, channel, recipient) and _is_upgrading(ledger)
+
+
+def _awaited_step(ledger: Ledger, record: Record) -> tuple[int, int] | None:
+    """The generation and attempt whose message is due: the first of a replay, or a retry that the
+    archiver has put back. A forged copy of that could change nothing."""
+    if record.state != "waiting" or not record.first_queued:
+        return None
+    if record.step and record.changed_at + timedelta(seconds=record.step.seconds) > ledger.now():
+        return None
+    return record.generation, record.attempt + 1
+
+
+def _is_upgrading(ledger: Ledger) -> bool:
+    return bool(ledger.query("EXISTS", [f"beat:{key}" for key in (PUBLISHED, *BOOKKEEPING)]))
+
+
+def _was_published(ledger: Ledger, id: str, notification: Mapping[str, Any]) -> bool:
+    if report := _REPORT.fullmatch(id):
+        # Once the report is marked as published, Notify never uses its id again.
+        key = f"b:webhook:{report[1]}"
+        return bool(ledger.query("HMGET", [key], "reason", "unreported") == [report[2], None])
+    if occurrence := _OCCURRENCE.fullmatch(id):
+        # The takeover writes its list before it ends, so the list must be read last.
+        schedule = _fired_schedule(ledger, *occurrence.groups())
+        if schedule and "recipient" in schedule:
+            return has_signature(notification, signature(schedule))
+        expected = ledger.query("HGET", [f"beat:{PUBLISHED}"], id)
+        return expected is not None and has_signature(notification, expected)
+    if row := _ROW.fullmatch(id):
+        batch, name, stamp, number = row.groups()
+        schedule = _fired_schedule(ledger, name, stamp)
+        if schedule and "recipient" not in schedule:
+            return True
+        return int(number) <= int(ledger.query("HGET", [f"beat:{PUBLISHED}"], batch) or 0)
+    return False
+
+
+def _fired_schedule(ledger: Ledger, name: str, stamp: str) -> dict[str, Any] | None:
+    """The schedule of this name, if 4202b41's beat still has it and that instant has come."""
+    definition = ledger.query("HGET", [f"beat:{name}"], "definition")
+    if not ledger.query("EXISTS", [f"beat:{key}" for key in BOOKKEEPING]):
+        return None
+    try:
+        planned = datetime.strptime(stamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC)
+        stored = json.loads(definition)["kwargs"]
+        schedule = dict(json.loads(stored.get("spec") or stored["schedule"]))
+    except (ValueError, TypeError, KeyError, AttributeError):
+        return None
+    return schedule if planned <= ledger.now() + _CLOCK_TOLERANCE else None

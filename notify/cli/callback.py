@@ -58,6 +58,6 @@ def test(command: click.Context, context: Context, /, name: str, state: str) -> 
     provider, webhook = settings.callbacks[name].provider(name), settings.channel("webhook")
     outcome = send_directly(provider, callback_for(example), webhook.send.deadline)
     if isinstance(outcome, DeliveryFailure):
-        echo(f"{name} has not taken it: {outcome}")
+        echo(f"{name} did not accept it: {outcome}")
         command.exit(FAILED)
     echo(f"{name} has taken it")

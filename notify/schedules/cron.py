@@ -36,7 +36,7 @@ _MONTHS: Final = (
     *("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"),
 )
 _LAST_NAMED: Final = re.compile(rf"\b({'|'.join(WEEKDAYS)})L\b")
-_NO_DAY: Final = "fires on no day that there is"
+_NO_DAY: Final = "fires on no day that exists"
 
 
 # Many schedules have the same expression, and are asked about the same instant.

@@ -190,9 +190,9 @@ def fire_now(
         if schedule.paused:
             raise NotFound(f"{name}: is paused")
         if planned <= position.watermark:
-            raise NotFound(f"{name}: {planned:%Y-%m-%dT%H:%M:%SZ} is over, fired or passed over")
+            raise NotFound(f"{name}: {planned:%Y-%m-%dT%H:%M:%SZ} was already fired or skipped")
         if planned > now + _CLOCK_TOLERANCE and not early:
-            raise NotFound(f"{name}: that instant is yet to come; --early fires it now")
+            raise NotFound(f"{name}: that time is in the future; --early fires it now")
     elif schedule.origin == "once":
         raise UsageError(f"{name}: is sent once only; --planned and --early send it now")
     # An extra occurrence must not take the id of a planned one, which is at a whole second.

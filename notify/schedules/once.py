@@ -58,7 +58,7 @@ def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
     """Returns the values of the schedule for a request and the notification built from it."""
     if built.attachments:
         # The files would have to stay unchanged until then.
-        raise InvalidNotification("attachments", "cannot be sent at an instant")
+        raise InvalidNotification("attachments", "cannot be scheduled")
     values = {
         name: getattr(built if hasattr(built, name) else request, name) for name in REQUEST_FIELDS
     }
@@ -90,7 +90,7 @@ def read_once(
     if expires_at is not None:
         seconds = (expires_at - schedule.at).total_seconds()
         if seconds <= 0:
-            raise InvalidInput("expires_at: must be after the instant at which it is sent")
+            raise InvalidInput("expires_at: must be after the scheduled time")
         schedule = read({**values, "expires_after": seconds})
     return rendered(schedule, templates)
 

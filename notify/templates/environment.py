@@ -57,7 +57,7 @@ _ATTRIBUTES: Final = (
     "abbr, align, alt, aria-label, class, datetime, dir, height, lang, title, valign, width"
 )
 _MISPLACED: Final = (
-    f"a value may stand between tags, and in quotes in {_ATTRIBUTES}; a link takes one"
+    f"a value may appear between tags, and in quotes in {_ATTRIBUTES}; a link takes one"
     " variable of type url, or has values in its query, each given to |urlencode"
 )
 _MISPLACED_IN_JSON: Final = re.compile(r'"(?:[^"\\]|\\.)*"|\ue000[0-9]+ \ue001\s*:')

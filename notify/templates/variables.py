@@ -164,7 +164,7 @@ class VariableType(Strict):
             if not host:
                 raise ValueError("must be a URL like https://example.com/path, percent-encoded")
             if "*" not in self.hosts and host not in self.hosts:
-                raise ValueError("is not at one of the declared hosts")
+                raise ValueError("does not use one of the declared hosts")
         return CheckedUrl(text)
 
 

@@ -324,7 +324,7 @@ def test_by_hand_a_planned_instant_is_fired_once(rig: Rig) -> None:
     for instant, kind, problem in (
         (planned, NotFound, "is over"),
         (third + timedelta(minutes=1), UsageError, "plans nothing then; it plans"),
-        (planned + 99 * HOUR, NotFound, "yet to come"),
+        (planned + 99 * HOUR, NotFound, "that time is in the future"),
     ):
         with pytest.raises(kind, match=problem):
             fire_now(schedules, client, "a", instant)

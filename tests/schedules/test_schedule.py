@@ -80,7 +80,7 @@ TIMES: list[tuple[dict[str, Any], str]] = [
     ({"cron": "@reboot"}, "cron: must be five fields, or one of @yearly"),
     ({"cron": "0 0 30 2 *"}, "'30' in the third field: fires on no day"),
     ({"cron": "0 0 32 * *"}, "cron: '32' is no day of month"),
-    ({"cron": "0 0 */31 2 1#5"}, "cron: fires on no day that there is"),
+    ({"cron": "0 0 */31 2 1#5"}, "cron: fires on no day that exists"),
     ({"cron": "60 * * * *"}, "cron: '60' is no minute"),
     ({"cron": "0 0 * * MON#6"}, "cron: 'MON#6' is no day of week"),
     ({"every": 0.5}, "every: must be at least one second"),

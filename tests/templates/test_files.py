@@ -135,7 +135,7 @@ URL = 'description = "x"\n[variables.a]\ntype = "url"\nsample = "https://a.de"\n
         (LINE + 'default = "b\\n"', "variables.a: default: must not contain control characters"),
         (LINE + 'default = "b"\nrequired = true', "variables.a: default: is never used"),
         (URL, "variables.a: hosts: a url needs the names of hosts"),
-        (URL + 'hosts = ["b.de"]', "variables.a.sample: is not at one of the declared hosts"),
+        (URL + 'hosts = ["b.de"]', "variables.a.sample: does not use one of the declared hosts"),
         (LIST, "variables.a: a list needs either of, a type, or fields"),
         (LIST.replace("[]", '["a", 1]') + 'of = "line"', "variables.a.sample.2: must be text"),
         (LIST + 'of = { type = "list", of = "line" }', "variables.a: a list cannot consist of"),

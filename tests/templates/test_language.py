@@ -100,7 +100,7 @@ def test_a_value_where_it_could_be_more_than_text_is_refused(tmp_path: Path, tex
     files = {"subject.txt": "Hi", "html.html": f"<p>\n\n{text}\n</p>", "_shared/a.html": "a"}
     found = problems(tmp_path, files)
     assert found
-    assert all(each.startswith("one/html.html:3: a value may stand between") for each in found)
+    assert all(each.startswith("one/html.html:3: a value may appear between") for each in found)
 
 
 @pytest.mark.parametrize("link", ["{{ who }}", "{{ link|upper }}", "{{ link if count else who }}"])
@@ -214,7 +214,7 @@ def test_shared_files_are_checked_as_they_are_used(tmp_path: Path) -> None:
     found = problems(tmp_path, files)
     assert [problem[:62] for problem in found] == [
         "one/subject.txt:1: 'note' may have line breaks: make it a line",
-        "_shared/page.html:2: a value may stand between tags, and in qu",
+        "_shared/page.html:2: a value may appear between tags, and in q",
         "_shared/none.txt: cannot be read: No such file or directory",
     ]
 

@@ -273,6 +273,9 @@ def _postgresql_engine(url: URL) -> Engine:
         pool_pre_ping=True,
         max_overflow=_MAX_OVERFLOW,
         isolation_level="READ COMMITTED",
+        # psycopg would prepare repeated statements in the server's session. Behind PgBouncer in
+        # transaction mode, the next transaction may get another session.
+        connect_args={"prepare_threshold": None},
     )
     event.listen(engine, "begin", _begin_on_postgresql)
     return engine

@@ -36,8 +36,8 @@ SHARED = {"marker", "probe", "cancelled", "beat::schedule"}
 
 
 @pytest.fixture
-def stores(driver, servers):
-    own = RedisSettings(url=servers.redis_url, prefix=driver.prefix)
+def stores(driver, redis_url):
+    own = RedisSettings(url=redis_url, prefix=driver.prefix)
     settings = load_settings("config", {}).model_copy(update={"redis": own})
     with ExitStack() as stack:
         redis, prefix = stack.enter_context(closing(SharedRedis(own.url, 5))), driver.prefix
@@ -147,14 +147,24 @@ def families(keys):
     return {key.partition(":")[0] for key in keys}
 
 
+def families_in_source():
+    """Yields the word after the Redis prefix in each key that the source code spells out."""
+    package = Path(notify.__file__).parent
+    for path in package.rglob("*.py"):
+        of_schedules = "schedules" in path.relative_to(package).parts
+        for prefix, word in re.findall(r'f"\{([\w.]*prefix)\}:([a-z-]+)[:"]', path.read_text()):
+            # The schedules' own prefix already ends with the family "beat".
+            if prefix.endswith("redis.prefix") or not (of_schedules or "schedules" in prefix):
+                yield word
+
+
 def test_no_text_of_a_caller_reaches_a_key_of_another_family(stores, driver):
     fill_every_family(stores, driver)
     before = dump(driver)
-    source = "".join(path.read_text() for path in Path(notify.__file__).parent.rglob("*.py"))
-    in_source = set(re.findall(r'f"\{[\w.]*prefix\}:([a-z][a-z-]*)[:"]', source))
-    # These are below the prefix of the schedules.
-    in_source -= {"schedule", "lock", "copies", "durable"}
-    assert {"n", "a", "note"} <= in_source <= families(before), "add it to fill_every_family"
+    in_source = set(families_in_source())
+    assert {"n", "a", "note", "beat"} <= in_source <= families(before), (
+        "add it to fill_every_family"
+    )
 
     # Each key, and each of its endings: one of them would spell the key in a family that overlaps.
     endings = {key.split(":", n)[-1] for key in before for n in range(key.count(":") + 1)}

@@ -26,7 +26,12 @@ from notify.testing.sandbox import read_record
 from tests.deployment import ROOT
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.broker, pytest.mark.redis]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.broker,
+    pytest.mark.redis,
+    pytest.mark.xdist_group("installed"),
+]
 
 INSTRUCTIONS = re.compile(r"(?s)(  curl .*)\n(  \. .*  notify find \S+)\n\nThe console: (\S+)\n")
 CREATE_KEY = "notify api-key create shop --scope read"

@@ -1,8 +1,8 @@
 """The status of a notification, derived from what each store knows of it. Pure.
 
 The ledger knows the present. The archive knows receipts, the past, and notifications that RabbitMQ
-dead-lettered without a worker. Neither is complete, so every front end collects ``Evidence`` and
-asks ``derive_state`` and ``may_have_arrived``.
+dead-lettered without a worker. Neither is complete, so every front end collects ``StatusEvidence``
+and asks ``derive_state`` and ``may_have_arrived``.
 """
 
 from collections.abc import Mapping, Sequence
@@ -64,7 +64,7 @@ class Ending:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Evidence:
+class StatusEvidence:
     """What the stores know of one id. A caller leaves out what it has not read."""
 
     scheduled: str | None = None
@@ -81,7 +81,7 @@ class Evidence:
     """Whether a cancellation in force covers it."""
 
 
-def derive_state(evidence: Evidence) -> State | None:
+def derive_state(evidence: StatusEvidence) -> State | None:
     """Returns the state of a notification, or None if no store knows it."""
     state = _stored_state(evidence)
     if state in PENDING_STATES and evidence.cancelled:
@@ -92,7 +92,7 @@ def derive_state(evidence: Evidence) -> State | None:
     return state
 
 
-def may_have_arrived(evidence: Evidence) -> bool:
+def may_have_arrived(evidence: StatusEvidence) -> bool:
     """Returns whether sending the notification again could give its recipient a second copy.
 
     That is so after any attempt without a response, whatever the later attempts said, until that
@@ -132,10 +132,10 @@ def may_have_arrived(evidence: Evidence) -> bool:
 
 def dead_state(letter: Ending) -> State:
     """Returns the state of a generation of which only its dead letter is known."""
-    return derive_state(Evidence(letter=letter)) or State.FAILED
+    return derive_state(StatusEvidence(letter=letter)) or State.FAILED
 
 
-def _stored_state(evidence: Evidence) -> State | None:
+def _stored_state(evidence: StatusEvidence) -> State | None:
     """Returns the state according to the store that knows best."""
     ledger, record, letter = evidence.ledger, evidence.record, evidence.letter
     if ledger is None:

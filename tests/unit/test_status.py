@@ -7,7 +7,7 @@ import pytest
 from notify.archive.ids import RecordState
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
 from notify.core.record import State
-from notify.core.status import Ending, Evidence, Progress, derive_state, may_have_arrived
+from notify.core.status import Ending, Progress, StatusEvidence, derive_state, may_have_arrived
 
 NOW = datetime(2027, 3, 1, tzinfo=UTC)
 EARLIER = NOW - timedelta(days=30)
@@ -169,5 +169,5 @@ CASES = {
 
 @pytest.mark.parametrize(("known", "state", "arrived"), CASES.values(), ids=CASES)
 def test_state_and_risk_of_a_second_copy(known, state, arrived):
-    evidence = Evidence(**known)
+    evidence = StatusEvidence(**known)
     assert (derive_state(evidence), may_have_arrived(evidence)) == (state, arrived)

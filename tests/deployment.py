@@ -29,8 +29,8 @@ from notify.client import Client
 from notify.config import BrokerSettings, Settings, load_settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.delivery import provision
 from notify.ledger import Ledger, Record, SharedRedis
+from notify.stores import provision
 from notify.testing.local import Servers
 from notify.testing.local.ports import choose
 from notify.testing.sandbox import Sandbox

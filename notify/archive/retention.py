@@ -7,7 +7,7 @@ archivers may purge at once: each deletes what it still finds.
 import logging
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -57,9 +57,9 @@ def purge(store: Store, settings: ArchiveSettings, now: datetime, stop: Callable
             break
     if total:
         log.info("purged", extra=event(letters=total))
-    with closing(RecordStore(store.url.render_as_string(hide_password=False))) as records:
-        if expired := records.purge(now - timedelta(seconds=settings.keep_sent), stop):
-            log.info("purged", extra=event(records=expired))
+    records = RecordStore(store)
+    if expired := records.purge(now - timedelta(seconds=settings.keep_sent), stop):
+        log.info("purged", extra=event(records=expired))
     return total
 
 

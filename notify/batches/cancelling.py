@@ -7,30 +7,32 @@ from typing import Final
 
 from notify.batches.batch import CANCELLED, LEASE_SECONDS, PAUSED, PUBLISHED, RUNNING
 from notify.batches.replay import Replays
+from notify.batches.store import BatchStore
 from notify.ledger import Cancellation
+from notify.stores import Stores
 
 # Seconds to wait for the batch's owner, which checks the state twice a second.
 _STOP_TIMEOUT: Final = 10.0
 
 
-def cancel_batch(replays: Replays, cancellation: Cancellation) -> str:
+def cancel_batch(stores: Stores, cancellation: Cancellation) -> str:
     """Stops the owner of the batch that is named, and tells workers to archive its queued rows.
 
     Returns where the owner is still running if it did not stop in time; the call can be repeated.
     Raises ``NotFound`` and ``Unavailable``.
     """
-    batches, name = replays.batches, cancellation.value
+    batches, name = BatchStore(stores.database), cancellation.value
     batch = batches.get(name)
     batches.set_state(name, CANCELLED, (RUNNING, PAUSED, PUBLISHED))
     # Until the owner has stopped, the cancellation also covers the rows that it still publishes.
     margin = timedelta(seconds=LEASE_SECONDS if batch.running or batch.is_replay else 0)
-    replays.ledger.cancel(replace(cancellation, before=datetime.now(UTC) + margin))
+    stores.ledger.cancel(replace(cancellation, before=datetime.now(UTC) + margin))
     deadline = time.monotonic() + _STOP_TIMEOUT
     while running := batches.get(name).running:
         if time.monotonic() > deadline:
             return running
         time.sleep(0.2)
     if batch.is_replay:
-        replays.end_cancelled(name)
-    replays.ledger.cancel(replace(cancellation, before=datetime.now(UTC)))
+        Replays.using(stores).end_cancelled(name)
+    stores.ledger.cancel(replace(cancellation, before=datetime.now(UTC)))
     return ""

@@ -2,7 +2,7 @@
 
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from typing import Any
 
 from notify.batches.batch import PRIORITY, Batch, Row, RowResult, check_name, labelled
@@ -15,6 +15,7 @@ from notify.errors import InvalidNotification
 from notify.intake import SendRequest, build
 from notify.intake.request import RENDERED
 from notify.ledger.cancellations import BATCH, IN_BATCH
+from notify.stores import Stores
 from notify.templates import Templates
 
 
@@ -68,9 +69,8 @@ def run_batch(
 @contextmanager
 def open_batches(settings: Settings) -> Iterator[BatchStore]:
     """Opens the batch store, and creates missing tables. Raises ``StoreUnavailable``."""
-    with closing(BatchStore(settings.archive.url)) as batches:
-        batches.create()
-        yield batches
+    with Stores(settings) as stores:
+        yield BatchStore(stores.database)
 
 
 def publish_with(client: Client, name: str) -> Send:

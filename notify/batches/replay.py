@@ -1,6 +1,7 @@
 """Sends dead letters again: each once, under a new generation of its id.
 
-    with open_replays(settings) as replays:
+    with Stores(settings) as stores:
+        replays = Replays.using(stores)
         request = ReplayRequest(wanted=Filter(reason="retries_exhausted"), actor="ann", rate=50)
         plan = replays.plan(request)  # counts; changes nothing
         progress = replays.run(request)  # begins a replay and runs it to its end
@@ -16,13 +17,13 @@ is killed between any two of them can resume:
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from itertools import islice
 from secrets import token_hex
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from notify.archive import ArchivedLetter, Filter, RecordStore, Store
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
@@ -42,11 +43,11 @@ from notify.broker.topology import direct_to_queue
 from notify.config import Settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.delivery import provision
 from notify.errors import NotifyError, UsageError
 from notify.ledger import REPLAY, Ledger, NewGeneration
 from notify.ledger.suppressions import SuppressionList
 from notify.limits import Limits
+from notify.stores import Stores
 
 _PAGE: Final = 500
 # Why the ledger refused to open a generation, by the state that it found.
@@ -123,31 +124,9 @@ def new_replay_name() -> str:
     return f"replay-{datetime.now(UTC):%Y%m%d-%H%M%S}-{token_hex(2)}"
 
 
-@contextmanager
-def open_replays(settings: Settings, *, create: bool = True) -> Iterator["Replays"]:
-    """Connects to the archive now, and to other servers on demand. Raises ``StoreUnavailable``.
-
-    Without ``create`` it connects to the archive on demand too, and the caller creates its tables.
-    """
-    with ExitStack() as stack:
-        archive = stack.enter_context(closing(Store(settings.archive.url)))
-        if create:
-            archive.create()
-        yield Replays(
-            settings=settings,
-            archive=archive,
-            records=stack.enter_context(closing(RecordStore(settings.archive.url))),
-            batches=stack.enter_context(closing(BatchStore(settings.archive.url))),
-            ledger=stack.enter_context(closing(provision.ledger(settings))),
-            limits=stack.enter_context(closing(provision.limits(settings))),
-            publisher=stack.enter_context(closing(Publisher(settings.broker))),
-            suppression_list=stack.enter_context(closing(provision.suppressions(settings))),
-        )
-
-
 @dataclass(frozen=True, kw_only=True)
 class Replays:
-    """Plans, runs and resumes replays. Thread-safe."""
+    """Plans, runs and resumes replays, on connections that it does not own. Thread-safe."""
 
     settings: Settings
     archive: Store
@@ -157,6 +136,20 @@ class Replays:
     limits: Limits
     publisher: Publisher
     suppression_list: SuppressionList
+
+    @classmethod
+    def using(cls, stores: Stores) -> Self:
+        """Keeps the current settings, so that a reload does not change a running replay."""
+        return cls(
+            settings=stores.settings,
+            archive=stores.dead_letters,
+            records=stores.records,
+            batches=BatchStore(stores.database),
+            ledger=stores.ledger,
+            limits=stores.limits,
+            publisher=stores.publisher,
+            suppression_list=stores.suppressions,
+        )
 
     def plan(self, request: ReplayRequest, *, listed: int = 0) -> ReplayPlan:
         """A dry run, in bounded memory, with verdicts for the first ``listed`` letters of a filter.

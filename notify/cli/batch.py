@@ -17,7 +17,7 @@ from notify.batches.batch import CANCELLED, PAUSED
 from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
 from notify.batches.preview import BatchPreview, estimate, preview
 from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
-from notify.batches.replay import open_replays
+from notify.batches.replay import Replays
 from notify.batches.replay_rules import OWN, ReplayRequest
 from notify.batches.store import BatchStore
 from notify.cli.caller import Caller
@@ -67,8 +67,8 @@ def list_(context: Context, limit: int, as_json: bool) -> None:
 
     Use "notify batch show" to find out whether all rows were sent.
     """
-    with open_batches(context.settings) as batches:
-        found = [_facts(each) for each in batches.latest(limit)]
+    batches = BatchStore(context.stores.database)
+    found = [_facts(each) for each in batches.latest(limit)]
     show_rows(found, _COLUMNS, as_json=as_json)
 
 
@@ -128,26 +128,28 @@ def show_batch(
     A batch is finished when no row waits any more. With --outcomes, the exit code is 5 if nothing
     is known of some published rows.
     """
-    with open_batches(context.settings) as batches, context.ledger() as ledger:
-        batch = batches.get(name)
-        counts = {"sent": 0, "waiting": 0, "dead": 0}
-        try:
-            counts |= count_outcomes(batch, batches, ledger, context.settings)
-        except LedgerUnavailable as error:
-            echo(f"what became of its rows is not known: {error}", err=True)
-            counts = {}
-        facts = _facts(batches.get(name), counts) | {"errors": batches.errors(name)}
-        complete = True
-        if outcomes is not None:
-            with (
-                _reopen_rows(context, batch, path) as rows,
-                _outcomes_writer(context.caller, outcomes) as write,
-            ):
-                reconciled = reconcile(batch, rows, batches, ledger, context.settings, write)
-            unaccounted = [{"row": each.number, "id": each.id} for each in reconciled.missing]
-            complete = reconciled.rows == batch.total and not unaccounted
-            facts |= {"outcomes": dict(reconciled.counts.most_common()), "unaccounted": unaccounted}
-            facts["reconciled"] = complete
+    batches = BatchStore(context.stores.database)
+    batch = batches.get(name)
+    counts = {"sent": 0, "waiting": 0, "dead": 0}
+    try:
+        counts |= count_outcomes(batch, batches, context.stores.ledger, context.settings)
+    except LedgerUnavailable as error:
+        echo(f"what became of its rows is not known: {error}", err=True)
+        counts = {}
+    facts = _facts(batches.get(name), counts) | {"errors": batches.errors(name)}
+    complete = True
+    if outcomes is not None:
+        with (
+            _reopen_rows(context, batch, path) as rows,
+            _outcomes_writer(context.caller, outcomes) as write,
+        ):
+            reconciled = reconcile(
+                batch, rows, batches, context.stores.ledger, context.settings, write
+            )
+        unaccounted = [{"row": each.number, "id": each.id} for each in reconciled.missing]
+        complete = reconciled.rows == batch.total and not unaccounted
+        facts |= {"outcomes": dict(reconciled.counts.most_common()), "unaccounted": unaccounted}
+        facts["reconciled"] = complete
     if as_json or outcomes != "-":
         show_fields(facts, as_json=as_json)
     command.exit(0 if complete else PARTLY)
@@ -216,8 +218,8 @@ def _open_stored(caller: Caller, batch: Batch) -> BinaryIO:
 @pass_context
 def pause(context: Context, name: str) -> None:
     """Stop publishing a batch until it is resumed."""
-    with open_batches(context.settings) as batches:
-        pause_batch(batches, name)
+    batches = BatchStore(context.stores.database)
+    pause_batch(batches, name)
     echo(f"{name}: paused")
 
 
@@ -241,18 +243,17 @@ def resume(
     This works for a file, a replay and a schedule's recipients. For a batch that is published
     already, it retries the rows that could not be published.
     """
-    with open_batches(context.settings) as batches:
-        batch = batches.get(name)
-        check_resumable(batch)
-        if batch.is_replay:
-            with open_replays(context.settings) as replays:
-                command.exit(resume_replay(replays, name, as_json=as_json))
-        if "schedule" in batch.source:
-            _refuse_file(batch, path)
-            run_rest = partial(run_audience, context.settings, *firing_of(batch), resume=True)
-            command.exit(report(batches, run_watched(batch, run_rest), as_json=as_json))
-        with _reopen_file(context, batch, path) as file:
-            command.exit(_publish_file(context.settings, batches, batch, file, as_json=as_json))
+    batches = BatchStore(context.stores.database)
+    batch = batches.get(name)
+    check_resumable(batch)
+    if batch.is_replay:
+        command.exit(resume_replay(Replays.using(context.stores), name, as_json=as_json))
+    if "schedule" in batch.source:
+        _refuse_file(batch, path)
+        run_rest = partial(run_audience, context.settings, *firing_of(batch), resume=True)
+        command.exit(report(batches, run_watched(batch, run_rest), as_json=as_json))
+    with _reopen_file(context, batch, path) as file:
+        command.exit(_publish_file(context.settings, batches, batch, file, as_json=as_json))
 
 
 @batch.command("retry-failed")
@@ -286,20 +287,18 @@ def retry_failed(
 
     This is a replay: "notify dead replays" lists it.
     """
-    with open_replays(context.settings) as replays:
-        if replays.batches.get(name).is_replay:
-            raise UsageError(
-                f"{name} is a replay itself: notify batch resume {name} goes on with it"
-            )
-        wanted = Filter(batch=name, state="open", limit=None)
-        if not replays.archive.count(wanted, 1):
-            facts = {"batch": name, "done": yes, "results": {}}
-            show(facts, f"{name} has no open dead letters", as_json=as_json)
-            return
-        request = ReplayRequest(
-            wanted=wanted, actor=context.by, priority=OWN, rate=rate or 0.0, unknown=unknown
-        )
-        command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
+    replays = Replays.using(context.stores)
+    if replays.batches.get(name).is_replay:
+        raise UsageError(f"{name} is a replay itself: notify batch resume {name} goes on with it")
+    wanted = Filter(batch=name, state="open", limit=None)
+    if not replays.archive.count(wanted, 1):
+        facts = {"batch": name, "done": yes, "results": {}}
+        show(facts, f"{name} has no open dead letters", as_json=as_json)
+        return
+    request = ReplayRequest(
+        wanted=wanted, actor=context.by, priority=OWN, rate=rate or 0.0, unknown=unknown
+    )
+    command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
 
 
 def send_file(

@@ -104,11 +104,10 @@ def cancel(
     if len(given) + listing != 1 or (listing and lift):
         raise UsageError("give exactly one of ID, --batch, --label, --template, --schedule, --list")
     if listing:
-        with context.ledger() as ledger:
-            rows = [
-                asdict(each) | {"cancelled": each.selector, "if_accepted_before": utc(each.before)}
-                for each in ledger.cancellations().values()
-            ]
+        rows = [
+            asdict(each) | {"cancelled": each.selector, "if_accepted_before": utc(each.before)}
+            for each in context.stores.ledger.cancellations().values()
+        ]
         if rows or as_json:
             show_rows(rows, ("cancelled", "if_accepted_before", "by"), as_json=as_json)
         else:

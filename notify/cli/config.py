@@ -6,7 +6,7 @@ from notify.cli.context import Context, echo, json_option, pass_context
 from notify.cli.tables import show_rows
 from notify.config import load_settings
 from notify.config.users import read_users
-from notify.delivery.provision import stop_problem
+from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule

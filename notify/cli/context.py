@@ -6,7 +6,6 @@ import os
 import sys
 import syslog
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
 from dataclasses import fields
 from functools import cached_property, wraps
 from pathlib import Path
@@ -32,10 +31,7 @@ from notify.errors import (
 from notify.telemetry.logs import legible, with_priority
 
 if TYPE_CHECKING:
-    from notify.archive import Store
-    from notify.ledger import Ledger
-    from notify.ledger.suppressions import SuppressionList
-    from notify.limits import Limits
+    from notify.stores import Stores
     from notify.templates import Templates
 
 FAILED: Final = 1
@@ -92,27 +88,12 @@ class Context:
         require_config(directory.parent, main_file=False)
         return Templates(directory)
 
-    def ledger(self) -> "closing[Ledger]":
-        from notify.delivery import provision
+    @cached_property
+    def stores(self) -> "Stores":
+        """They are closed when the command ends."""
+        from notify.stores import Stores
 
-        return closing(provision.ledger(self.settings))
-
-    def suppressions(self) -> "closing[SuppressionList]":
-        from notify.delivery import provision
-
-        return closing(provision.suppressions(self.settings))
-
-    def limits(self) -> "closing[Limits]":
-        from notify.delivery import provision
-
-        return closing(provision.limits(self.settings))
-
-    def store(self) -> "closing[Store]":
-        from notify.archive import Store
-
-        store = Store(self.settings.archive.url)
-        store.create()
-        return closing(store)
+        return click.get_current_context().find_root().with_resource(Stores(self.settings))
 
 
 class PipedText(click.ParamType[str]):

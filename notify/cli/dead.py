@@ -14,7 +14,6 @@ import click
 from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Purge, Store
 from notify.archive.copying import check_target, copy_archive, count_rows
 from notify.archive.retention import plans
-from notify.batches.replay import open_replays
 from notify.cli.context import (
     Context,
     NamedFile,
@@ -107,11 +106,11 @@ def list_(
     # One more than is shown tells whether there are more.
     paging = {"limit": limit + 1, "offset": (page - 1) * limit, "after": after}
     selection = to_filter(context, filters, oldest=sort == "oldest", **paging)
-    with context.store() as store:
-        found, total = store.find(selection), store.count(selection, _MAX_COUNTED + 1)
-        rows = found[:limit]
-        if reveal:
-            _note_reveal(store, context.by, "dead list", rows)
+    store = context.stores.dead_letters
+    found, total = store.find(selection), store.count(selection, _MAX_COUNTED + 1)
+    rows = found[:limit]
+    if reveal:
+        _note_reveal(store, context.by, "dead list", rows)
     facts = [list_facts(row, reveal) for row in rows]
     if as_json:
         capped = {"total_is_a_minimum": True} if total > _MAX_COUNTED else {}
@@ -148,8 +147,7 @@ def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> Non
     """Count dead letters by reason or another field."""
     if field not in (*COUNTABLE, *SPANS) and not field.startswith(LABEL):
         raise UsageError(f"--by: must be one of {', '.join((*COUNTABLE, *SPANS))}, {LABEL}NAME")
-    with context.store() as store:
-        counts = store.counts_by(field, to_filter(context, filters))
+    counts = context.stores.dead_letters.counts_by(field, to_filter(context, filters))
     total = sum(counts.values())
     if as_json:
         print_json({"by": field, "total": total, "counts": counts})
@@ -166,11 +164,11 @@ def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> Non
 @pass_context
 def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
     """Show a dead letter's attempts, and what to do about it."""
-    with open_replays(context.settings) as opened:
-        rows = find_letters(opened.archive, key)
-        if reveal:
-            _note_reveal(opened.archive, context.by, "dead show", rows)
-        facts = [letter_history(row, opened, reveal) for row in rows]
+    stores = context.stores
+    rows = find_letters(stores.dead_letters, key)
+    if reveal:
+        _note_reveal(stores.dead_letters, context.by, "dead show", rows)
+    facts = [letter_history(row, stores, reveal) for row in rows]
     show(facts, "\n\n".join(map(format_history, facts)), as_json=as_json)
 
 
@@ -180,11 +178,10 @@ def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
 @pass_context
 def reveals(context: Context, limit: int, as_json: bool) -> None:
     """List who has used --reveal, newest first, in UTC."""
-    with context.store() as store:
-        rows = [
-            {"at": utc(e.at), "by": e.actor, "command": e.what, "letters": e.letters}
-            for e in store.reveals(limit)
-        ]
+    rows = [
+        {"at": utc(e.at), "by": e.actor, "command": e.what, "letters": e.letters}
+        for e in context.stores.dead_letters.reveals(limit)
+    ]
     show_rows(rows, ("at", "by", "command", "letters"), as_json=as_json)
 
 
@@ -208,20 +205,20 @@ def export(context: Context, /, style: str, output: str, reveal: bool, **filters
     recipients and content.
     """
     selection = to_filter(context, filters, limit=None)
-    with context.store() as store:
-        if reveal:
-            store.note_reveal(context.by, f"dead export --format {style}", store.count(selection))
-        written = 0
-        with context.caller.create_text(Path(output)) as file:
-            table = csv.writer(file) if style == "csv" else None
+    store = context.stores.dead_letters
+    if reveal:
+        store.note_reveal(context.by, f"dead export --format {style}", store.count(selection))
+    written = 0
+    with context.caller.create_text(Path(output)) as file:
+        table = csv.writer(file) if style == "csv" else None
+        if table:
+            table.writerow(CSV_COLUMNS)
+        for row in store.stream(selection):
+            written += 1
             if table:
-                table.writerow(CSV_COLUMNS)
-            for row in store.stream(selection):
-                written += 1
-                if table:
-                    table.writerow(csv_row(row, reveal))
-                else:
-                    file.write(json.dumps(export_facts(row, reveal), default=str) + "\n")
+                table.writerow(csv_row(row, reveal))
+            else:
+                file.write(json.dumps(export_facts(row, reveal), default=str) + "\n")
     echo(f"{written} dead letters in {output}")
 
 
@@ -279,9 +276,9 @@ def purge(
         )
     else:
         purges = plans(context.settings.archive, now)
-    with context.store() as store:
-        counts = store.count_purgeable(*purges)
-        number = sum(map(store.purge, purges)) if yes else sum(counts.values())
+    store = context.stores.dead_letters
+    counts = store.count_purgeable(*purges)
+    number = sum(map(store.purge, purges)) if yes else sum(counts.values())
     if as_json:
         print_json({"done": yes, "letters": number, "by_reason": counts})
         return
@@ -316,15 +313,15 @@ def copy(context: Context, /, to: str, password_file: str | None, yes: bool, as_
     if parts.hostname:
         # Without the password.
         target = f"{parts.netloc.rpartition('@')[2]}{parts.path}"
-    with context.store() as source:
-        rows = count_rows(source)
-        file = target.removeprefix("sqlite:///")
-        # A dry run does not create an SQLite file just to find it empty.
-        if yes or file == target or Path(file).exists():
-            with closing(Store(url)) as opened:
-                check_target(opened)
-                if yes:
-                    rows = _copy_with_progress(source, opened, sum(rows.values()))
+    source = context.stores.dead_letters
+    rows = count_rows(source)
+    file = target.removeprefix("sqlite:///")
+    # A dry run does not create an SQLite file just to find it empty.
+    if yes or file == target or Path(file).exists():
+        with closing(Store(url)) as opened:
+            check_target(opened)
+            if yes:
+                rows = _copy_with_progress(source, opened, sum(rows.values()))
     total = sum(rows.values())
     if as_json:
         print_json({"done": yes, "target": target, "total": total, "rows": rows})

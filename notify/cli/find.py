@@ -1,11 +1,9 @@
 """``notify find``: what was sent to somebody, or under a label."""
 
-from contextlib import closing
 from typing import Final
 
 import click
 
-from notify.archive import RecordStore
 from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json
 from notify.cli.tables import show_rows
@@ -45,10 +43,9 @@ def find(
     NAME=VALUE. Recipients are masked. The exit code is 1 if nothing is found.
     """
     settings, text = context.settings, " ".join(words)
-    with closing(RecordStore(settings.archive.url)) as records:
-        records.create()
-        page = finding.find(text, records, settings, state=state, limit=limit, cursor=cursor)
-        receipts = records.receipts([record.id for record in page.records])
+    records = context.stores.records
+    page = finding.find(text, records, settings, state=state, limit=limit, cursor=cursor)
+    receipts = records.receipts([record.id for record in page.records])
     rows = []
     for record in page.records:
         # The receipt that has decided the state, if one has.

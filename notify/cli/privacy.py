@@ -75,8 +75,9 @@ def show_person(
     with PersonalData(context.settings) as data:
         report = data.find(_person(context, recipient, channel))
         if reveal:
-            with context.store() as store:
-                store.note_reveal(context.by, "privacy show", report.facts["letters"])
+            context.stores.dead_letters.note_reveal(
+                context.by, "privacy show", report.facts["letters"]
+            )
             print_json(data.export(report))
             return
     show(report.facts, "\n".join(_report_lines(report)), as_json=as_json)

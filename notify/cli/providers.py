@@ -48,8 +48,7 @@ def providers(click_context: click.Context, as_json: bool) -> None:
     if click_context.invoked_subcommand is not None:
         return
     context: Context = click_context.obj
-    with context.limits() as limits:
-        rows = provider_health(context.settings, limits)
+    rows = provider_health(context.settings, context.stores.limits)
     show_rows(rows, _COLUMNS, as_json=as_json)
 
 
@@ -65,8 +64,9 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
     def switch(context: Context, /, channel: str, provider: str, span: str | None) -> None:
         find_provider(context.settings, provider, channel)
         account = ProviderAccount(channel=channel, provider=provider)
-        with context.limits() as limits:
-            limits.set_mode(account, mode, by=context.by, until_seconds=seconds("--for", span))
+        context.stores.limits.set_mode(
+            account, mode, by=context.by, until_seconds=seconds("--for", span)
+        )
         echo(f"{channel} {provider}: {mode}{f' for {span}' if span else ''}")
 
 

@@ -23,9 +23,9 @@ from notify.cli.context import (
 )
 from notify.cli.tables import print_table
 from notify.core.times import utc
-from notify.delivery import provision
 from notify.errors import Unavailable
 from notify.operations.queues import QueueOverview, delay_queues, read_queues
+from notify.stores import provision
 
 _WATCH_EVERY: Final = 2.0
 

@@ -2,13 +2,11 @@
 
 import os
 import sys
-from contextlib import closing
 from datetime import UTC, datetime
 from typing import Final
 
 import click
 
-from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.cli.context import Context, echo, pass_context
 from notify.core.receipts import encode_receipt
@@ -38,8 +36,7 @@ def mail(context: Context) -> None:
         pass
     try:
         bounce = read_bounce(content, context.settings, datetime.now(UTC))
-        with closing(Publisher(context.settings.broker)) as publisher:
-            publisher.publish(RECEIPTS, encode_receipt(bounce))
+        context.stores.publisher.publish(RECEIPTS, encode_receipt(bounce))
     except (InvalidInput, ForgedReceipt) as error:
         echo(f"ignored: {error}")
     except NotifyError as error:

@@ -10,7 +10,7 @@ import click
 
 from notify.archive import Filter
 from notify.batches.batch import CANCELLED
-from notify.batches.replay import ReplayPlan, ReplayProgress, Replays, open_replays
+from notify.batches.replay import ReplayPlan, ReplayProgress, Replays
 from notify.batches.replay_rules import OWN, LeftOutReason, ReplayEdits, ReplayRequest
 from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.cli.context import (
@@ -149,34 +149,34 @@ def replay(
         )
     changes = edits.read(context)
     letters: Filter | tuple[int, ...] = to_filter(context, filters, limit=None)
-    with open_replays(context.settings) as replays:
-        if keys:
-            # An id stands for its latest letter.
-            found = [
-                max(
-                    find_letters(replays.archive, key),
-                    key=lambda row: (row.letter.generation, row.seq),
-                )
-                for key in keys
-            ]
-            letters = tuple(dict.fromkeys(row.seq for row in found))
-        request = ReplayRequest(
-            wanted=letters,
-            actor=context.by,
-            edits=changes,
-            unknown=unknown,
-            priority=priority,
-            rate=rate or 0.0,
-            at_most=at_most,
-            most_generations=most_times,
-            breaker_closed=breaker_closed,
-            name=name,
-            times=tuple(sorted(command.meta.get(TYPED_TIMES, ()))),
-        )
-        selection = request.selection
-        if isinstance(selection, Filter) and not replays.archive.count(selection, 1):
-            raise NotFound(f"no {'open ' if selection.state == 'open' else ''}dead letter matches")
-        command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
+    replays = Replays.using(context.stores)
+    if keys:
+        # An id stands for its latest letter.
+        found = [
+            max(
+                find_letters(replays.archive, key),
+                key=lambda row: (row.letter.generation, row.seq),
+            )
+            for key in keys
+        ]
+        letters = tuple(dict.fromkeys(row.seq for row in found))
+    request = ReplayRequest(
+        wanted=letters,
+        actor=context.by,
+        edits=changes,
+        unknown=unknown,
+        priority=priority,
+        rate=rate or 0.0,
+        at_most=at_most,
+        most_generations=most_times,
+        breaker_closed=breaker_closed,
+        name=name,
+        times=tuple(sorted(command.meta.get(TYPED_TIMES, ()))),
+    )
+    selection = request.selection
+    if isinstance(selection, Filter) and not replays.archive.count(selection, 1):
+        raise NotFound(f"no {'open ' if selection.state == 'open' else ''}dead letter matches")
+    command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
 
 
 def plan_or_run(replays: Replays, request: ReplayRequest, *, yes: bool, as_json: bool) -> int:
@@ -309,9 +309,9 @@ def replays(command: click.Context, context: Context, limit: int, as_json: bool)
     """List replays and their results, newest first."""
     if command.invoked_subcommand is not None:
         return
-    with open_replays(context.settings) as opened:
-        found = opened.batches.latest(limit, replays=True)
-        rows = [_replay_facts(opened.result(each.name)) for each in found]
+    replays = Replays.using(context.stores)
+    found = replays.batches.latest(limit, replays=True)
+    rows = [_replay_facts(replays.result(each.name)) for each in found]
     columns = ("name", "at", "actor", "state", "letters", "sent", "left_out", "failed", "filter")
     show_rows(rows, columns, as_json=as_json)
 
@@ -330,15 +330,15 @@ def show_replay(
     context: Context, name: str, result: str | None, limit: int | None, as_json: bool
 ) -> None:
     """Show a replay, and the result for each of its dead letters."""
-    with open_replays(context.settings) as opened:
-        found = opened.batches.find(name)
-        if found is None or not found.is_replay:
-            raise NotFound(f"there is no replay {name}")
-        facts = _replay_facts(opened.result(name))
-        most = limit if limit is not None or as_json else _MAX_LINES
-        letters = [
-            _letter_facts(each) for each in opened.batches.letters(name, result=result, limit=most)
-        ]
+    replays = Replays.using(context.stores)
+    found = replays.batches.find(name)
+    if found is None or not found.is_replay:
+        raise NotFound(f"there is no replay {name}")
+    facts = _replay_facts(replays.result(name))
+    most = limit if limit is not None or as_json else _MAX_LINES
+    letters = [
+        _letter_facts(each) for each in replays.batches.letters(name, result=result, limit=most)
+    ]
     if as_json:
         print_json(facts | {"results": letters})
         return

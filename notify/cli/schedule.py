@@ -214,8 +214,7 @@ def show(context: Context, name: str, reveal: bool, as_json: bool) -> None:
     with _open(context) as schedules:
         entry = schedules.get(name)
     if reveal:
-        with context.store() as store:
-            store.note_reveal(context.by, f"schedule show {name}", 1)
+        context.stores.dead_letters.note_reveal(context.by, f"schedule show {name}", 1)
     facts, schedule = _facts(entry), entry.schedule
     following = [] if schedule is None else _preview_rows(schedule, entry.position.watermark, 3)
     history = [

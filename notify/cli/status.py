@@ -2,7 +2,6 @@
 
 import click
 
-from notify.batches.replay import open_replays
 from notify.cli.context import FAILED, Context, json_option, pass_context, show
 from notify.operations.status import format_status, look_up, status_facts
 from notify.schedules.store import Schedules
@@ -18,7 +17,7 @@ def status(command: click.Context, context: Context, id: str, as_json: bool) -> 
 
     If nothing is recorded yet, show the queues in which it may wait; the exit code is then 1.
     """
-    with open_replays(context.settings) as replays, Schedules(context.settings) as schedules:
-        facts = status_facts(look_up(id, replays, schedules), context.settings)
+    with Schedules(context.settings) as schedules:
+        facts = status_facts(look_up(id, context.stores, schedules), context.settings)
     show(facts, format_status(facts), as_json=as_json)
     command.exit(FAILED if facts["state"] == "not found" else 0)

@@ -43,13 +43,12 @@ def suppression() -> None:
 def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_json: bool) -> None:
     """List suppressions, newest first."""
     channels = CHANNELS if channel is None else (channel,)
-    with context.suppressions() as stored:
-        found = [each for name in channels for each in stored.page(name, limit=limit)]
-        total = sum(map(stored.count, channels))
+    stored = context.stores.suppressions
+    found = [each for name in channels for each in stored.page(name, limit=limit)]
+    total = sum(map(stored.count, channels))
     newest = sorted(found, key=lambda each: each.since, reverse=True)[:limit]
     if reveal:
-        with context.store() as store:
-            store.note_reveal(context.by, "suppression list", len(newest))
+        context.stores.dead_letters.note_reveal(context.by, "suppression list", len(newest))
     rows = [
         {
             "channel": each.channel,
@@ -78,8 +77,9 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
 def add(context: Context, channel: str, recipient: str, reason: str) -> None:
     """Stop sending to a recipient on one channel."""
     recipient = normalise_recipient(channel, recipient, context.settings)
-    with context.suppressions() as stored:
-        new = stored.add(channel, recipient, reason=reason, source="operator", by=context.by)
+    new = context.stores.suppressions.add(
+        channel, recipient, reason=reason, source="operator", by=context.by
+    )
     echo(f"{channel} {mask(recipient)}: {'suppressed' if new else 'was suppressed before'}")
 
 
@@ -97,9 +97,8 @@ def remove(context: Context, channel: str, recipient: str) -> None:
     # A number that is no longer valid may still be on the list.
     with suppress(InvalidNotification):
         recipient = normalise_recipient(channel, recipient, context.settings)
-    with context.suppressions() as stored:
-        if not stored.remove(channel, recipient):
-            raise NotFound(f"{channel} {mask(recipient)} is not suppressed")
+    if not context.stores.suppressions.remove(channel, recipient):
+        raise NotFound(f"{channel} {mask(recipient)} is not suppressed")
     echo(f"{channel} {mask(recipient)}: no longer suppressed")
 
 
@@ -114,13 +113,12 @@ def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
 
     "left alone for" is the number of seconds until a busy or unresponsive endpoint is tried again.
     """
-    with context.suppressions() as stored:
-        found = stored.failing("webhook", limit=limit)
+    found = context.stores.suppressions.failing("webhook", limit=limit)
     if reveal:
-        with context.store() as store:
-            store.note_reveal(context.by, "suppression failing", len(found))
-    with context.limits() as limits:
-        held = limits.held_receivers([canonical("webhook", each.recipient) for each in found])
+        context.stores.dead_letters.note_reveal(context.by, "suppression failing", len(found))
+    held = context.stores.limits.held_receivers(
+        [canonical("webhook", each.recipient) for each in found]
+    )
     rows = [
         {
             "since": utc(each.since),

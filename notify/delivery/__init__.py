@@ -4,9 +4,6 @@ A message passes ``consumer`` (Celery's side), ``queue`` (a thread of its queue)
 (reserve, claim, send, decide, record) and ``providers``. Read ``pipeline`` first. ``worker`` puts
 the process together, and ``watchdog`` ends it when it only looks alive.
 
-Called by ``cli``, which runs ``worker``. The rooms below use ``provision`` to open and declare what
-the settings describe, and ``schedules`` uses ``app``.
-
 Touches RabbitMQ through Celery, kombu and py-amqp (consuming) and ``broker`` (publishing), Redis
 through ``ledger`` and ``limits``, gateways through ``providers``, and systemd through
 ``telemetry``. It starts a child process for a message that is suspected of being poison.

@@ -21,7 +21,7 @@ from notify.config import load_settings
 from notify.core.message import Envelope, decode, encode_parts
 from notify.core.outcomes import Reason
 from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
-from notify.delivery.provision import GRACE
+from notify.delivery.stopping import GRACE
 from notify.telemetry.logs import set_up_logging
 
 # The exit codes of the child.

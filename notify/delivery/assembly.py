@@ -4,12 +4,11 @@ import os
 import socket
 from collections.abc import Callable
 
-from notify.broker import Publisher
 from notify.config import Settings
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.providers import ProviderHealth, Providers
-from notify.delivery.provision import ledger, limits, shared_redis, suppressions
 from notify.providers import Provider, build_provider
+from notify.stores import Stores
 from notify.telemetry.metrics import WorkerMetrics
 
 
@@ -23,11 +22,11 @@ class PipelineFactory:
         self._settings = settings
         self._pause = pause
         self.metrics = WorkerMetrics()
-        redis = shared_redis(settings)
-        self.ledger = ledger(settings, redis)
-        self.publisher = Publisher(settings.broker, self.metrics)
-        self._limits = limits(settings, redis)
-        self._suppression_list = suppressions(settings, redis)
+        self._stores = Stores(settings, self.metrics)
+        self.ledger = self._stores.ledger
+        self.publisher = self._stores.publisher
+        self._limits = self._stores.limits
+        self._suppression_list = self._stores.suppressions
         self._pipelines: list[Pipeline] = []
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
@@ -75,5 +74,4 @@ class PipelineFactory:
     def close(self) -> None:
         for pipeline in self._pipelines:
             pipeline.providers.close()
-        self.publisher.close()
-        self.ledger.close()
+        self._stores.close()

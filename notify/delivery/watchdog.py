@@ -17,8 +17,8 @@ from typing import Final
 
 from notify.broker import QueueDepth
 from notify.delivery.probe import Probe
-from notify.delivery.provision import GRACE
 from notify.delivery.queue import WorkQueue
+from notify.delivery.stopping import GRACE
 from notify.errors import BrokerUnavailable, Unconfirmed
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.systemd import since, tell_ready, tell_status, tell_stopping

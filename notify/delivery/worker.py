@@ -32,10 +32,11 @@ from notify.delivery.consumer import (
 )
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.probe import Probe, ProbeStep
-from notify.delivery.provision import check_services, stop_problem
 from notify.delivery.queue import WorkQueue
+from notify.delivery.stopping import stop_problem
 from notify.delivery.watchdog import EXIT_NOT_ALIVE, Watchdog
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
+from notify.stores.provision import check_services
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.metrics import WorkerMetrics

@@ -14,6 +14,7 @@ from notify.client import Client
 from notify.config import Settings
 from notify.errors import InvalidInput, UsageError
 from notify.schedules.audience import firing_of, run_audience
+from notify.stores import Stores
 from notify.templates import Templates
 
 
@@ -29,14 +30,14 @@ def check_resumable(batch: Batch) -> None:
         raise UsageError(f"batch {batch.name} is {batch.state}")
 
 
-def resume_batch(replays: Replays, batch: Batch, options: Options) -> Batch:
+def resume_batch(stores: Stores, batch: Batch, options: Options) -> Batch:
     """Continues a batch from the source that it began with, until it ends, pauses or is stopped.
 
     Raises ``UsageError`` if the source cannot be read or has changed, and what publishing raises.
     """
-    settings = replays.settings
+    settings = stores.settings
     if batch.is_replay:
-        return replays.resume(batch.name, options).batch
+        return Replays.using(stores).resume(batch.name, options).batch
     if "schedule" in batch.source:
         return run_audience(settings, *firing_of(batch), options, resume=True)
     file_format, templates = format_of(batch), Templates(settings.templates)
@@ -45,7 +46,7 @@ def resume_batch(replays: Replays, batch: Batch, options: Options) -> Batch:
         open_recipient_file(file_format, opened, settings, templates) as file,
     ):
         file.check_same(batch)
-        return publish_file(settings, replays.batches, batch.name, file, options)
+        return publish_file(settings, BatchStore(stores.database), batch.name, file, options)
 
 
 def publish_file(

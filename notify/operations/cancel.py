@@ -8,7 +8,6 @@ notifications that no worker has had yet, only a batch's can be counted.
 import re
 import time
 from collections import Counter
-from contextlib import closing
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -16,12 +15,11 @@ from typing import Final
 from notify.batches import open_batches, outcomes
 from notify.batches.batch import CANCELLED, PAUSED, PUBLISHED, RUNNING
 from notify.batches.cancelling import cancel_batch
-from notify.batches.replay import open_replays
+from notify.batches.store import BatchStore
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import Reason
-from notify.delivery import provision
 from notify.errors import NotFound, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
@@ -30,6 +28,7 @@ from notify.operations.queues import read_queues
 from notify.schedules.ending import end_cancelled
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
+from notify.stores import Stores
 
 SCHEDULED: Final = "scheduled"
 UNPUBLISHED: Final = "unpublished"
@@ -114,7 +113,8 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
         _cancel_batch(settings, report)
         return report
 
-    with closing(provision.ledger(settings)) as ledger, Schedules(settings) as schedules:
+    with Stores(settings) as stores, Schedules(settings) as schedules:
+        ledger = stores.ledger
         report.earlier = ledger.cancellations().get(cancellation.selector)
         scheduled: list[Entry] = []
         if request.kind == SCHEDULE:
@@ -182,7 +182,8 @@ def lift(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Cancel
     A batch with unpublished rows becomes paused, and a schedule stays paused. Raises ``NotFound``
     and ``Unavailable``.
     """
-    with closing(provision.ledger(settings)) as ledger:
+    with Stores(settings) as stores:
+        ledger = stores.ledger
         in_force = ledger.cancellations()
         found = in_force.get(f"{request.kind} {request.value}")
         if found is None and request.kind == BATCH:
@@ -192,10 +193,10 @@ def lift(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Cancel
         if dry_run:
             return found
         if found.kind == BATCH:
-            with open_batches(settings) as batches:
-                if batch := batches.find(found.value):
-                    complete = batch.sent + batch.rejected + batch.failed == batch.total
-                    batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
+            batches = BatchStore(stores.database)
+            if batch := batches.find(found.value):
+                complete = batch.sent + batch.rejected + batch.failed == batch.total
+                batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
         ledger.lift(found)
     return found
 
@@ -208,14 +209,15 @@ def schedule_selectors(schedule: Schedule) -> list[str]:
 def _cancel_batch(settings: Settings, report: CancelReport) -> None:
     """Cancels a batch or a replay. Its ids are known, so every row can be counted."""
     name = report.cancellation.value
-    with open_replays(settings) as replays:
-        if replays.batches.get(name).is_replay:
+    with Stores(settings) as stores:
+        batches = BatchStore(stores.database)
+        if batches.get(name).is_replay:
             report.cancellation = replace(report.cancellation, kind=REPLAY)
-        report.earlier = replays.ledger.cancellations().get(report.cancellation.selector)
-        if report.done and (running := cancel_batch(replays, report.cancellation)):
+        report.earlier = stores.ledger.cancellations().get(report.cancellation.selector)
+        if report.done and (running := cancel_batch(stores, report.cancellation)):
             report.notes.append(f"It still runs {running}: repeat this in a minute.")
-        batch = replays.batches.get(name)
-        report.counts = outcomes.count_outcomes(batch, replays.batches, replays.ledger, settings)
+        batch = batches.get(name)
+        report.counts = outcomes.count_outcomes(batch, batches, stores.ledger, settings)
     if batch.total is None:
         report.notes.append("It is not known how many rows it has not published yet.")
     else:

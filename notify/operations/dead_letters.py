@@ -13,8 +13,7 @@ from typing import Any, Final
 
 from notify.archive import ArchivedLetter
 from notify.batches.batch import Batch
-from notify.batches.replay import Replays
-from notify.batches.store import FAILED, SENT
+from notify.batches.store import FAILED, SENT, BatchStore
 from notify.config import Settings
 from notify.config.types import parse_duration
 from notify.core.record import State
@@ -22,6 +21,7 @@ from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.spreadsheets import csv_cell
 from notify.providers.explanations import enhanced_code, enhanced_meaning, explain, meaning
+from notify.stores import Stores
 from notify.telemetry.logs import mask
 
 _OUTCOME_TEXTS: Final = {
@@ -104,11 +104,11 @@ def csv_row(row: ArchivedLetter, reveal: bool) -> list[str]:
     return [csv_cell(facts[name]) for name in CSV_COLUMNS]
 
 
-def letter_history(row: ArchivedLetter, replays: Replays, reveal: bool) -> dict[str, Any]:
+def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[str, Any]:
     """Everything known about a letter: its attempts, its replays, and what to do about it."""
     letter, explained = row.letter, explain(row.letter.reason)
     content, todo = letter.notification or {}, explained.todo
-    records = replays.records.get(letter.id or "")
+    records = stores.records.get(letter.id or "")
     results = [(each.generation, each.state) for each in records if each.sent_at is None]
     if row.state == "erased":
         todo = "nothing: whom it was for has been erased, and this is what stays for statistics"
@@ -127,7 +127,7 @@ def letter_history(row: ArchivedLetter, replays: Replays, reveal: bool) -> dict[
         "first_queued": _time(letter.first_queued),
         "archived_at": _time(row.archived_at),
         "attempts": [
-            explain_attempt(each, letter.channel, replays.settings) for each in letter.attempts
+            explain_attempt(each, letter.channel, stores.settings) for each in letter.attempts
         ],
         "broker": _broker_deaths(letter.headers),
         "means": explained.means,
@@ -135,7 +135,7 @@ def letter_history(row: ArchivedLetter, replays: Replays, reveal: bool) -> dict[
         "runbook": explained.runbook,
         "trace": letter.trace,
     }
-    return _printable(_replay_history(row, replays) | facts | (_content_of(row) if reveal else {}))
+    return _printable(_replay_history(row, stores) | facts | (_content_of(row) if reveal else {}))
 
 
 def format_history(facts: Mapping[str, Any]) -> str:
@@ -238,11 +238,12 @@ def _broker_deaths(headers: Mapping[str, Any]) -> list[dict[str, Any]]:
     ]
 
 
-def _replay_history(row: ArchivedLetter, replays: Replays) -> dict[str, Any]:
+def _replay_history(row: ArchivedLetter, stores: Stores) -> dict[str, Any]:
     """The ``replays`` of the letter, oldest first; the replay that its own generation was
     ``made_by``; and what ``became`` of the notification since."""
     replayed = []
-    for each, batch in replays.batches.of_letter(row.seq):
+    batches = BatchStore(stores.database)
+    for each, batch in batches.of_letter(row.seq):
         if each.result is None:
             state = "waiting" if each.generation is None else "publishing"
         else:
@@ -258,19 +259,19 @@ def _replay_history(row: ArchivedLetter, replays: Replays) -> dict[str, Any]:
             }
         )
     id, made_by = row.letter.id or "", ""
-    for each in replays.batches.generations([id]).get(id, []):
+    for each in batches.generations([id]).get(id, []):
         if each.generation == row.letter.generation:
-            batch = replays.batches.get(each.batch)
+            batch = batches.get(each.batch)
             replay = f"{batch.name} by {batch.actor or 'somebody'}{_format_edits(batch)}"
             made_by = f"{replay}, of dead letter {each.dead_seq}"
-    return {"replays": replayed, "made_by": made_by, "became": _later_outcome(row, replays)}
+    return {"replays": replayed, "made_by": made_by, "became": _later_outcome(row, stores)}
 
 
-def _later_outcome(row: ArchivedLetter, replays: Replays) -> str:
+def _later_outcome(row: ArchivedLetter, stores: Stores) -> str:
     """What the ledger has recorded since the letter died, in words; empty if nothing."""
     letter = row.letter
     try:
-        record = replays.ledger.record(letter.id) if letter.id else None
+        record = stores.ledger.record(letter.id) if letter.id else None
     except LedgerUnavailable:
         return "not known: Redis does not answer"
     if record is None or (record.generation <= letter.generation and record.state != SENT):

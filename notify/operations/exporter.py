@@ -13,16 +13,15 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Final
 
-from notify.broker import Publisher
 from notify.broker.management import Management
 from notify.broker.topology import DEAD, RECEIPTS, delay_queue, work_queue
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
-from notify.delivery import provision
 from notify.errors import LedgerUnavailable, ManagementUnavailable
 from notify.ledger import Ledger
 from notify.operations.heartbeat import HeartbeatMonitor, Queue
 from notify.operations.queues import backlog, queue_reports
+from notify.stores import Stores
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.metrics import ExporterMetrics
 from notify.telemetry.reloading import Reloader
@@ -44,13 +43,9 @@ def run_exporter(settings: Settings) -> int:
     reporter = Reporter()
     Reloader(settings, sections=_SECTIONS, then=reporter.resumed).watch()
     metrics = ExporterMetrics()
-    with (
-        closing(Management(settings.broker)) as api,
-        closing(provision.ledger(settings)) as ledger,
-        closing(Publisher(settings.broker, metrics)) as publisher,
-    ):
-        sampler = Sampler(settings, api, ledger, metrics)
-        heartbeats = HeartbeatMonitor(settings, publisher, ledger, metrics)
+    with closing(Management(settings.broker)) as api, Stores(settings, metrics) as stores:
+        sampler = Sampler(settings, api, stores.ledger, metrics)
+        heartbeats = HeartbeatMonitor(settings, stores.publisher, stores.ledger, metrics)
         metrics.serve(settings, "exporter")
         log.info("ready", extra=event(what="exporter"))
         reporter.status(sampler.status)

@@ -14,8 +14,8 @@ from notify.archive import migrations
 from notify.archive.database import Database, translated
 from notify.broker.queues import reach
 from notify.config import Settings, load_settings
-from notify.delivery.provision import ledger
 from notify.errors import NotifyError
+from notify.stores import Stores
 
 
 def back_up(archive: Database) -> None:
@@ -40,7 +40,8 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
     """Run one step and return the problems that it finds. Raises ``NotifyError``."""
     if options.step == "check-servers":
         reach(settings.broker)
-        return [f"Redis: {problem}" for problem in ledger(settings).check()]
+        with Stores(settings) as stores:
+            return [f"Redis: {problem}" for problem in stores.ledger.check()]
     with closing(Database(settings.archive.url)) as archive:
         if options.step == "archive-dialect":
             sys.stdout.write(f"{archive.dialect}\n")

@@ -7,22 +7,22 @@ from contextlib import closing
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Self
 
-from notify.archive import Erasure, Mention, PrivacyStore, RecordStore
+from notify.archive import Erasure, Mention, PrivacyStore
 from notify.archive.database import chunks
 from notify.archive.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.record import NotificationRecord
-from notify.delivery import provision
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
-from notify.ledger.stream import BATCH_SIZE, RecordStream
+from notify.ledger.stream import BATCH_SIZE
 from notify.ledger.suppressions import Suppression
 from notify.operations.dead_letters import export_facts
 from notify.operations.find import record_facts
 from notify.operations.person import Person
 from notify.recipients import digest
 from notify.schedules.store import Entry, Schedules
+from notify.stores import Stores
 
 UNREACHABLE: Final[Mapping[str, str]] = {
     "backups": "copies of the archive, of schedules and of Redis: restoring one brings the person"
@@ -107,11 +107,11 @@ class PersonalData:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self.archive = PrivacyStore(settings.archive.url)
-        self._redis = provision.shared_redis(settings)
-        self._ledger = provision.ledger(settings, self._redis)
-        self._stream = RecordStream(self._redis, prefix=settings.redis.prefix)
-        self._suppressions = provision.suppressions(settings, self._redis)
+        self._stores = stores = Stores(settings, create_tables=False)
+        self.archive = PrivacyStore(stores.database)
+        self._ledger = stores.ledger
+        self._stream = stores.stream
+        self._suppressions = stores.suppressions
         self._schedules = Schedules(settings)
 
     def __enter__(self) -> Self:
@@ -120,8 +120,7 @@ class PersonalData:
 
     def __exit__(self, *_: object) -> None:
         self._schedules.close()
-        self._redis.close()
-        self.archive.close()
+        self._stores.close()
 
     def find(self, person: Person) -> PersonReport:
         """Reads the whole archive, and all schedules."""
@@ -183,14 +182,13 @@ class PersonalData:
         for record in records:
             del record["digest"]
         theirs = {(each.id, each.generation) for each in report.notifications}
-        with closing(RecordStore(self._settings.archive.url)) as store:
-            receipts = [
-                asdict(each.receipt)
-                for ids in chunks({id for id, _ in theirs})
-                for id, found in store.receipts(ids).items()
-                for each in found
-                if (id, each.generation) in theirs
-            ]
+        receipts = [
+            asdict(each.receipt)
+            for ids in chunks({id for id, _ in theirs})
+            for id, found in self._stores.records.receipts(ids).items()
+            for each in found
+            if (id, each.generation) in theirs
+        ]
         return report.facts | {
             "recipient": report.person.recipient,
             "dead_letters": [

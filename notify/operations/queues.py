@@ -13,9 +13,9 @@ from notify.broker.queues import count_queues
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
 from notify.core.times import utc
-from notify.delivery import provision
 from notify.errors import BrokerUnavailable, LedgerUnavailable
 from notify.ledger import Ledger, LedgerHealth
+from notify.stores import Stores, provision
 
 # Above this share of Redis's memory limit somebody should look.
 _MEMORY_ALARM: Final = 0.7
@@ -80,7 +80,8 @@ def read_queues(settings: Settings) -> QueueOverview:
     for name, count in counts.items():
         statuses[name] = replace(statuses[name], ready=count.ready, consumers=count.consumers)
     try:
-        with closing(provision.ledger(settings)) as ledger:
+        with Stores(settings) as stores:
+            ledger = stores.ledger
             paused = paused_queues(settings, ledger)
             reports = [
                 replace(each, paused=paused.get(each.name, ""))

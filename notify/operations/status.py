@@ -6,7 +6,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.archive.records import DEAD_STATES, dead_state
-from notify.batches.replay import Replays
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
 from notify.core.callbacks import CallbackEvent
@@ -27,6 +26,7 @@ from notify.operations.dead_letters import (
 from notify.operations.find import record_facts
 from notify.operations.queues import delay_queues, read_queues
 from notify.schedules.store import Entry, Schedules
+from notify.stores import Stores
 
 _HEADLINES: Final = {
     None: "no worker has recorded it",
@@ -81,17 +81,17 @@ class Story:
         return self.records[-1] if self.records else None
 
 
-def look_up(id: str, replays: Replays, schedules: Schedules) -> Story:
+def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     """Collects what the schedules, the ledger and the archive know of ``id``.
 
     Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
     # In the order in which a notification passes them, so that one on the move is not missed.
     scheduled = schedules.scheduled(id)
-    admission = replays.ledger.admission(id)
-    ledger = replays.ledger.record(id)
-    records = replays.records.get(id)
-    letters = replays.archive.get(id)
+    admission = stores.ledger.admission(id)
+    ledger = stores.ledger.record(id)
+    records = stores.records.get(id)
+    letters = stores.dead_letters.get(id)
     if admission and (ledger or (records and records[-1].changed_at >= admission.at)):
         admission = None  # It has just been claimed, or has died without a claim.
 
@@ -106,20 +106,20 @@ def look_up(id: str, replays: Replays, schedules: Schedules) -> Story:
         records=tuple(records),
         ledger=ledger,
         admission=admission,
-        attempts=tuple(explain_attempt(a, channel, replays.settings) for a in (*attempts, *latest)),
-        receipts=tuple(replays.records.receipts([id]).get(id, ())),
-        callbacks=tuple(replays.records.callbacks(id)),
-        letters=tuple(letter_history(row, replays, reveal=False) for row in letters),
+        attempts=tuple(explain_attempt(a, channel, stores.settings) for a in (*attempts, *latest)),
+        receipts=tuple(stores.records.receipts([id]).get(id, ())),
+        callbacks=tuple(stores.records.callbacks(id)),
+        letters=tuple(letter_history(row, stores, reveal=False) for row in letters),
         scheduled=scheduled,
     )
     state, cancellation = _state(story), None
     if state in (None, State.SCHEDULED, State.QUEUED, State.WAITING):
         entry = schedules.read([id])[0] if state is State.SCHEDULED else None
-        cancellation = _pending_cancellation(id, replays.ledger, ledger, entry, admission)
+        cancellation = _pending_cancellation(id, stores.ledger, ledger, entry, admission)
         if state and cancellation:
             state = State.CANCELLED
     story = replace(story, state=state, cancellation=cancellation)
-    return replace(story, headline=_headline(story, replays.settings, datetime.now(UTC)))
+    return replace(story, headline=_headline(story, stores.settings, datetime.now(UTC)))
 
 
 def _state(story: Story) -> State | None:

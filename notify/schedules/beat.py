@@ -17,7 +17,6 @@ import threading
 import time
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
@@ -35,7 +34,6 @@ from notify.config import Settings
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.delivery.app import make_app
-from notify.delivery.provision import ledger
 from notify.errors import (
     ConfigError,
     InvalidNotification,
@@ -50,6 +48,7 @@ from notify.schedules.files import count_lost
 from notify.schedules.firing import RETRY_AFTER, Firing, publish
 from notify.schedules.planning import plan
 from notify.schedules.store import CHUNK, ENDED, QUARANTINED, Entry, Schedules
+from notify.stores import Stores
 from notify.telemetry.logs import event, safe_traceback, set_up_logging
 from notify.telemetry.metrics import BeatMetrics, ProcessMetrics
 from notify.telemetry.reloading import Reloader, adopt_log
@@ -78,8 +77,8 @@ def run_beat(settings: Settings) -> int:
     ``LedgerUnavailable`` if it is down at the start. A later outage is waited out.
     """
     set_up_logging(settings.log.level, settings.log.format)
-    with closing(ledger(settings)) as opened:
-        if problems := opened.check():
+    with Stores(settings) as stores:
+        if problems := stores.ledger.check():
             raise ConfigError(problems)
     reporter = Reporter()
     scheduler = partial(Scheduler, settings=settings, reporter=reporter)

@@ -25,22 +25,22 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from notify.archive import ArchivedLetter, Filter, Store
-from notify.archive.records import RecordFilter, RecordStore
+from notify.archive import ArchivedLetter, Filter
+from notify.archive.records import RecordFilter
 from notify.batches.publishing import run_batch
 from notify.batches.recipient_file import csv_rows
-from notify.batches.replay import open_replays
+from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
 from notify.client import Client
 from notify.config import Settings, load_settings
 from notify.config.load import WEBHOOK_SANDBOX
 from notify.core.notification import Notification
 from notify.core.record import State
-from notify.delivery import provision
 from notify.errors import NotifyError, Unavailable
 from notify.schedules.schedule import notification as notification_of
 from notify.schedules.schedule import read_schedule
 from notify.schedules.store import Schedules
+from notify.stores import Stores, provision
 from notify.telemetry.logs import legible
 from notify.testing.application import (
     CALLBACK_PATH,
@@ -173,15 +173,13 @@ class _Demo:
         self.screen = screen
         self.published: dict[str, Notification] = {}
         self._narrated = 0
-        self.ledger = provision.ledger(self.settings)
-        self.store = Store(self.settings.archive.url)
-        self.store.create()
-        self.records = RecordStore(self.settings.archive.url)
+        self.stores = Stores(settings)
+        self.ledger = self.stores.ledger
+        self.store = self.stores.dead_letters
+        self.records = self.stores.records
 
     def close(self) -> None:
-        self.records.close()
-        self.store.close()
-        self.ledger.close()
+        self.stores.close()
 
     def play(self) -> bool:
         self._script_gateways()
@@ -358,9 +356,9 @@ class _Demo:
             f"archive: dead letter {row.seq} is {row.letter.reason}; endpoint reopened"
         )
         self.sandbox.script(CLOSED)
-        with open_replays(self.settings) as replays:
-            done = replays.run(ReplayRequest(wanted=(row.seq,), actor="demo"))
-            (letter,) = replays.batches.letters(done.batch.name)
+        replays = Replays.using(self.stores)
+        done = replays.run(ReplayRequest(wanted=(row.seq,), actor="demo"))
+        (letter,) = replays.batches.letters(done.batch.name)
         if not done.sent:
             raise NotifyError(f"the replay was refused: {letter.note}")
         self.screen.announce(f"replay: sent again as generation {letter.generation}")

@@ -5,7 +5,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Self
 from urllib.parse import urlsplit, urlunsplit
@@ -15,9 +15,10 @@ from notify.broker.management import Management
 from notify.broker.topology import DEAD, work_queue
 from notify.config import WORKERS, Settings
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
-from notify.delivery.provision import declare_all, shared_redis
 from notify.errors import Unavailable
 from notify.ledger.connection import translated
+from notify.stores import Stores
+from notify.stores.provision import declare_all
 from notify.testing.local import Servers
 from notify.testing.local.process import GuardedProcess
 from notify.testing.sandbox import Sandbox
@@ -169,7 +170,8 @@ def own_virtual_host(settings: Settings) -> Iterator[None]:
     It also deletes the keys that an earlier run has left in Redis, such as suppressions. Only for
     a virtual host and a prefix of our own: the servers may be in use for something else.
     """
-    with closing(shared_redis(settings)) as redis, translated(redis.client):
+    with Stores(settings) as stores, translated(stores.redis.client):
+        redis = stores.redis
         for key in redis.client.scan_iter(f"{settings.redis.prefix}:*", count=1000):
             redis.client.unlink(key)
     api = Management(settings.broker)

@@ -19,8 +19,8 @@ from notify.config.folders import private_file
 from notify.config.load import WEBHOOK_SANDBOX
 from notify.config.providers import ProfileProvider
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
-from notify.delivery import provision
 from notify.errors import ConfigError
+from notify.stores import provision
 from notify.templates import check_templates
 from notify.testing.application import SampleApplication
 from notify.testing.linked_config import LINKED_CONFIG, link_config, sync_api_keys

@@ -4,22 +4,20 @@ import asyncio
 import logging
 import threading
 from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field, replace
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 from fastapi import Depends, Request
 
 from notify.archive import Store
-from notify.batches.replay import Replays, open_replays
-from notify.broker import Publisher
+from notify.batches.replay import Replays
+from notify.batches.store import BatchStore
 from notify.client import Client
 from notify.config import Settings
-from notify.delivery.provision import shared_redis
 from notify.errors import StoreUnavailable
-from notify.ledger.admissions import Admissions
-from notify.ledger.sessions import Sessions
 from notify.schedules.store import Schedules
+from notify.stores import Stores
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import WebMetrics
 from notify.templates import Templates
@@ -40,24 +38,29 @@ class Services:
 
     settings: Settings
     metrics: WebMetrics
-    publisher: Publisher
+    stores: Stores
     client: Client
     templates: Templates
-    replays: Replays
     schedules: Schedules
-    sessions: Sessions
-    admissions: Admissions
+    """Has a Redis client of its own, which can write back a damaged entry's invalid UTF-8."""
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
     )
 
+    @property
+    def batches(self) -> BatchStore:
+        return BatchStore(self.stores.database)
+
+    @property
+    def replays(self) -> Replays:
+        return Replays.using(self.stores)
+
     def adopt(self, settings: Settings) -> None:
         """Takes new settings and reads the templates anew, on the connections that are open."""
         settings.console.check_login()
-        self.client = Client(settings, publisher=self.publisher)
-        self.replays = replace(self.replays, settings=settings)
+        self.client = Client(settings, publisher=self.stores.publisher)
         self.templates = self.schedules.templates = Templates(settings.templates)
-        self.settings = self.schedules.settings = settings
+        self.settings = self.stores.settings = self.schedules.settings = settings
         self.metrics.show_keys(settings)
 
 
@@ -66,26 +69,21 @@ def open_services(settings: Settings) -> Iterator[Services]:
     """Needs no server to answer: each connection is made when it is first used."""
     metrics, closed = WebMetrics(), threading.Event()
     metrics.show_keys(settings)
-    publisher = Publisher(settings.broker, metrics)
     with ExitStack() as stack:
-        replays = stack.enter_context(open_replays(settings, create=False))
+        stores = stack.enter_context(Stores(settings, metrics, create_tables=False))
         stack.callback(closed.set)
         creating = threading.Thread(
-            target=_create_tables, args=(replays.archive, closed), daemon=True
+            target=_create_tables, args=(stores.dead_letters, closed), daemon=True
         )
         creating.start()
         creating.join(_ARCHIVE_RETRY)
-        redis = stack.enter_context(closing(shared_redis(settings)))
         yield Services(
             settings=settings,
             metrics=metrics,
-            publisher=publisher,
-            client=stack.enter_context(Client(settings, publisher=publisher)),
+            stores=stores,
+            client=Client(settings, publisher=stores.publisher),
             templates=Templates(settings.templates),
-            replays=replays,
-            sessions=Sessions(redis, prefix=settings.redis.prefix),
             schedules=stack.enter_context(Schedules(settings)),
-            admissions=Admissions(redis, prefix=settings.redis.prefix),
         )
 
 

@@ -26,7 +26,8 @@ from benching.work import publish_all, text
 from notify import Client
 from notify.archive import Store
 from notify.config import Settings, load_settings
-from notify.delivery.provision import declare_all, shared_redis
+from notify.stores import Stores
+from notify.stores.provision import declare_all
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.local import PrivateServers
 from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS
@@ -84,7 +85,8 @@ def main() -> None:
 
 def deliver(settings: Settings, sandbox: Sandbox) -> None:
     """Publishes and delivers as fast as this machine can. Ids are as long as a UUID."""
-    with Client(settings) as client, closing(shared_redis(settings)) as redis:
+    with Client(settings) as client, Stores(settings) as stores:
+        redis = stores.redis
         for _ in range(ROUNDS):
             before, sent = redis.client.info(), bridged_bytes()
             with processor_time(DELIVERED):

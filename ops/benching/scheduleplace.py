@@ -13,7 +13,7 @@ import redis
 from benching.children import ROOT
 from benching.peers import redbeat
 from notify.config import Settings, load_settings
-from notify.delivery import provision
+from notify.stores import provision
 from notify.testing.local import Servers
 
 VHOST: Final = "schedules"

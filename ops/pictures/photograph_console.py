@@ -9,7 +9,7 @@ import random
 import secrets
 import shutil
 import tempfile
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -20,10 +20,9 @@ from sqlalchemy import insert
 from notify import Client, Notification, load_settings
 from notify.archive.letters import micros
 from notify.archive.schema import ACTIVITY
-from notify.batches.replay import open_replays
 from notify.config import Settings
 from notify.config.folders import private_file
-from notify.delivery import provision
+from notify.stores import Stores, provision
 from notify.testing.local import PrivateServers
 from notify.testing.local.ports import choose
 from notify.testing.processes import Supervisor, commands, environment, notify, wait_until_consumed
@@ -51,8 +50,8 @@ def main() -> None:
         }
         settings = load_settings(environ=environ)
         provision.declare_all(settings)
-        with closing(provision.shared_redis(settings)) as redis:
-            redis.client.config_set("maxmemory", "1gb")
+        with Stores(settings) as stores:
+            stores.redis.client.config_set("maxmemory", "1gb")
         make_up_a_day(settings)
         programs = {"api": notify("api"), **commands()}
         stack.enter_context(Supervisor(programs, logs=folder, environ=environ, announce=print))
@@ -76,7 +75,7 @@ def make_up_a_day(settings: Settings) -> None:
     """Writes the sums of a day with a quiet night, and an outage of an hour."""
     now, chance = datetime.now(UTC), random.Random(1)
     now = now.replace(minute=now.minute // 15 * 15, second=0, microsecond=0)
-    with open_replays(settings) as replays, replays.archive.writing() as connection:
+    with Stores(settings) as stores, stores.database.writing() as connection:
         for ago in range(1, 96):
             at, outage = now - timedelta(minutes=15 * ago), max(0, 3 - abs(ago - 22))
             usual = (560 + 480 * math.cos((ago - 20) * math.pi / 48)) * chance.uniform(0.85, 1.15)
@@ -90,7 +89,7 @@ def make_up_a_day(settings: Settings) -> None:
             ):
                 row = (micros(at), "sms", "sandbox-sms", state, count, count * seconds)
                 connection.execute(insert(ACTIVITY).values(row))
-            replays.ledger.note_backlog(round(usual * (chance.random() + 2 * outage) / 60), at)
+            stores.ledger.note_backlog(round(usual * (chance.random() + 2 * outage) / 60), at)
 
 
 def photograph(page: Page, path: str, awaited: str, name: str) -> None:

@@ -10,7 +10,7 @@ import redis
 from notify.archive import RecordFilter, RecordStore
 from notify.broker.topology import DEAD
 from notify.core.message import Envelope
-from notify.delivery import provision
+from tests import provision
 from tests.archive.letters import record_sent, sms
 from tests.deployment import Deployment
 from tests.forking import run_python

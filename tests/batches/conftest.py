@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from notify.batches.replay import Replays, open_replays
+from notify.batches.replay import Replays
 from tests.deployment import Deployment
+from tests.provision import open_replays
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from notify.archive import Filter
-from notify.batches.replay import Replays, open_replays
+from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayEdits, ReplayRequest
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
@@ -17,6 +17,7 @@ from notify.testing.sandbox import Answer
 from tests.batches.letters import dead_letter, text
 from tests.cli.conftest import Ran, shell
 from tests.deployment import PROVIDERS, Deployment, sms
+from tests.provision import open_replays
 from tests.waiting import eventually
 
 __all__ = ["shell"]

@@ -9,7 +9,7 @@ import pytest
 
 from notify.archive import Filter, Store
 from notify.batches import Batch, cancelling
-from notify.batches.replay import Replays, open_replays
+from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
 from notify.batches.store import ReplayLetter
 from notify.core.outcomes import Reason
@@ -17,6 +17,7 @@ from tests.amqpclient import connect, drop
 from tests.batches.letters import dead_letter, text
 from tests.cli.conftest import Ran, shell, shell_of
 from tests.deployment import Deployment, Process
+from tests.provision import open_replays
 from tests.waiting import eventually
 
 __all__ = ["shell"]

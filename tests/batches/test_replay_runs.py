@@ -12,8 +12,8 @@ from notify.batches.batch import PUBLISHED
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import LeftOutReason, ReplayEdits, ReplayRequest
 from notify.core.outcomes import Reason
-from notify.delivery import provision
 from notify.errors import NotFound, UsageError
+from tests import provision
 from tests.batches.letters import dead_letter, deliver, text
 from tests.deployment import Deployment
 from tests.waiting import eventually

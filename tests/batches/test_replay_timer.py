@@ -11,8 +11,8 @@ import pytest
 
 from notify.config import BreakerSettings
 from notify.core.outcomes import Reason
-from notify.delivery import provision
 from notify.limits import ProviderAccount, Sample
+from tests import provision
 from tests.batches.letters import dead_letter, text
 from tests.cli.conftest import Ran, shell
 from tests.deployment import Deployment

@@ -17,10 +17,10 @@ from notify.config import load_settings
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, TemporaryFailure
-from notify.delivery import provision
 from notify.recipients import digest
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import Answer
+from tests import provision
 from tests.archive.letters import dead
 from tests.console.browser import HOSTILE, check_page
 from tests.console.conftest import configure, watched_page

@@ -14,12 +14,12 @@ import pytest
 import redis
 
 from notify.config import RedisSettings, load_settings
-from notify.delivery import provision
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, Ledger, SharedRedis
 from notify.ledger.connection import Replication
 from notify.schedules.store import Schedules
 from notify.testing.local.ports import choose
+from tests import provision
 from tests.deployment import sms
 from tests.ledger.driver import ID, LedgerDriver
 from tests.ledger.relay import Relay

@@ -11,7 +11,7 @@ import pytest
 
 from notify.broker.topology import work_queue
 from notify.core.outcomes import Reason
-from notify.delivery import provision
+from notify.stores import provision
 from notify.testing.local import PrivateServers
 from notify.testing.sandbox import Answer
 from tests.amqpclient import connect, drop

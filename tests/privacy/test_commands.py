@@ -8,12 +8,12 @@ import pytest
 
 from notify.archive import Filter
 from notify.core.outcomes import Reason, Receipt
-from notify.delivery.provision import suppressions
 from notify.ledger import AttemptRecord, ClaimTerms, NextStep
 from tests.archive.letters import ATTEMPT, dead, raw
 from tests.cli.conftest import Ran, offline, shell
 from tests.deployment import Deployment
 from tests.privacy.conftest import claim
+from tests.provision import suppressions
 
 __all__ = ["offline", "shell"]
 pytestmark = [pytest.mark.broker, pytest.mark.redis]

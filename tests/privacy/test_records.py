@@ -10,11 +10,11 @@ from notify.archive.copying import count_rows
 from notify.archive.mover import move_batch
 from notify.config import Settings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.delivery import provision
 from notify.ledger import Ledger
 from notify.ledger.stream import RecordStream
 from notify.operations.person import parse_person
 from notify.operations.privacy import PersonalData
+from notify.stores import Stores
 from tests.archive.letters import dead, record_sent, sms
 from tests.privacy.conftest import NUMBER
 
@@ -27,7 +27,7 @@ def test_records_are_shown_and_erased(
     settings: Settings, store: Store, ledger: Ledger, data: PersonalData
 ) -> None:
     with (
-        closing(provision.shared_redis(settings)) as redis,
+        closing(Stores(settings).redis) as redis,
         closing(RecordStore(settings.archive.url)) as records,
     ):
         stream = RecordStream(redis, prefix=settings.redis.prefix)

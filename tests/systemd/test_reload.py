@@ -13,7 +13,7 @@ import pytest
 from notify.config import Settings, load_settings
 from notify.delivery import worker
 from notify.delivery.providers import ProviderHealth, Providers
-from notify.delivery.provision import stop_problem
+from notify.delivery.stopping import stop_problem
 from notify.delivery.worker import adoptable, make_reloader
 from notify.errors import ConfigError
 from notify.telemetry.reloading import Reloader, differing

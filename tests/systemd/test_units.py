@@ -14,7 +14,7 @@ from notify.config import load_settings
 from notify.core.notification import CHANNELS, PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS
 from notify.delivery import watchdog
-from notify.delivery.provision import stop_problem
+from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
 from notify.telemetry.systemd import STOP_TIMEOUT
 

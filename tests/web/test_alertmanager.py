@@ -16,8 +16,8 @@ import requests
 from notify.config.channels import TextSettings
 from notify.core.notification import Notification
 from notify.core.segments import count
-from notify.delivery.provision import declare_all
 from notify.errors import ConfigError
+from notify.stores.provision import declare_all
 from notify.testing.local import PrivateServers, Servers
 from notify.testing.sandbox import Sandbox
 from notify.web.api.alert_texts import AlertGroup, built_in_content

@@ -1,21 +1,20 @@
 """Checks of the providers, by what the workers have written to Redis. No provider is contacted."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import closing
 
 from notify.config import AnyProvider, Settings
 from notify.core.times import utc
-from notify.delivery import provision
 from notify.limits import ProviderState
 from notify.operations.doctor.checks import Finding, critical, note, unless_fine, warning
+from notify.stores import Stores
 
 
 def check(settings: Settings) -> list[Finding]:
     """Raises ``LedgerUnavailable``."""
     findings: list[Finding] = []
-    with closing(provision.limits(settings)) as limits:
+    with Stores(settings) as stores:
         for name, channel in settings.channels.items():
-            states = limits.states(name, [each.name for each in channel.providers])
+            states = stores.limits.states(name, [each.name for each in channel.providers])
             findings += check_channel(name, [(p, states[p.name]) for p in channel.providers])
     return unless_fine("providers", findings, "every provider is in use")
 

@@ -14,8 +14,7 @@ from notify.broker.queues import consumers
 from notify.broker.topology import ARCHIVER_QUEUES, Topology, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
-from notify.delivery import provision
-from notify.delivery.provision import GRACE
+from notify.delivery.stopping import GRACE
 from notify.errors import BrokerUnavailable, BrokerUntrusted, LedgerUnavailable
 from notify.operations.doctor.checks import (
     Finding,
@@ -28,6 +27,7 @@ from notify.operations.doctor.checks import (
     warning,
 )
 from notify.operations.queues import paused_queues
+from notify.stores import Stores, provision
 
 _OLDEST: Final = (3, 10)
 _NEWEST: Final = (4, 3)
@@ -85,8 +85,8 @@ def gather(settings: Settings) -> RabbitFacts:
     sends = [channel.send for channel in settings.channels.values()]
     longest_send = max((max(send.deadline + GRACE, send.lease) for send in sends), default=0.0)
     paused = None
-    with suppress(LedgerUnavailable), closing(provision.ledger(settings)) as ledger:
-        paused = paused_queues(settings, ledger)
+    with suppress(LedgerUnavailable), Stores(settings) as stores:
+        paused = paused_queues(settings, stores.ledger)
     consumed = {
         *ARCHIVER_QUEUES,
         *(work_queue(channel, each) for channel, each in settings.queues()),

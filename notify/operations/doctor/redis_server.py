@@ -11,7 +11,6 @@ from urllib.parse import urlsplit
 
 from notify.config import Settings
 from notify.config.types import is_loopback, read_sentinel_url, redis_hosts
-from notify.delivery import provision
 from notify.errors import LedgerUnavailable
 from notify.ledger.connection import online_replicas, open_redis, translated
 from notify.operations.doctor.checks import (
@@ -26,6 +25,7 @@ from notify.operations.doctor.checks import (
 )
 from notify.schedules.files import count_lost
 from notify.schedules.store import Schedules
+from notify.stores import Stores
 
 _OLDEST: Final = (6, 2)
 _WARN_FILL: Final = 0.7
@@ -71,8 +71,8 @@ def gather(settings: Settings) -> RedisFacts:
                 config: Mapping[Any, Any] | None = client.config_get("appendfsync")
         except LedgerUnavailable:
             config = None  # Many hosted servers refuse CONFIG.
-    with closing(provision.ledger(settings)) as ledger:
-        health = ledger.health()
+    with Stores(settings) as stores:
+        health = stores.ledger.health()
     url = urlsplit(settings.redis.url)
     is_local = all(map(is_loopback, redis_hosts(settings.redis.url)))
     return RedisFacts(

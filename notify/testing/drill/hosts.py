@@ -18,9 +18,10 @@ from typing import Any, Final, Self
 
 from notify.broker.management import Management
 from notify.config import Settings, load_settings
-from notify.delivery.provision import declare_all, shared_redis
 from notify.errors import Unavailable
 from notify.ledger import Command, SharedRedis
+from notify.stores import Stores
+from notify.stores.provision import declare_all
 from notify.testing.drill.plan import Fault, FaultKind, PlannedFault
 from notify.testing.local.cluster import (
     FIRST_HOST,
@@ -120,7 +121,8 @@ class DrillHosts:
                 f"{host} to lead all queues",
                 lambda: evaluate(self._nodes[host], _LEAD_ALL_QUEUES) == "[]",
             )
-        with closing(shared_redis(self.settings[host])) as redis:
+        with Stores(self.settings[host]) as stores:
+            redis = stores.redis
             lock = f"{self.settings[host].redis.prefix}:beat::lock"
 
             def beat_leads() -> bool:

@@ -14,8 +14,8 @@ from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.delivery import provision
 from notify.errors import ManagementUnavailable, NotifyError
+from notify.stores import Stores
 from notify.testing.application import CALLBACK_PATH, SampleApplication, callback_events
 from notify.testing.drill.account import (
     Arrival,
@@ -342,8 +342,8 @@ class _DrillRun:
         records, _ = self._changes("0")
         if not self._plan.drill.receipts:
             return take_record_account(evidence, records)
-        with closing(provision.suppressions(self._site.settings)) as suppressions:
-            suppressed = {item.id for item in items if suppressions.get("sms", item.address)}
+        with Stores(self._site.settings) as stores:
+            suppressed = {item.id for item in items if stores.suppressions.get("sms", item.address)}
         sandbox = self._site.gateways.sandbox
         return take_receipt_account(
             self._cases,

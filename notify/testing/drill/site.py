@@ -16,8 +16,8 @@ from typing import Any, Final
 from notify.archive import Filter, Store
 from notify.broker.management import Management
 from notify.config import WORKERS, Settings, load_settings
-from notify.delivery import provision
 from notify.errors import UsageError
+from notify.stores import provision
 from notify.testing.application import SampleApplication, free_address
 from notify.testing.drill.disk import SmallDisk
 from notify.testing.drill.faults import API, ARCHIVER, BEATS, DrillGateways, FaultInjector

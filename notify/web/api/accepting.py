@@ -39,7 +39,7 @@ def accept_all(
     services: Services, key: ApiKey, submissions: Sequence[Submission], *, rate_limited: bool = True
 ) -> Allowance | None:
     """Runs ``intake``'s ``accept`` on the API's connections."""
-    publish, admissions = partial(_publish, services), services.admissions
+    publish, admissions = partial(_publish, services), services.stores.admissions
     return accept(
         submissions, key, admissions, publish, services.schedules, rate_limited=rate_limited
     )

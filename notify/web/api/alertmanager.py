@@ -79,7 +79,7 @@ def receive_alerts(
     note, window = f"alerts:{key.name}:{name}:{group.fingerprint()}", receiver.duplicate_window
     first = json.dumps([time.time() // window, group.variables()])
     if not key.test:
-        first = services.admissions.keep_first(note, first, window)
+        first = services.stores.admissions.keep_first(note, first, window)
     period, variables = json.loads(first)
 
     occasion = f"{note}:{period}"
@@ -101,7 +101,7 @@ def receive_alerts(
     # Alertmanager retries after 5xx. After 4xx it starts over at each group_interval, which would
     # page the other recipients again and again.
     if any(each.retryable for n, each in problems.items() if isinstance(items[n], Submission)):
-        services.admissions.keep_first(note, first, window, prolong=True)
+        services.stores.admissions.keep_first(note, first, window, prolong=True)
         response.status_code = 503
     elif problems:
         response.status_code = 207 if answer.accepted else 422

@@ -82,10 +82,10 @@ def _publish(
     results = [read_receipt(event, spec, scope, request.received_at) for event in events]
     messages = [encode_receipt(each) for each in results if isinstance(each, DeliveryReceipt)]
     if len(messages) == 1:  # ``publish_many`` would take a connection for each request
-        services.publisher.publish(RECEIPTS, messages[0], timeout=_CONFIRM_TIMEOUT)
+        services.stores.publisher.publish(RECEIPTS, messages[0], timeout=_CONFIRM_TIMEOUT)
     else:
         items = (Outgoing(key=None, exchange=RECEIPTS, message=each) for each in messages)
-        for published in services.publisher.publish_many(items, timeout=_CONFIRM_TIMEOUT):
+        for published in services.stores.publisher.publish_many(items, timeout=_CONFIRM_TIMEOUT):
             if published.error is not None:
                 raise published.error
     for result in results:

@@ -28,7 +28,7 @@ def add_suppression(
     require_listed("channel", request.channel, key.channels)
     recipient = checked_recipient(request.channel, request.recipient, services.settings)
     if not key.test:
-        added = services.replays.suppression_list.add(
+        added = services.stores.suppressions.add(
             request.channel, recipient, reason=request.reason, source="api", by=key.name
         )
         response.status_code = 201 if added else 200

@@ -104,7 +104,7 @@ def search_notifications(
 def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
     if key.isolated:
         return NotificationPage(notifications=[], next=wanted.get("changed_after"))
-    page = services.replays.records.find(RecordFilter(application=key.name, **wanted))
+    page = services.stores.records.find(RecordFilter(application=key.name, **wanted))
     found = [NotificationSummary(**asdict(record)) for record in page.records]
     return NotificationPage(notifications=found, next=page.next)
 
@@ -126,7 +126,7 @@ def get_notification(
         require_scope(key, "reveal")
     _hide_from_isolated(key)
     story = _find(services, id_from_text(key, id))
-    status, archive = _status(story), services.replays.archive
+    status, archive = _status(story), services.stores.dead_letters
     if reveal:
         letters = (row.letter for row in archive.get(story.id))
         if letter := next((each for each in letters if each.generation == status.generation), None):
@@ -144,7 +144,7 @@ def get_notification(
 def cancel_notification(id: NotificationId, key: SendKey, services: ServicesDep) -> None:
     """Cancels a notification that is scheduled, queued or waiting. Its id stays used."""
     _hide_from_isolated(key)
-    id, ledger = id_from_text(key, id), services.replays.ledger
+    id, ledger = id_from_text(key, id), services.stores.ledger
     with suppress(NotFound):
         if cancel_one(id, ledger, services.schedules, by=f"API key {key.name}", dry_run=key.test):
             return
@@ -160,7 +160,7 @@ def _hide_from_isolated(key: ApiKey) -> None:
 
 
 def _find(services: Services, id: str) -> Story:
-    story = look_up(id, services.replays, services.schedules)
+    story = look_up(id, services.stores, services.schedules)
     if story.state is None:
         raise ProblemError("not-found", "There is no notification with this id")
     return story

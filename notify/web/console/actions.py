@@ -29,5 +29,5 @@ def actions(
     if until and before is None:
         before = micros(datetime.combine(until, time.max, UTC))
     wanted = {"actor": actor.strip(), "action": action.strip(), "subject": subject.strip()}
-    entries, next = list_actions(services.replays.archive, limit=PAGE_SIZE, before=before, **wanted)
+    entries, next = list_actions(services.stores.database, limit=PAGE_SIZE, before=before, **wanted)
     return render(request, "actions.html", entries=entries, next=next, wanted=wanted, until=until)

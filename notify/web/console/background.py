@@ -14,9 +14,10 @@ from fastapi import FastAPI
 
 from notify.batches.batch import Batch, this_process
 from notify.batches.engine import Options
-from notify.batches.replay import Replays
+from notify.batches.store import BatchStore
 from notify.errors import NotifyError, StoreUnavailable
 from notify.operations.batches import resume_batch
+from notify.stores import Stores
 from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
@@ -40,10 +41,10 @@ class BatchRunner:
         self._threads: dict[str, threading.Thread] = {}
         self._stop = threading.Event()
 
-    def start(self, replays: Replays, batch: Batch) -> None:
+    def start(self, stores: Stores, batch: Batch) -> None:
         """Starts the batch unless it runs here, and waits briefly for its first rows."""
         begun = threading.Event()
-        thread = threading.Thread(target=self._run, args=(replays, batch, begun), daemon=True)
+        thread = threading.Thread(target=self._run, args=(stores, batch, begun), daemon=True)
         if self._threads.setdefault(batch.name, thread) is thread:
             self.problems.pop(batch.name, None)
             thread.start()
@@ -56,19 +57,20 @@ class BatchRunner:
         for thread in [*self._threads.values()]:
             thread.join(deadline - time.monotonic())
 
-    def _run(self, replays: Replays, batch: Batch, begun: threading.Event) -> None:
+    def _run(self, stores: Stores, batch: Batch, begun: threading.Event) -> None:
         try:
-            resume_batch(replays, batch, Options(stop=self._stop, watch=lambda _: begun.set()))
+            resume_batch(stores, batch, Options(stop=self._stop, watch=lambda _: begun.set()))
         except Exception as error:
             problem = self.problems[batch.name] = _describe(error)
             log.error("a batch has stopped", extra=event(batch=batch.name, problem=problem))
             # If the archive was away, it still names this process as the owner. A command would
             # end now; we live on, and nobody else could take the batch over.
+            batches = BatchStore(stores.database)
             while not self._stop.is_set():
                 with suppress(StoreUnavailable):
-                    found = replays.batches.get(batch.name)
+                    found = batches.get(batch.name)
                     if found.running == replace(found, owner=this_process()).running:
-                        replays.batches.release(found)
+                        batches.release(found)
                     break
                 self._stop.wait(_RELEASE_RETRY)
         finally:

@@ -28,7 +28,7 @@ _COUNTED_UNASKED: Final = 1000
 def list_batches(
     request: Request, services: ServicesDep, user: Viewer, before: AwareDatetime | None = None
 ) -> Response:
-    found = services.replays.batches.latest(PAGE_SIZE + 1, before=before)
+    found = services.batches.latest(PAGE_SIZE + 1, before=before)
     following = found[PAGE_SIZE - 1].created_at if len(found) > PAGE_SIZE else None
     return render(request, "batches.html", batches=found[:PAGE_SIZE], next=following)
 
@@ -37,16 +37,18 @@ def list_batches(
 def show_batch(
     request: Request, services: ServicesDep, user: Viewer, name: _Name, count: bool = False
 ) -> Response:
-    replays, batches = services.replays, services.replays.batches
+    batches = services.batches
     batch = batches.get(name)
     values: dict[str, Any] = {"problem": request.app.state.runner.problems.get(name)}
     if count or max(batch.cursor, batch.total or 0) <= _COUNTED_UNASKED:
         if batch.is_replay:
             explanations = {str(each): each.explanation for each in LeftOutReason}
-            left_out = replays.result(name).left_out
+            left_out = services.replays.result(name).left_out
             values["left_out"] = {explanations[reason]: n for reason, n in left_out.items()}
         try:
-            values["outcomes"] = count_outcomes(batch, batches, replays.ledger, services.settings)
+            values["outcomes"] = count_outcomes(
+                batch, batches, services.stores.ledger, services.settings
+            )
         except LedgerUnavailable as error:
             values["not_counted"] = str(error)
         # Counting may have found that it is finished.
@@ -57,7 +59,7 @@ def show_batch(
 
 @router.post("/{name}/pause")
 def pause(request: Request, services: ServicesDep, user: Operator, name: _Name) -> Response:
-    batches = services.replays.batches
+    batches = services.batches
     record_action(request, "batch pause", batches.get(name).name)
     pause_batch(batches, name)
     return redirect(url("/batches", name), "It is paused. What is queued already is still sent.")
@@ -65,23 +67,23 @@ def pause(request: Request, services: ServicesDep, user: Operator, name: _Name) 
 
 @router.post("/{name}/resume")
 def resume(request: Request, services: ServicesDep, user: Operator, name: _Name) -> Response:
-    batch = services.replays.batches.get(name)
+    batch = services.batches.get(name)
     check_resumable(batch)
     if batch.running:
         raise UsageError(f"batch {name} still runs {batch.running}")
     record_action(request, "batch resume", name)
-    request.app.state.runner.start(services.replays, batch)
+    request.app.state.runner.start(services.stores, batch)
     return redirect(url("/batches", name))
 
 
 @router.get("/{name}/cancel")
 def ask_to_cancel(request: Request, services: ServicesDep, user: Operator, name: _Name) -> Response:
-    return render(request, "batch_cancel.html", batch=services.replays.batches.get(name))
+    return render(request, "batch_cancel.html", batch=services.batches.get(name))
 
 
 @router.post("/{name}/cancel")
 def cancel_batch(request: Request, services: ServicesDep, user: Operator, name: _Name) -> Response:
-    record_action(request, "cancel", services.replays.batches.get(name).name, "a batch")
+    record_action(request, "cancel", services.batches.get(name).name, "a batch")
     wanted = CancelRequest(kind=BATCH, value=name, by=user.name)
     report = cancel(services.settings, wanted, dry_run=False)
     return redirect(url("/batches", name), " ".join(["It is cancelled.", *report.notes]))

@@ -132,7 +132,7 @@ class _FilterForm(_Listing):
 def list_letters(
     request: Request, services: ServicesDep, user: Viewer, query: Annotated[_Listing, Query()]
 ) -> Response:
-    archive = services.replays.archive
+    archive = services.stores.dead_letters
     try:
         wanted = query.to_filter(archive, user)
         wanted = replace(wanted, limit=PAGE_SIZE, after=query.after, oldest=query.sort == "oldest")
@@ -162,7 +162,7 @@ def apply_filters(
         # An invalid recipient is kept as typed: the archive has those, too.
         with suppress(InvalidNotification):
             recipient = normalise_recipient(channel_of(recipient), recipient, services.settings)
-        found = browse(services.replays.archive, Filter(recipient=recipient), count=1).letters
+        found = browse(services.stores.dead_letters, Filter(recipient=recipient), count=1).letters
         if not found:
             errors = {"recipient": "there is no dead letter to this recipient"}
             return _list_page(request, form, status=404, errors=errors)
@@ -175,7 +175,7 @@ def export_letters(
     services: ServicesDep, user: Viewer, query: Annotated[LetterQuery, Query()]
 ) -> Response:
     """Streams what ``notify dead export --format csv`` writes: masked, and without content."""
-    archive = services.replays.archive
+    archive = services.stores.dead_letters
     rows = (csv_row(each, reveal=False) for each in archive.stream(query.to_filter(archive, user)))
 
     def chunks(chunk: list[list[str]]) -> Iterator[str]:
@@ -207,11 +207,11 @@ def reveal_letter(
 
 
 def _letter_page(request: Request, services: ServicesDep, number: int, *, reveal: bool) -> Response:
-    found = services.replays.archive.get(number)
+    found = services.stores.dead_letters.get(number)
     if not found:
         raise NotFound(f"there is no dead letter {number}")
     if reveal:
         record_reveal(request, f"dead show {number}")
-    letter = letter_history(found[0], services.replays, reveal)
+    letter = letter_history(found[0], services.stores, reveal)
     history = format_history(letter)
     return render(request, "letter.html", letter=letter, history=history, revealed=reveal)

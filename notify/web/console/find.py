@@ -30,7 +30,7 @@ _LATEST: Final = 10
 
 @router.get("/")
 def start(request: Request, services: ServicesDep, user: Viewer) -> Response:
-    latest = services.replays.records.find(RecordFilter(limit=_LATEST))
+    latest = services.stores.records.find(RecordFilter(limit=_LATEST))
     return render(request, "find.html", text="", page=latest, kept=how_long_kept(services.settings))
 
 
@@ -51,21 +51,21 @@ def search(request: Request, user: Viewer, text: Annotated[str, Form()] = "") ->
 def results(
     request: Request, services: ServicesDep, user: Viewer, after: str | None = None
 ) -> Response:
-    replays, settings = services.replays, services.settings
+    stores, settings = services.stores, services.settings
     text = unquote(request.cookies.get(_COOKIE, ""))
     if not text:
         return redirect("/", "A search is kept for an hour, in one browser only. Search again.")
     page, errors = RecordPage(), {}
     try:
-        page = find(text, replays.records, settings, limit=PAGE_SIZE, cursor=after)
+        page = find(text, stores.records, settings, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
         errors["text"] = str(error).replace("recipient:", "This")
     try:
         # What is scheduled or in a queue has no record yet.
-        if ID_PATTERN.fullmatch(text) and look_up(text, replays, services.schedules).state:
+        if ID_PATTERN.fullmatch(text) and look_up(text, stores, services.schedules).state:
             return redirect(url("/notifications", text))
         meant = [(channel_of(each), each) for each in recipients_meant(text, settings)[0]]
-        suppressions = [each for each in replays.suppression_list.get_many(meant) if each]
+        suppressions = [each for each in stores.suppressions.get_many(meant) if each]
     except LedgerUnavailable:
         suppressions = None
     return render(

@@ -60,7 +60,7 @@ def log_in(
     if not _hashing.acquire(timeout=3):
         return refuse(429, "Too many are logging in at once. Try again.")
     try:
-        if services.sessions.count_guess(guesses, _GUESS_MINUTES * 60) > _GUESSES:
+        if services.stores.sessions.count_guess(guesses, _GUESS_MINUTES * 60) > _GUESSES:
             return refuse(429, f"Too many wrong passwords. Try again in {_GUESS_MINUTES} minutes.")
         if user is None:
             hash_password(password)
@@ -71,8 +71,8 @@ def log_in(
     finally:
         _hashing.release()
     cookie = f"{name}:{secrets.token_urlsafe(32)}"
-    services.sessions.forget_guesses(guesses)
-    services.sessions.begin(_redis_name(user, cookie), _SESSION_SECONDS)
+    services.stores.sessions.forget_guesses(guesses)
+    services.stores.sessions.begin(_redis_name(user, cookie), _SESSION_SECONDS)
     log.info("logged in", extra=event(user=name))
     response = redirect(next if _OWN_PATH.fullmatch(next) else "/")
     set_cookie(request, response, _COOKIE, cookie, seconds=_SESSION_SECONDS)
@@ -82,7 +82,9 @@ def log_in(
 @router.post("/logout")
 def log_out(request: Request, services: ServicesDep) -> Response:
     cookie = request.cookies.get(_COOKIE, "")
-    services.sessions.end(_redis_name(_find_user(services, cookie.partition(":")[0]), cookie))
+    services.stores.sessions.end(
+        _redis_name(_find_user(services, cookie.partition(":")[0]), cookie)
+    )
     response = redirect("/login", "You are logged out.")
     response.delete_cookie(_COOKIE)
     return response
@@ -93,7 +95,7 @@ def logged_in(request: Request, services: Services) -> tuple[str, Role] | None:
     cookie = request.cookies.get(_COOKIE, "")
     name = cookie.partition(":")[0]
     user = _find_user(services, name)
-    if user and services.sessions.is_open(_redis_name(user, cookie)):
+    if user and services.stores.sessions.is_open(_redis_name(user, cookie)):
         return name, user.role
     return None
 

@@ -68,7 +68,7 @@ class SendAgainForm(BaseModel):
 @router.get("")
 def notification(request: Request, services: ServicesDep, user: Viewer, id: str) -> Response:
     story = _story(services, id)
-    record, ledger, stored = story.record, story.ledger, services.replays.suppression_list
+    record, ledger, stored = story.record, story.ledger, services.stores.suppressions
     generations = {each.generation for each in (*story.records, ledger) if each}
     generations |= {each["generation"] for each in story.letters}
     # The letter that stands for the notification now, as opposed to earlier ones and conflicts.
@@ -180,7 +180,7 @@ def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) 
 
 
 def _story(services: Services, id: str) -> Story:
-    story = look_up(id, services.replays, services.schedules) if ID_PATTERN.fullmatch(id) else None
+    story = look_up(id, services.stores, services.schedules) if ID_PATTERN.fullmatch(id) else None
     if story is None or story.state is None:
         kept = how_long_kept(services.settings)
         raise NotFound(f"Nothing is known of this id. It may still be in a queue. {kept}")
@@ -188,7 +188,7 @@ def _story(services: Services, id: str) -> Story:
 
 
 def _letter(services: Services, id: str, seq: int) -> ArchivedLetter:
-    for row in services.replays.archive.get(id):
+    for row in services.stores.dead_letters.get(id):
         if row.seq == seq:
             return row
     raise NotFound("this dead letter is no longer in the archive")
@@ -197,7 +197,7 @@ def _letter(services: Services, id: str, seq: int) -> ArchivedLetter:
 def _interrupted_replay(services: Services, story: Story) -> str | None:
     """The name of a replay of this one notification that stopped before RabbitMQ had it."""
     for letter in story.letters:
-        for taken, batch in services.replays.batches.of_letter(letter["seq"]):
+        for taken, batch in services.batches.of_letter(letter["seq"]):
             stopped = batch.state == RUNNING and not batch.running
             if stopped and batch.total == 1 and taken.result is None:
                 return batch.name

@@ -10,7 +10,6 @@ from typing import Any, Final
 from fastapi import APIRouter, FastAPI, Request, Response
 
 from notify.archive import Filter
-from notify.batches.replay import Replays
 from notify.core.record import State
 from notify.operations.doctor import check_servers, look_twice
 from notify.operations.doctor.checks import Check, Finding, Severity, causes_first
@@ -32,7 +31,7 @@ _PATIENCE: Final = 1.0
 async def _readers(app: FastAPI) -> AsyncIterator[None]:
     services: Services = app.state.services
     app.state.readers = {
-        "archive": CachedReader(lambda: _read_archive(services.replays)),
+        "archive": CachedReader(lambda: _read_archive(services)),
         "redis": CachedReader(lambda: _read_redis(services)),
         "broker": CachedReader(lambda: read_queues(services.settings), every=4, max_age=15),
     }
@@ -64,25 +63,25 @@ def _last_day(values: Mapping[datetime, float]) -> list[tuple[datetime, float | 
     return [(start, values.get(start)) for start in starts]
 
 
-def _read_archive(replays: Replays) -> dict[str, Any]:
+def _read_archive(services: Services) -> dict[str, Any]:
     now = datetime.now(UTC)
     counts: dict[State, Counter[datetime]] = defaultdict(Counter)
     seconds: dict[datetime, float] = defaultdict(float)
-    for each in replays.records.activity(now - (_QUARTERS - 1) * _QUARTER, now):
+    for each in services.stores.records.activity(now - (_QUARTERS - 1) * _QUARTER, now):
         counts[each.state][each.at] += each.count
         if each.state is State.SENT:
             seconds[each.at] += each.seconds
     sent = counts[State.SENT]
     failed = counts[State.FAILED] + counts[State.UNKNOWN] + counts[State.UNDELIVERED]
-    batches = replays.batches.unfinished(paused=True, limit=PAGE_SIZE)
+    batches = services.batches.unfinished(paused=True, limit=PAGE_SIZE)
     return {
         "totals": {state.value: counts[state].total() for state in State},
         "sent": _last_day(sent),
         "failed": _last_day(failed),
         "latency": _last_day({at: seconds[at] / number for at, number in sent.items()}),
         "mean_latency": sum(seconds.values()) / sent.total() if sent else None,
-        "open": replays.archive.count(Filter(state="open"), MAX_COUNTED + 1),
-        "unknown": replays.archive.count(
+        "open": services.stores.dead_letters.count(Filter(state="open"), MAX_COUNTED + 1),
+        "unknown": services.stores.dead_letters.count(
             Filter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1
         ),
         "stopped": [batch for batch in batches if not batch.running],
@@ -91,8 +90,8 @@ def _read_archive(replays: Replays) -> dict[str, Any]:
 
 def _read_redis(services: Services) -> dict[str, Any]:
     return {
-        "providers": provider_health(services.settings, services.replays.limits),
-        "backlog": _last_day(services.replays.ledger.backlog(datetime.now(UTC))),
+        "providers": provider_health(services.settings, services.stores.limits),
+        "backlog": _last_day(services.stores.ledger.backlog(datetime.now(UTC))),
         "schedules": services.schedules.counts(),
     }
 

@@ -67,13 +67,13 @@ def record_action(request: Request, action: str, subject: str, detail: str = "")
     Call it before the change: it raises ``StoreUnavailable``, and so nothing is done off the
     record. ``subject`` and ``detail`` must hold no personal data.
     """
-    archive = request.app.state.services.replays.archive
+    archive = request.app.state.services.stores.database
     note_action(archive, request.state.user.name, action, subject, detail)
 
 
 def record_reveal(request: Request, subject: str, count: int = 1) -> None:
     """Records that the user is about to see personal data, as ``--reveal`` does for a command."""
-    archive = request.app.state.services.replays.archive
+    archive = request.app.state.services.stores.database
     archive.note_reveal(request.state.user.name, f"console: {subject}", count)
 
 

@@ -20,7 +20,7 @@ _MAX_BY: Final = 64
 
 @router.get("")
 def list_providers(request: Request, services: ServicesDep, user: Viewer) -> Response:
-    providers = provider_health(services.settings, services.replays.limits)
+    providers = provider_health(services.settings, services.stores.limits)
     return render(request, "providers.html", providers=providers)
 
 
@@ -31,7 +31,7 @@ def ask_to_pause(
     find_provider(services.settings, name, channel)
     others = [
         each["provider"]
-        for each in provider_health(services.settings, services.replays.limits)
+        for each in provider_health(services.settings, services.stores.limits)
         if each["channel"] == channel and each["provider"] != name and each["mode"] == "enabled"
     ]
     return render(request, "provider_pause.html", channel=channel, name=name, others=others)
@@ -52,7 +52,7 @@ def pause(
     record_action(request, f"providers {command}", f"{channel} {name}", f"for {span}: {why}")
     by = "".join(filter(str.isprintable, f"{user.name} ({why})"))[:_MAX_BY]
     account, mode = ProviderAccount(channel=channel, provider=name), _MODES[command]
-    services.replays.limits.set_mode(account, mode, by=by, until_seconds=parse_duration(span))
+    services.stores.limits.set_mode(account, mode, by=by, until_seconds=parse_duration(span))
     return redirect("/providers", f"The provider {name} is {mode} for {span}.")
 
 
@@ -63,5 +63,5 @@ def enable(
     find_provider(services.settings, name, channel)
     record_action(request, "providers enable", f"{channel} {name}")
     account = ProviderAccount(channel=channel, provider=name)
-    services.replays.limits.set_mode(account, "enabled", by=user.name[:_MAX_BY])
+    services.stores.limits.set_mode(account, "enabled", by=user.name[:_MAX_BY])
     return redirect("/providers", f"The provider {name} is enabled.")

@@ -14,13 +14,13 @@ from pydantic import Field
 
 from notify.archive import Filter, Store
 from notify.archive.browsing import freeze, last_number
-from notify.batches.replay import Replays, new_replay_name
+from notify.batches.replay import new_replay_name
 from notify.batches.replay_rules import ReplayEdits, ReplayRequest
 from notify.errors import UsageError
 from notify.web.console.access import Operator, User
 from notify.web.console.dead import MAX_COUNTED, LetterNumber, LetterQuery
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
-from notify.web.services import ServicesDep
+from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/replay")
 
@@ -83,15 +83,15 @@ def dry_run(
     request: Request, services: ServicesDep, user: Operator, order: Annotated[_Order, Query()]
 ) -> Response:
     if order.up_to is None:
-        order.up_to = last_number(services.replays.archive)
-    return render(request, "replay.html", **_plan(services.replays, order, user))
+        order.up_to = last_number(services.stores.dead_letters)
+    return render(request, "replay.html", **_plan(services, order, user))
 
 
 @router.get("/question")
 def ask(
     request: Request, services: ServicesDep, user: Operator, order: Annotated[_Order, Query()]
 ) -> Response:
-    values = _plan(services.replays, order, user)
+    values = _plan(services, order, user)
     return render(request, "replay_question.html", name=new_replay_name(), why="", **values)
 
 
@@ -99,31 +99,31 @@ def ask(
 def begin(
     request: Request, services: ServicesDep, user: Operator, answer: Annotated[_Answer, Form()]
 ) -> Response:
-    replays, name, why = services.replays, answer.name, answer.why.strip()
+    name, why = answer.name, answer.why.strip()
     errors = {} if why else {"why": "say why you send them again"}
     if answer.at_most > _MANY and answer.number.replace(",", "").strip() != str(answer.at_most):
         errors["number"] = "type the number of letters"
     if errors:
-        values = _plan(replays, answer, user) | {"name": name, "why": why}
+        values = _plan(services, answer, user) | {"name": name, "why": why}
         return render(request, "replay_question.html", status=400, errors=errors, **values)
-    wanted = replace(answer.to_request(replays.archive, user), name=name)
+    wanted = replace(answer.to_request(services.stores.dead_letters, user), name=name)
     with _beginning:
-        if replays.batches.find(name):
+        if services.batches.find(name):
             return redirect(url("/batches", name), "This replay was begun before.")
         record_action(request, "dead replay", name, f"{answer.at_most} selected: {why}")
-        replays.begin(wanted)
-    request.app.state.runner.start(replays, replays.batches.get(name))
+        services.replays.begin(wanted)
+    request.app.state.runner.start(services.stores, services.batches.get(name))
     return redirect(url("/batches", name), "The replay has begun. You may leave this page.")
 
 
-def _plan(replays: Replays, order: _Order, user: User) -> dict[str, Any]:
+def _plan(services: Services, order: _Order, user: User) -> dict[str, Any]:
     """Counts the selected letters and examines the oldest; returns the values for both pages."""
-    wanted = order.to_request(replays.archive, user)
+    wanted = order.to_request(services.stores.dead_letters, user)
     frozen, total = wanted.selection, 0
     if isinstance(frozen, Filter):
-        frozen, total = freeze(replays.archive, frozen, order.at_most)
+        frozen, total = freeze(services.stores.dead_letters, frozen, order.at_most)
     examined = min(order.at_most, MAX_COUNTED if order.thorough else _EXAMINED)
-    plan = replays.plan(replace(wanted, wanted=frozen, at_most=examined), listed=PAGE_SIZE)
+    plan = services.replays.plan(replace(wanted, wanted=frozen, at_most=examined), listed=PAGE_SIZE)
     total = max(total, plan.matching)
     return {
         "order": order,

@@ -39,7 +39,7 @@ def suppressions(
     channel: ChannelName | None = None,
     before: Microseconds | None = None,
 ) -> Response:
-    stored = services.replays.suppression_list
+    stored = services.stores.suppressions
     found = [
         each
         for name in ([channel] if channel else CHANNELS)
@@ -82,7 +82,7 @@ def add(
         errors = {"recipient": f"The recipient {problem}"}
         return render(request, "suppression_add.html", status=400, errors=errors, **form)
     record_action(request, "suppression add", f"{channel} {mask(recipient)}", reason)
-    stored = services.replays.suppression_list
+    stored = services.stores.suppressions
     new = stored.add(channel, recipient, reason=reason, source="operator", by=user.name)
     result = "gets nothing from now on" if new else "was suppressed already"
     return redirect("/suppressions", f"{mask(recipient)} {result}.")
@@ -128,13 +128,13 @@ def lift(
     found = _find(services, channel, since)
     masked = mask(found.recipient)
     record_action(request, "suppression remove", f"{channel} {masked}", found.failure.detail)
-    services.replays.suppression_list.remove_by_key(channel, found.digest)
+    services.stores.suppressions.remove_by_key(channel, found.digest)
     back = url("/notifications", id) if id else "/suppressions"
     return redirect(back, f"{masked} is no longer suppressed.")
 
 
 def _find(services: Services, channel: str, since: int) -> Suppression:
-    page = services.replays.suppression_list.page(channel, limit=1, before=since + 1)
+    page = services.stores.suppressions.page(channel, limit=1, before=since + 1)
     if not page or micros(page[0].since) != since:
         raise NotFound("this suppression has been lifted")
     return page[0]

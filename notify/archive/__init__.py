@@ -1,20 +1,14 @@
-"""The archive: records and dead letters in an SQL database, and the process that puts them there.
+"""The archive: records, dead letters and receipts in SQLite or PostgreSQL. SQL only.
 
-Start with ``store``, which adds, finds, counts and purges letters. Below it are ``database``
-(transactions), ``schema``, ``letters`` (rows) and ``search`` (queries). ``archiver`` is the
-process; it reads RabbitMQ through ``consumer`` and runs ``retention``. ``erasing`` removes one
-person, and ``copying`` moves the archive to another database.
+Start with ``store``, which adds, finds, counts and purges dead letters. It builds on ``database``
+(connections and transactions), ``schema``, ``letters`` (rows) and ``search`` (queries).
 
-``records`` has the record of every notification; ``mover`` brings those of workers from Redis.
+``records`` holds the record of every notification. ``receipts`` matches the providers' receipts
+with those records, and ``callbacks`` is the outbox of status callbacks. ``erasing`` removes one
+person, and ``copying`` moves the archive to another database. ``migrations`` runs Alembic.
 
-``receipts`` matches the providers' receipts with records, and ``settling`` carries out what follows
-from them. ``callbacks`` is the outbox for applications. ``jobs`` runs the archiver's threads.
-
-Called by ``batches``, which keeps its tables in the same database, and by ``operations``,
-``testing`` and ``cli``. Workers never load it.
-
-Touches SQLite or PostgreSQL, through SQLAlchemy and Alembic. The archiver also consumes the queue
-``notify.dead`` with pika, and republishes through ``broker``.
+The package ``archiver`` fills the archive, and ``batches`` keeps its tables in the same database.
+Workers never load this package.
 """
 
 from notify.archive.erasing import Erasure, Mention, PrivacyStore

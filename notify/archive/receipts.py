@@ -2,13 +2,13 @@
 
 Receipts and records are written under one lock (``records.lock_records``). Whichever of the two
 comes second finds the other, however many archivers run. What a receipt changes in Redis is marked
-as due in the same transaction, and ``settling`` carries it out.
+as due in the same transaction, and the archiver carries it out.
 """
 
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, fields
+from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from sqlalchemy import Connection, Row, bindparam, select, update
@@ -25,6 +25,16 @@ _IDENTITY: Final = ("channel", "provider", "id", "generation", "provider_id", "s
 _FIELDS: Final = tuple(each.name for each in fields(DeliveryReceipt))
 _TIMES: Final = ("at", "received_at")
 _MAX_TEXT: Final = 256
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DueReceipt:
+    """A receipt whose effects on Redis are pending, and the record that it was matched with."""
+
+    identity: str
+    id: str
+    generation: int
+    receipt: DeliveryReceipt
 
 
 def insert_receipts(

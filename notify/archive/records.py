@@ -37,6 +37,7 @@ from notify.archive.callbacks import insert_callbacks
 from notify.archive.database import Database, chunks, insert_rows
 from notify.archive.letters import clean, instant, micros
 from notify.archive.receipts import (
+    DueReceipt,
     insert_receipts,
     match_receipts,
     receipt_from_row,
@@ -198,6 +199,43 @@ class RecordStore(Database):
                 )
                 found.setdefault(row.id, []).append(applied)
         return found
+
+    def due_receipts(self, limit: int) -> list[DueReceipt]:
+        """Return receipts whose effects on Redis are pending."""
+        with self.reading() as connection:
+            return [
+                DueReceipt(
+                    identity=row.identity,
+                    id=row.id,
+                    generation=row.generation,
+                    receipt=receipt_from_row(row),
+                )
+                for row in connection.execute(select(RECEIPTS).where(RECEIPTS.c.due).limit(limit))
+            ]
+
+    def finish_receipts(self, receipts: Iterable[DueReceipt]) -> None:
+        """Record that the effects of these receipts were applied."""
+        done = RECEIPTS.c.identity.in_([each.identity for each in receipts])
+        with self.writing() as connection:
+            connection.execute(update(RECEIPTS).where(done).values(due=False))
+
+    def sweep_receipts(
+        self, *, stray_before: datetime, delete_before: datetime, limit: int
+    ) -> tuple[Sequence[str], int]:
+        """Mark unmatched receipts as stray, and delete old strays; at most ``limit`` of each.
+
+        Returns the provider of each new stray, and the number of deleted ones.
+        """
+        columns = RECEIPTS.c
+        unmatched = select(columns.identity).where(columns.unmatched).limit(limit)
+        new = unmatched.where(~columns.stray, columns.received_at < micros(stray_before))
+        old = unmatched.where(columns.stray, columns.received_at < micros(delete_before))
+        with self.writing() as connection:
+            lock_records(connection)
+            mark = update(RECEIPTS).where(columns.identity.in_(new)).values(stray=True)
+            providers = connection.scalars(mark.returning(columns.provider)).all()
+            deleted = connection.execute(delete(RECEIPTS).where(columns.identity.in_(old))).rowcount
+        return providers, deleted
 
     def callbacks(self, id: str) -> list[CallbackEvent]:
         """Return what is reported to the application of a notification, oldest first."""

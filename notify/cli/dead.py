@@ -13,7 +13,7 @@ import click
 
 from notify.archive import COUNTABLE, LABEL, SPANS, ArchivedLetter, Purge, Store
 from notify.archive.copying import check_target, copy_archive, count_rows
-from notify.archive.retention import plans
+from notify.archiver.retention import plans
 from notify.cli.context import (
     Context,
     NamedFile,

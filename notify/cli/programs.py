@@ -35,7 +35,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 @pass_context
 def archiver(context: Context) -> None:
     """Store records, receipts and dead letters in the archive, and publish callbacks."""
-    from notify.archive.archiver import run_archiver
+    from notify.archiver.process import run_archiver
 
     run_archiver(context.settings)
 

@@ -9,7 +9,7 @@ from typing import Any, Final, Self
 
 from notify.archive import Erasure, Mention, PrivacyStore
 from notify.archive.database import chunks
-from notify.archive.mover import move_batch
+from notify.archiver.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.record import NotificationRecord

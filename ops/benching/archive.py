@@ -28,7 +28,7 @@ import pika
 from benching.letters import FIRST, LAST, SPAN, letters
 from benching.saying import put as say
 from notify.archive import Filter, Store
-from notify.archive.archiver import Archiver
+from notify.archiver.archiver import Archiver
 from notify.broker import declare, topology
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter, encode

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Sequence
 
 from notify.archive import Store
-from notify.archive.archiver import Archiver, ArchiverOptions
+from notify.archiver.archiver import Archiver, ArchiverOptions
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
 

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from notify.archive import Store
-from notify.archive.archiver import Archiver, ArchiverOptions
+from notify.archiver.archiver import Archiver, ArchiverOptions
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
 from notify.errors import StoreUnavailable

@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 from sqlalchemy import inspect
 
-from notify.archive import Filter, Purge, RecordFilter, RecordStore, Store, retention
+from notify.archive import Filter, Purge, RecordFilter, RecordStore, Store
 from notify.archive.copying import copy_archive
+from notify.archiver import retention
 from notify.config import ArchiveSettings
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State

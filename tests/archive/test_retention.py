@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Filter, Store, retention
+from notify.archive import Filter, Store
+from notify.archiver import retention
 from notify.config import ArchiveSettings
 from notify.core.outcomes import Reason
 from tests.archive.letters import dead

@@ -8,7 +8,7 @@ from pathlib import Path
 import certifi
 import pytest
 
-from notify.archive.consumer import connect as archiver_connects
+from notify.archiver.consumer import connect as archiver_connects
 from notify.broker import Publisher, QueueDepth, consumers, declare, reach
 from notify.broker.topology import DEAD
 from notify.config import BrokerSettings

@@ -12,7 +12,7 @@ import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
-from notify.archive.archiver import CountedArchive
+from notify.archiver.letters import CountedArchive
 from notify.broker import Outgoing, Publisher, PublishResult
 from notify.broker.publisher import publish_outcome
 from notify.config import WORKERS, Settings

@@ -7,7 +7,7 @@ import pytest
 
 from notify.archive import RecordFilter, RecordStore, Store
 from notify.archive.copying import count_rows
-from notify.archive.mover import move_batch
+from notify.archiver.mover import move_batch
 from notify.config import Settings
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.ledger import Ledger

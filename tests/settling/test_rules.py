@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive.jobs import Jobs
+from notify.archiver.jobs import Jobs
 from notify.config import Settings, candidates, load_settings
 from notify.core.callbacks import callback_for, is_reported
 from notify.core.message import check_id

@@ -14,7 +14,7 @@ import pytest
 
 from notify.archive import RecordStore, Store
 from notify.archive.copying import copy_archive, count_rows
-from notify.archive.settling import ReceiptArchive
+from notify.archiver.settling import ReceiptArchive
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.suppressions import SuppressionList

@@ -15,7 +15,7 @@ from uuid import uuid4
 import pytest
 
 from notify.archive import RecordStore
-from notify.archive.callbacks import CallbackRelay
+from notify.archiver.callbacks import CallbackRelay
 from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.config import BrokerSettings, load_settings

@@ -28,6 +28,7 @@ ROOMS = (
     "intake",
     "client",
     "delivery",
+    "archiver",
     "batches",
     "schedules",
     "operations",
@@ -56,7 +57,7 @@ OWNERS = {
     "kombu": {"delivery"},
     "markdown_it": {"web"},
     "phonenumbers": {"recipients"},
-    "pika": {"broker", "archive"},
+    "pika": {"broker", "archiver"},
     "prometheus_client": {"telemetry"},
     "pycurl": {"providers"},
     "pydantic": {"config", "templates", "schedules", "operations", "web", "cli"},
@@ -172,6 +173,13 @@ def test_the_values_need_the_standard_library_only() -> None:
     pure = [m for m in MODULES if m != "notify" and room(m) in PURE]
     assert len(pure) >= 7
     assert [m for m in pure if third_parties(m)] == []
+
+
+def test_the_archive_talks_to_sql_only() -> None:
+    others = {"broker", "ledger", "limits"}
+    assert [
+        pair for pair in edges() if room(pair[0]) == "archive" and room(pair[1]) in others
+    ] == []
 
 
 def test_no_module_is_a_drawer_or_hides_another() -> None:

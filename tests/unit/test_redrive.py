@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive.archiver import Redriver, envelope_for_redrive
+from notify.archiver.letters import Redriver, envelope_for_redrive
 from notify.core.deadletter import DeadLetter, from_envelope
 from notify.core.message import ALONE, PROVIDER, RATE_LIMITED, REFUSALS, Envelope, Message
 from notify.core.notification import Notification

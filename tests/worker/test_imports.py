@@ -18,7 +18,7 @@ UNNEEDED = {
     *("celery.beat", "celery.bin", "flower"),
     *("rich", "aiosmtpd"),
     *("dkim", "dns", "nacl"),
-    *(f"notify.{room}" for room in ("archive", "batches", "client", "operations")),
+    *(f"notify.{room}" for room in ("archive", "archiver", "batches", "client", "operations")),
     *(f"notify.{room}" for room in ("schedules", "templates", "testing")),
 }
 HTTP = {"notify.providers.http_provider", "notify.providers.http", "pycurl"}

@@ -1,136 +1,54 @@
-"""The archiver: the process that moves dead letters from RabbitMQ into the archive.
+"""Moves dead letters from RabbitMQ into the archive.
 
 It collects letters into a batch, commits the batch, and only then acknowledges it. While the
 archive is unavailable it consumes nothing, so that the letters stay safe in RabbitMQ instead of
 being redelivered in a loop. It probes the archive with the batch that failed, because adding a
 letter twice does no harm. Receipts are taken from their queue in the same way, by one of the
-``jobs`` that ``run_archiver`` lists.
+``jobs`` that ``process`` lists.
 """
 
 import logging
 import random
-import signal
 import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
-from contextlib import closing, nullcontext
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, Protocol, TypeVar
 
-from notify.archive.callbacks import CallbackRelay
-from notify.archive.consumer import ArchiveConsumer, QueueMissing, Reader, connect, read_dead_letter
-from notify.archive.jobs import Job, Jobs, repeating
-from notify.archive.mover import moving
-from notify.archive.records import RecordStore
-from notify.archive.retention import purging
-from notify.archive.settling import ReceiptArchive, read_receipt
-from notify.archive.store import Store
-from notify.broker import Publisher
-from notify.broker.topology import DEAD, RECEIPTS, direct_to_queue
-from notify.config import BrokerSettings, Settings
-from notify.core.deadletter import DeadLetter
-from notify.core.message import (
-    ALONE,
-    RATE_LIMITED,
-    REFUSALS,
-    Envelope,
-    encode,
-    header_count,
-    is_heartbeat,
-    pinned_provider,
+from notify.archiver.consumer import (
+    ArchiveConsumer,
+    QueueMissing,
+    Reader,
+    connect,
+    read_dead_letter,
 )
-from notify.core.notification import Notification
-from notify.core.outcomes import Reason
+from notify.archiver.settling import read_receipt
+from notify.broker.topology import DEAD, RECEIPTS
+from notify.config import BrokerSettings
+from notify.core.deadletter import DeadLetter
 from notify.errors import (
     BrokerUnavailable,
-    InvalidNotification,
-    PublishError,
     StoreUnavailable,
-    Unavailable,
 )
-from notify.ledger import Ledger, SharedRedis
-from notify.ledger.stream import RecordStream
-from notify.ledger.suppressions import SuppressionList
-from notify.telemetry.logs import event, recurring, set_up_logging
-from notify.telemetry.metrics import ArchiverMetrics, channel_label, reason_label
-from notify.telemetry.reloading import Reloader, adopt_log
-from notify.telemetry.systemd import Reporter, since
+from notify.telemetry.logs import event, recurring
+from notify.telemetry.systemd import since
 
 log = logging.getLogger(__name__)
 
 _Item = TypeVar("_Item", contravariant=True)
 
 CONNECTING: Final = "connecting to RabbitMQ"
-_CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "redis", "log")
 _STOP_TIMEOUT: Final = 1.5
 _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 10.0
 _POLL_SECONDS: Final = 0.5
-_OUTBOX_SECONDS: Final = 0.25
-_SWEEP_SECONDS: Final = 30.0
 _COMMIT_TIMEOUT: Final = 60.0
 # The limit for a batch, and for the letters that wait for the next one. RabbitMQ's prefetch counts
 # letters, not bytes, and a thousand letters of 16 MiB would exceed the process's memory.
 _MAX_BATCH_BYTES: Final = 16 * 2**20
-
-
-def run_archiver(settings: Settings) -> None:
-    """Archive dead letters and purge expired ones, until SIGTERM or SIGINT.
-
-    Raises ``StoreUnavailable`` if the archive does not answer at the start.
-    """
-    set_up_logging(settings.log.level, settings.log.format)
-    stop, reporter = threading.Event(), Reporter(begins=CONNECTING)
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stop.set())
-    callbacks = dict(settings.callbacks)
-
-    def adopt(old: Settings, new: Settings) -> Settings:
-        nonlocal callbacks
-        callbacks = new.callbacks if new.knows_all_callbacks else callbacks | new.callbacks
-        return adopt_log(old, new).model_copy(update={"callbacks": callbacks})
-
-    Reloader(settings, adopt=adopt, sections=_CONFIG_SECTIONS, then=reporter.resumed).watch()
-    metrics = ArchiverMetrics()
-    metrics.serve(settings, "archiver")
-    with (
-        closing(Store(settings.archive.url)) as store,
-        closing(RecordStore(settings.archive.url)) as records,
-        closing(Publisher(settings.broker, metrics)) as publisher,
-        closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis,
-    ):
-        store.create()
-        prefix, replicas = settings.redis.prefix, settings.redis.replicas
-        stream = RecordStream(redis, prefix=prefix)
-        ledger = Ledger(redis, prefix=prefix, replicas=replicas)
-        suppressions = SuppressionList(redis, prefix=prefix, replicas=replicas)
-        receipts = ReceiptArchive(records, ledger, suppressions, metrics)
-        relay = CallbackRelay(records, publisher, metrics)
-        jobs: dict[str, Job] = {
-            "records": moving(stream, store, stop, metrics.records_moved.inc),
-            "receipts": lambda on_alive: Archiver(
-                settings.broker, receipts, stop=stop, queue=_RECEIPTS, on_alive=on_alive
-            ).run(),
-            "effects of receipts": repeating(receipts.carry_out, _OUTBOX_SECONDS, stop),
-            "stray receipts": repeating(receipts.sweep, _SWEEP_SECONDS, stop),
-            "callbacks": repeating(lambda: relay.publish(callbacks), _OUTBOX_SECONDS, stop),
-            "waiting callbacks": repeating(lambda: relay.watch(callbacks), _SWEEP_SECONDS, stop),
-        }
-        # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
-        valid = not settings.problems
-        with (
-            purging(store, settings.archive, stop, metrics.purged.inc) if valid else nullcontext(),
-            Jobs(jobs, stop) as running,
-        ):
-            Archiver(
-                settings.broker,
-                CountedArchive(Redriver(store, publisher), metrics),
-                stop=stop,
-                on_status=reporter.status,
-                on_alive=lambda: reporter.alive() if running.alive() else None,
-            ).run()
 
 
 class Archive(Protocol[_Item]):
@@ -159,14 +77,14 @@ def _log_letters(letters: Sequence[DeadLetter]) -> None:
         log.info("dead letter archived", extra=fields)
 
 
-_LETTERS: Final = ArchiverQueue(
+LETTERS_QUEUE: Final = ArchiverQueue(
     name=DEAD,
     read=read_dead_letter,
     items="letters",
     consuming="archiver consuming",
     log_archived=_log_letters,
 )
-_RECEIPTS: Final = ArchiverQueue(
+RECEIPTS_QUEUE: Final = ArchiverQueue(
     name=RECEIPTS, read=read_receipt, items="receipts", consuming="consuming receipts"
 )
 
@@ -202,7 +120,7 @@ class Archiver:
         store: Archive[Any],
         *,
         stop: threading.Event,
-        queue: ArchiverQueue = _LETTERS,
+        queue: ArchiverQueue = LETTERS_QUEUE,
         options: ArchiverOptions | None = None,
         on_status: Callable[[str], None] = lambda _: None,
         on_alive: Callable[[], None] = lambda: None,
@@ -426,122 +344,3 @@ class _Backoff:
 
     def reset(self) -> None:
         self._next = _FIRST_PAUSE
-
-
-# Two wrappers through which letters pass on their way into the store.
-
-
-class CountedArchive:
-    """Updates the archiver's metrics for each batch, and drops dead heartbeats.
-
-    It is thread-safe if the wrapped archive is. ``now`` is the clock for measuring the lag.
-    """
-
-    def __init__(
-        self,
-        archive: Archive[DeadLetter],
-        metrics: ArchiverMetrics,
-        now: Callable[[], datetime] = lambda: datetime.now(UTC),
-    ) -> None:
-        self._archive = archive
-        self._metrics = metrics
-        self._now = now
-        self._oldest: datetime | None = None
-        metrics.oldest_seconds.set_function(self._oldest_age)
-
-    def create(self) -> None:
-        try:
-            self._archive.create()
-        except StoreUnavailable:
-            self._metrics.up.set(0)
-            raise
-        # After a failed commit, existing tables do not prove that the archive is writable.
-        if self._oldest is None:
-            self._metrics.up.set(1)
-
-    def add(self, letters: Sequence[DeadLetter]) -> int:
-        metrics = self._metrics
-        # Nobody waits for a heartbeat that died on its way.
-        kept = [
-            letter
-            for letter in letters
-            if not is_heartbeat(letter.headers, letter.id, letter.channel, letter.recipient)
-        ]
-        metrics.heartbeats_dropped.inc(len(letters) - len(kept))
-        if not kept:
-            return 0
-        self._oldest = min(letter.dead_at for letter in kept)
-        started = time.monotonic()
-        try:
-            added = self._archive.add(kept)
-        except StoreUnavailable:
-            metrics.up.set(0)
-            metrics.failures.inc()
-            raise
-        self._oldest = None
-        metrics.up.set(1)
-        metrics.commit_seconds.observe(time.monotonic() - started)
-        metrics.batch_letters.observe(len(kept))
-        now = self._now()
-        for letter in kept:
-            metrics.letters.labels(channel_label(letter.channel), reason_label(letter.reason)).inc()
-            metrics.lag_seconds.observe(max(0.0, (now - letter.dead_at).total_seconds()))
-        return added
-
-    def _oldest_age(self) -> float:
-        oldest = self._oldest
-        return 0.0 if oldest is None else max(0.0, (self._now() - oldest).total_seconds())
-
-
-class Redriver:
-    """Gives a message that reached the delivery limit one more delivery before it is stored.
-
-    RabbitMQ counts a delivery against every message that a dying worker held, so innocent messages
-    reach the limit together with the one that killed the worker. Each is published once more,
-    marked to be delivered in a process of its own: the innocent ones arrive, and the one that kills
-    again is archived as ``poison``. If that publish is not confirmed, the letter is stored.
-    """
-
-    def __init__(self, archive: Archive[DeadLetter], publisher: Publisher) -> None:
-        self._archive = archive
-        self._publisher = publisher
-
-    def create(self) -> None:
-        self._archive.create()
-
-    def add(self, letters: Sequence[DeadLetter]) -> int:
-        return self._archive.add([letter for letter in letters if not self._redrive(letter)])
-
-    def _redrive(self, letter: DeadLetter) -> bool:
-        """Republish the letter if it qualifies, and return whether RabbitMQ confirmed that."""
-        envelope = envelope_for_redrive(letter)
-        if envelope is None:
-            return False
-        try:
-            self._publisher.publish(*direct_to_queue(encode(envelope, now=datetime.now(UTC))))
-        except (PublishError, Unavailable) as error:
-            log.warning("not driven again", extra=event(id=letter.id, problem=str(error)))
-            return False
-        log.info("driven again, alone", extra=event(id=letter.id, channel=letter.channel))
-        return True
-
-
-def envelope_for_redrive(letter: DeadLetter) -> Envelope | None:
-    """Return the same attempt marked as ``alone``, or None if the letter does not qualify."""
-    if letter.reason != Reason.DELIVERY_LIMIT or letter.headers.get(ALONE):
-        return None
-    try:
-        notification = Notification.from_dict(letter.notification)
-    except InvalidNotification:
-        return None
-    return Envelope(
-        notification=notification,
-        generation=letter.generation,
-        attempt=letter.attempt,
-        first_queued=letter.first_queued or letter.dead_at,
-        trace=letter.trace,
-        alone=True,
-        provider=pinned_provider(letter.headers),
-        rate_limited=header_count(letter.headers, RATE_LIMITED),
-        refusals=header_count(letter.headers, REFUSALS),
-    )

@@ -5,12 +5,8 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from sqlalchemy import delete, select, update
-
-from notify.archive.letters import clean, micros
-from notify.archive.receipts import receipt_from_row
-from notify.archive.records import RecordStore, lock_records
-from notify.archive.schema import RECEIPTS
+from notify.archive.letters import clean
+from notify.archive.records import RecordStore
 from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
 from notify.core.settlement import suppresses
 from notify.errors import MessageError
@@ -71,13 +67,10 @@ class ReceiptArchive:
 
     def carry_out(self) -> bool:
         """Change the ledger and the suppression list as is due; return whether more may be."""
-        columns = RECEIPTS.c
-        with self._records.reading() as connection:
-            due = select(RECEIPTS).where(columns.due).limit(_EFFECTS_AT_ONCE)
-            rows = connection.execute(due).all()
-        for row in rows:
-            receipt, generations = receipt_from_row(row), self._records.get(row.id)
-            record = next((each for each in generations if each.generation == row.generation), None)
+        due = self._records.due_receipts(_EFFECTS_AT_ONCE)
+        for each in due:
+            receipt, generations = each.receipt, self._records.get(each.id)
+            record = next((one for one in generations if one.generation == each.generation), None)
             if record is None:  # erased meanwhile
                 continue
             fields = event(id=record.id, provider=receipt.provider)
@@ -85,26 +78,19 @@ class ReceiptArchive:
                 log.info("dead letter closed by its receipt", extra=fields)
             if suppresses(receipt, record.state) and self._suppressions.add_for(record, receipt):
                 log.info("recipient suppressed by a receipt", extra=fields)
-        if rows:
-            done = columns.identity.in_([row.identity for row in rows])
-            with self._records.writing() as connection:
-                connection.execute(update(RECEIPTS).where(done).values(due=False))
-        return len(rows) == _EFFECTS_AT_ONCE
+        if due:
+            self._records.finish_receipts(due)
+        return len(due) == _EFFECTS_AT_ONCE
 
     def sweep(self, now: datetime | None = None) -> bool:
         """Count the receipts that have found no notification as stray, and delete old strays.
 
         Returns whether there may be more.
         """
-        columns, now = RECEIPTS.c, now or datetime.now(UTC)
-        unmatched = select(columns.identity).where(columns.unmatched).limit(_STRAYS_AT_ONCE)
-        new = unmatched.where(~columns.stray, columns.received_at < micros(now - _STRAY_AFTER))
-        old = unmatched.where(columns.stray, columns.received_at < micros(now - _STRAY_KEPT))
-        with self._records.writing() as connection:
-            lock_records(connection)
-            mark = update(RECEIPTS).where(columns.identity.in_(new)).values(stray=True)
-            providers = connection.scalars(mark.returning(columns.provider)).all()
-            deleted = connection.execute(delete(RECEIPTS).where(columns.identity.in_(old))).rowcount
+        now = now or datetime.now(UTC)
+        providers, deleted = self._records.sweep_receipts(
+            stray_before=now - _STRAY_AFTER, delete_before=now - _STRAY_KEPT, limit=_STRAYS_AT_ONCE
+        )
         if providers:
             self._metrics.receipts_unused.labels("stray").inc(len(providers))
             fields = event(count=len(providers), providers=sorted(set(providers)))

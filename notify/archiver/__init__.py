@@ -1,0 +1,13 @@
+"""The archiver: the process that fills the archive, and acts on what the archive holds.
+
+``process`` lists its jobs, which ``jobs`` runs in threads:
+
+- ``archiver`` takes dead letters and receipts from RabbitMQ (through ``consumer``) in batches.
+  Dead letters pass through ``letters`` on their way into the archive.
+- ``mover`` moves the workers' records from Redis.
+- ``settling`` stores receipts, and applies their effects to Redis.
+- ``callbacks`` publishes the outbox of status callbacks.
+- ``retention`` purges old data.
+
+The SQL that these jobs run is in ``archive``.
+"""

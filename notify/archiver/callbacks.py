@@ -1,0 +1,72 @@
+"""Publishes status callbacks from the archive's outbox, and marks them as published.
+
+A callback that is published twice has the same id and content, so it is sent once.
+"""
+
+import json
+import logging
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Final
+
+from notify.archive.callbacks import finish_callbacks, oldest_waiting_callbacks, waiting_callbacks
+from notify.archive.database import Database
+from notify.broker import Outgoing, Publisher
+from notify.broker.topology import direct_to_queue
+from notify.config.callbacks import CallbackSettings
+from notify.core.message import Envelope, encode
+from notify.core.notification import Notification
+from notify.errors import InvalidNotification
+from notify.telemetry.logs import recurring
+from notify.telemetry.metrics import ArchiverMetrics
+
+log = logging.getLogger(__name__)
+_BATCH_SIZE: Final = 500
+
+
+class CallbackRelay:
+    """Publishes the outbox. Its methods get the callbacks that are configured at the time."""
+
+    def __init__(self, database: Database, publisher: Publisher, metrics: ArchiverMetrics) -> None:
+        self._database = database
+        self._publisher = publisher
+        self._metrics = metrics
+
+    def publish(self, callbacks: Mapping[str, CallbackSettings]) -> bool:
+        """Publish one batch, and return whether more may wait.
+
+        Events that their application has not asked for are deleted. Those for a name that is not
+        configured wait until it is. Raises ``Unavailable`` and ``PublishError``.
+        """
+        now = datetime.now(UTC)
+        rows = waiting_callbacks(self._database, callbacks, _BATCH_SIZE) if callbacks else []
+        if not rows:
+            return False
+        outgoing, unwanted = [], []
+        for row in rows:
+            wanted = callbacks[row.name]
+            if row.state not in wanted.events or row.channel not in wanted.channels:
+                unwanted.append(row.seq)
+                continue
+            try:
+                webhook = Notification.from_dict(json.loads(row.webhook))
+            except InvalidNotification as error:  # Erasing a person may have changed it.
+                log.error("invalid callback dropped", extra=recurring(problem=str(error)))
+                unwanted.append(row.seq)
+            else:
+                exchange, message = direct_to_queue(encode(Envelope(notification=webhook), now=now))
+                outgoing.append(Outgoing(key=row.seq, exchange=exchange, message=message))
+        results = list(self._publisher.publish_many(outgoing))
+        confirmed = [each.key for each in results if each.error is None]
+        finish_callbacks(self._database, published=confirmed, dropped=unwanted, now=now)
+        for result in results:
+            if result.error is not None:
+                raise result.error
+        return len(rows) == _BATCH_SIZE
+
+    def watch(self, callbacks: Mapping[str, CallbackSettings]) -> None:
+        """Measure how long callbacks have waited, and log the names that are not configured."""
+        now, oldest = datetime.now(UTC), oldest_waiting_callbacks(self._database)
+        self._metrics.callback_seconds.set((now - min([now, *oldest.values()])).total_seconds())
+        if unknown := sorted(oldest.keys() - callbacks.keys()):
+            log.error("callbacks wait for a name in callbacks.toml", extra=recurring(names=unknown))

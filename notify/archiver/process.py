@@ -1,0 +1,72 @@
+"""``notify archiver``: opens the stores, starts the jobs, and runs until it is stopped."""
+
+import signal
+import threading
+from contextlib import nullcontext
+from typing import Final
+
+from notify.archiver.archiver import CONNECTING, RECEIPTS_QUEUE, Archiver
+from notify.archiver.callbacks import CallbackRelay
+from notify.archiver.jobs import Job, Jobs, repeating
+from notify.archiver.letters import CountedArchive, Redriver
+from notify.archiver.mover import moving
+from notify.archiver.retention import purging
+from notify.archiver.settling import ReceiptArchive
+from notify.config import Settings
+from notify.stores import Stores
+from notify.telemetry.logs import set_up_logging
+from notify.telemetry.metrics import ArchiverMetrics
+from notify.telemetry.reloading import Reloader, adopt_log
+from notify.telemetry.systemd import Reporter
+
+_CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "redis", "log")
+_OUTBOX_SECONDS: Final = 0.25
+_SWEEP_SECONDS: Final = 30.0
+
+
+def run_archiver(settings: Settings) -> None:
+    """Archive dead letters and purge expired ones, until SIGTERM or SIGINT.
+
+    Raises ``StoreUnavailable`` if the archive does not answer at the start.
+    """
+    set_up_logging(settings.log.level, settings.log.format)
+    stop, reporter = threading.Event(), Reporter(begins=CONNECTING)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+    callbacks = dict(settings.callbacks)
+
+    def adopt(old: Settings, new: Settings) -> Settings:
+        nonlocal callbacks
+        callbacks = new.callbacks if new.knows_all_callbacks else callbacks | new.callbacks
+        return adopt_log(old, new).model_copy(update={"callbacks": callbacks})
+
+    Reloader(settings, adopt=adopt, sections=_CONFIG_SECTIONS, then=reporter.resumed).watch()
+    metrics = ArchiverMetrics()
+    metrics.serve(settings, "archiver")
+    with Stores(settings, metrics) as stores:
+        store, publisher = stores.dead_letters, stores.publisher
+        receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
+        relay = CallbackRelay(stores.database, publisher, metrics)
+        jobs: dict[str, Job] = {
+            "records": moving(stores.stream, store, stop, metrics.records_moved.inc),
+            "receipts": lambda on_alive: Archiver(
+                settings.broker, receipts, stop=stop, queue=RECEIPTS_QUEUE, on_alive=on_alive
+            ).run(),
+            "effects of receipts": repeating(receipts.carry_out, _OUTBOX_SECONDS, stop),
+            "stray receipts": repeating(receipts.sweep, _SWEEP_SECONDS, stop),
+            "callbacks": repeating(lambda: relay.publish(callbacks), _OUTBOX_SECONDS, stop),
+            "waiting callbacks": repeating(lambda: relay.watch(callbacks), _SWEEP_SECONDS, stop),
+        }
+        # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
+        valid = not settings.problems
+        with (
+            purging(store, settings.archive, stop, metrics.purged.inc) if valid else nullcontext(),
+            Jobs(jobs, stop) as running,
+        ):
+            Archiver(
+                settings.broker,
+                CountedArchive(Redriver(store, publisher), metrics),
+                stop=stop,
+                on_status=reporter.status,
+                on_alive=lambda: reporter.alive() if running.alive() else None,
+            ).run()

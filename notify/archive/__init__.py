@@ -1,7 +1,7 @@
 """The archive: records, dead letters and receipts in SQLite or PostgreSQL. SQL only.
 
 Start with ``store``, which adds, finds, counts and purges dead letters. It builds on ``database``
-(connections and transactions), ``schema``, ``letters`` (rows) and ``search`` (queries).
+(connections and transactions), ``schema``, ``columns``, ``letters`` (rows) and ``search``.
 
 ``records`` holds the record of every notification. ``receipts`` matches the providers' receipts
 with those records, and ``callbacks`` is the outbox of status callbacks. ``erasing`` removes one

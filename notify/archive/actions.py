@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from sqlalchemy import Select, Text, case, cast, exists, insert, literal, select, true, union_all
 
+from notify.archive.columns import clean, instant, micros
 from notify.archive.database import Database
-from notify.archive.letters import clean, instant, micros
 from notify.archive.schema import ACTIONS, BATCHES, ERASURES, REVEALS
 
 REPLAY_ACTION: Final = "dead replay"

@@ -8,8 +8,8 @@ from typing import Final
 
 from sqlalchemy import Connection, func, select
 
+from notify.archive.columns import instant
 from notify.archive.database import Database
-from notify.archive.letters import instant
 from notify.archive.schema import DEAD_LETTERS
 from notify.archive.search import Filter, Search
 

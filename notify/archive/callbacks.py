@@ -14,8 +14,8 @@ from typing import Final
 
 from sqlalchemy import Connection, delete, func, select, update
 
+from notify.archive.columns import instant, micros
 from notify.archive.database import Database, insert_rows
-from notify.archive.letters import instant, micros
 from notify.archive.schema import CALLBACKS
 from notify.core.callbacks import callback_for, is_reported
 from notify.core.record import NotificationRecord

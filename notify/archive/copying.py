@@ -10,8 +10,8 @@ from typing import Final, TypeAlias
 
 from sqlalchemy import Connection, Table, delete, func, select, text
 
+from notify.archive.columns import clean
 from notify.archive.database import Database, disable_timeouts, insert_rows, translated
-from notify.archive.letters import clean
 from notify.archive.migrations import check_version, version
 from notify.archive.schema import META, METADATA
 from notify.compat.archive.tables import kept_tables

@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Select, func, select, update
 
 from notify.archive.database import Database
 from notify.archive.letters import DISMISSED, OPEN
-from notify.archive.records import lock_records
+from notify.archive.records.writing import lock_records
 from notify.archive.schema import DEAD_LETTERS
 from notify.archive.search import Filter, Search
 

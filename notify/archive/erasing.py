@@ -22,15 +22,11 @@ from sqlalchemy import ColumnElement, Connection, Row, Select, Table, delete, in
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.types import String
 
+from notify.archive.columns import clean, instant, micros
 from notify.archive.database import Database
-from notify.archive.letters import ERASED, ArchivedLetter, clean, from_row, instant, micros
-from notify.archive.records import (
-    delete_records,
-    delete_records_of_letters,
-    label_key,
-    lock_records,
-    record_from_row,
-)
+from notify.archive.letters import ERASED, ArchivedLetter, from_row
+from notify.archive.records.rows import label_key, record_from_row
+from notify.archive.records.writing import delete_records, delete_records_of_letters, lock_records
 from notify.archive.schema import (
     BATCHES,
     DEAD_LETTERS,

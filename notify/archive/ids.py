@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 
 from sqlalchemy import Connection, func, select, union
 
+from notify.archive.columns import clean, instant
 from notify.archive.database import Database, chunks
-from notify.archive.letters import clean, instant
 from notify.archive.schema import BATCHES, DEAD_LETTERS, NOTIFICATIONS
 from notify.core.record import State
 

@@ -8,9 +8,10 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
-from typing import Any, Final, overload
+from datetime import datetime
+from typing import Any, Final
 
+from notify.archive.columns import clean, indexed, instant, micros
 from notify.core.deadletter import DeadLetter, identity
 from notify.core.status import Ending
 from notify.recipients import digest
@@ -41,8 +42,6 @@ _OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9][a-z0-9_-]*):.+")
 _AUDIENCE: Final = re.compile(
     r"schedule-([a-z0-9][a-z0-9_-]*)-\d{8}T\d{6}(?:\d{6})?Z:\d+", re.ASCII
 )
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND: Final = timedelta(microseconds=1)
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
@@ -153,48 +152,5 @@ def _text(value: Any) -> str | None:
     return indexed(value) if isinstance(value, str) and value else None
 
 
-def indexed(text: str | None) -> str | None:
-    """Return a text as an indexed column stores it: cleaned, and cut to 256 bytes.
-
-    Seven such columns share an index, whose entries PostgreSQL limits to 2,704 bytes.
-    """
-    return text and clean(text).encode()[:_MAX_VALUE].decode(errors="ignore")
-
-
 def _to_json(value: Any) -> str | None:
     return None if value is None else _encode(value)
-
-
-def clean(value: Any, max_length: int | None = None) -> Any:
-    """Replace NUL and lone surrogates, which databases reject. Other types pass unchanged."""
-    if not isinstance(value, str):
-        return value
-    if not value.isascii() or "\x00" in value:
-        value = value.replace("\x00", "\ufffd").encode(errors="replace").decode()
-    return value[:max_length]
-
-
-@overload
-def micros(time: datetime) -> int: ...
-
-
-@overload
-def micros(time: None) -> None: ...
-
-
-def micros(time: datetime | None) -> int | None:
-    """Convert a time to microseconds since 1970, as the tables store it."""
-    return None if time is None else (time - _EPOCH) // _MICROSECOND
-
-
-@overload
-def instant(value: int) -> datetime: ...
-
-
-@overload
-def instant(value: None) -> None: ...
-
-
-def instant(value: int | None) -> datetime | None:
-    """Convert microseconds since 1970 to a time in UTC."""
-    return None if value is None else _EPOCH + value * _MICROSECOND

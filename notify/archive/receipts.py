@@ -1,6 +1,6 @@
 """Receipts in SQL: every event is a row, which waits there until its notification has a record.
 
-Receipts and records are written under one lock (``records.lock_records``). Whichever of the two
+Receipts and records are written under one lock (``lock_records``). Whichever of the two
 comes second finds the other, however many archivers run. What a receipt changes in Redis is marked
 as due in the same transaction, and the archiver carries it out.
 """
@@ -13,8 +13,9 @@ from typing import Any, Final
 
 from sqlalchemy import Connection, Row, bindparam, select, update
 
+from notify.archive.columns import clean, instant, micros
 from notify.archive.database import chunks, insert_rows
-from notify.archive.letters import DELIVERED, DISMISSED, OPEN, clean, instant, micros
+from notify.archive.letters import DELIVERED, DISMISSED, OPEN
 from notify.archive.schema import DEAD_LETTERS, RECEIPTS
 from notify.core.outcomes import Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState

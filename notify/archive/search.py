@@ -30,7 +30,8 @@ from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.compiler import SQLCompiler
 from sqlalchemy.sql.functions import FunctionElement
 
-from notify.archive.letters import clean, indexed, label_pair, micros
+from notify.archive.columns import clean, indexed, micros
+from notify.archive.letters import label_pair
 from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
 from notify.core.notification import CHANNELS
 from notify.errors import NotFound

@@ -8,24 +8,11 @@ from typing import Any, Final
 from sqlalchemy import Connection, Select, delete, exists, func, insert, or_, select, union, update
 
 from notify.archive import migrations
+from notify.archive.columns import clean, instant, micros
 from notify.archive.database import Database, RowValues, insert_rows, postgresql_inserts
-from notify.archive.letters import (
-    ERASED,
-    OPEN,
-    ArchivedLetter,
-    clean,
-    from_row,
-    instant,
-    label_rows,
-    micros,
-    to_rows,
-)
-from notify.archive.records import (
-    delete_records_of_letters,
-    lock_records,
-    record_of_letter,
-    save_records,
-)
+from notify.archive.letters import ERASED, OPEN, ArchivedLetter, from_row, label_rows, to_rows
+from notify.archive.records.rows import record_of_letter
+from notify.archive.records.writing import delete_records_of_letters, lock_records, save_records
 from notify.archive.schema import DEAD_LETTERS, LABELS, META, REPLAY_LETTERS, REVEALS
 from notify.archive.search import Filter, Search, count_by
 from notify.core.deadletter import DeadLetter, identity

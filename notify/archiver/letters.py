@@ -9,6 +9,7 @@ from notify.archiver.archiver import Archive
 from notify.broker import Publisher
 from notify.broker.topology import direct_to_queue
 from notify.core.deadletter import DeadLetter
+from notify.core.heartbeats import is_heartbeat
 from notify.core.message import (
     ALONE,
     RATE_LIMITED,
@@ -16,7 +17,6 @@ from notify.core.message import (
     Envelope,
     encode,
     header_count,
-    is_heartbeat,
     pinned_provider,
 )
 from notify.core.notification import Notification

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from notify.archive.database import Database
-from notify.archive.records import lock_records, save_records
+from notify.archive.records.writing import lock_records, save_records
 from notify.archiver.jobs import Job, repeating
 from notify.ledger.stream import BATCH_SIZE, RecordStream
 from notify.telemetry.logs import recurring

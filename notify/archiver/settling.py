@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from notify.archive.letters import clean
+from notify.archive.columns import clean
 from notify.archive.records import RecordStore
 from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
 from notify.core.settlement import suppresses

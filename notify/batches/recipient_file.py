@@ -25,9 +25,9 @@ from typing import Any, BinaryIO, Final, TextIO, cast
 from notify.batches.batch import Batch, Row
 from notify.compat.batches.fingerprints import earlier_fingerprints
 from notify.config import Settings
-from notify.core.message import read_json
 from notify.core.notification import VERSION, Notification
 from notify.core.recipients import INVISIBLE
+from notify.core.untrusted_json import read_json
 from notify.errors import InvalidInput, InvalidNotification, UsageError
 from notify.intake import SendRequest, build
 from notify.intake.request import FIELDS, RENDERED, TIMING

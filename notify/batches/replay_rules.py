@@ -16,10 +16,11 @@ from notify.client import normalise_recipient
 from notify.config import Settings
 from notify.config.providers import candidates
 from notify.core.callbacks import CALLBACK_PREFIX
-from notify.core.message import check_id, read_json
+from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, ReceiptState
+from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.ledger import RecordSummary

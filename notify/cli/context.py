@@ -18,7 +18,7 @@ from notify.cli.caller import Caller
 from notify.config import Settings, load_settings, settings_directory
 from notify.config.shipped import require_config
 from notify.config.types import parse_duration
-from notify.core.message import read_json
+from notify.core.untrusted_json import read_json
 from notify.errors import (
     ConfigError,
     InvalidInput,

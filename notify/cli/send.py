@@ -34,10 +34,10 @@ from notify.cli.send_options import (
 from notify.client import Client
 from notify.config import ProfileProvider, SmtpProvider, candidates
 from notify.core.attachments import Attachment
-from notify.core.message import read_json
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
 from notify.core.times import utc
+from notify.core.untrusted_json import read_json
 from notify.errors import (
     BrokerUnavailable,
     InvalidInput,

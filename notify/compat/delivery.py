@@ -13,15 +13,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.compat.ledger import BOOKKEEPING, PUBLISHED, has_signature, signature
-from notify.core.message import (
-    ATTEMPT,
-    GENERATION,
-    HEARTBEAT,
-    Envelope,
-    decode,
-    is_heartbeat,
-    publishers_headers,
-)
+from notify.core.heartbeats import HEARTBEAT, is_heartbeat
+from notify.core.message import ATTEMPT, GENERATION, Envelope, decode, publishers_headers
 from notify.ledger import Ledger, Record
 
 # The ids that 4202b41 gave its own notifications.

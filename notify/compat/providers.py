@@ -4,8 +4,8 @@ from typing import Any
 
 from notify.compat.config.providers import OldAnswerRule, OldAnswers
 from notify.config.profiles import CodeRule, ResponseSpec
-from notify.core.message import read_json
 from notify.core.outcomes import Reason
+from notify.core.untrusted_json import read_json
 from notify.providers.answers import find, same_code
 from notify.providers.http import Response
 

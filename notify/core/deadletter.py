@@ -17,17 +17,10 @@ from decimal import Decimal
 from typing import Any, Final, NoReturn, Self
 
 from notify.core import message
-from notify.core.message import (
-    EXCHANGE,
-    Envelope,
-    Message,
-    TooDeep,
-    check_id,
-    publishers_headers,
-    read_json,
-)
+from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
 from notify.core.notification import CHANNELS, ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
+from notify.core.untrusted_json import TooDeep, read_json
 from notify.errors import InvalidNotification, MessageError
 
 _UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]+")

@@ -18,12 +18,11 @@ import time
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
-from itertools import accumulate
+from datetime import UTC, datetime
 from typing import Any, Final, Self
 
+from notify.core.heartbeats import HEARTBEAT, is_heartbeat
 from notify.core.notification import Notification, parse_instant
-from notify.core.recipients import NULL_RECIPIENTS
 from notify.errors import InvalidNotification, MessageError
 
 TASK: Final = "notify.deliver"
@@ -41,7 +40,6 @@ ALONE: Final = "notify-alone"
 PROVIDER: Final = "notify-provider"
 RATE_LIMITED: Final = "notify-rate-limited"
 REFUSALS: Final = "notify-refusals"
-HEARTBEAT: Final = "notify-heartbeat"
 REQUEST_HASH: Final = "notify-request-hash"
 
 
@@ -297,77 +295,3 @@ def pinned_provider(headers: Mapping[str, Any]) -> str:
     """The provider that may have received the notification already, or ""."""
     value = headers.get(PROVIDER)
     return value if isinstance(value, str) and len(value) <= 32 else ""
-
-
-# Heartbeats
-
-HEARTBEAT_ID: Final = "heartbeat:"
-# Seconds for which the ledger keeps a heartbeat: long enough for the exporter to see the result.
-HEARTBEAT_RETENTION: Final = 600.0
-
-
-def heartbeat(channel: str, priority: str, now: datetime, every: float) -> Envelope:
-    """Builds a queue's heartbeat for the interval of ``every`` seconds that contains ``now``.
-
-    All exporters build the same id and content for an interval. The heartbeat expires after
-    ``every`` seconds.
-    """
-    slot = int(now.timestamp() / every)
-    notification = Notification(
-        channel=channel,
-        recipient=NULL_RECIPIENTS[channel],
-        id=f"{HEARTBEAT_ID}{channel}-{priority}:{every:.0f}-{slot}",
-        priority=priority,
-        subject="heartbeat" if channel == "email" else None,
-        body="heartbeat",
-        expires_at=now.astimezone(UTC) + timedelta(seconds=every),
-        created_at=now,
-    )
-    return Envelope(notification=notification, first_queued=now, heartbeat=True)
-
-
-def is_heartbeat(
-    headers: Mapping[str, Any], id: str | None, channel: str | None, recipient: str | None
-) -> bool:
-    """Whether header, id and recipient all mark the message as a heartbeat.
-
-    The header alone must neither keep a notification from its recipient nor use up another
-    notification's id.
-    """
-    null, has_prefix = NULL_RECIPIENTS.get(channel or ""), (id or "").startswith(HEARTBEAT_ID)
-    return headers.get(HEARTBEAT) is True and has_prefix and null is not None and recipient == null
-
-
-# JSON from outside
-
-MAX_JSON_DEPTH: Final = 400
-"""Deep enough for the deepest valid notification and the message around it."""
-# Matches strings and everything else but brackets. An unclosed string reaches to the end.
-_NO_BRACKETS: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|[^\[\]{}"]+', re.DOTALL)
-_DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
-
-
-class TooDeep(ValueError):
-    """A JSON text is nested deeper than ``MAX_JSON_DEPTH``."""
-
-
-def read_json(text: str | bytes, **options: Any) -> Any:
-    """``json.loads`` for untrusted text. Raises ``ValueError``, or its subclass ``TooDeep``."""
-    if not isinstance(text, str):
-        text = text.decode(json.detect_encoding(text), "surrogatepass")
-    check_depth(text)
-    return json.loads(text, **options)
-
-
-def check_depth(text: str) -> None:
-    """Raises ``TooDeep`` for JSON that is too deeply nested to be parsed safely.
-
-    Python's parser recurses in C. Python 3.13 allows it 10,000 levels, which overflow a thread's
-    stack and end the process without an exception. This function counts the depth without
-    recursion.
-    """
-    # Nearly all texts have too few brackets to exceed the limit.
-    if text.count("[") + text.count("{") > MAX_JSON_DEPTH:
-        brackets = _NO_BRACKETS.sub("", text)
-        if max(accumulate(map(_DEPTH_CHANGE.__getitem__, brackets)), default=0) > MAX_JSON_DEPTH:
-            raise TooDeep(f"nested more than {MAX_JSON_DEPTH} levels deep")

@@ -42,7 +42,7 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 MAX_LABELS: Final = 20
 _MAX_LABEL_VALUE: Final = 256
-# Less than ``message.MAX_JSON_DEPTH``, to leave room for the message around the data.
+# Less than ``MAX_JSON_DEPTH``, to leave room for the message around the data.
 _MAX_DATA_DEPTH: Final = 300
 _UNUSED_CONTENT = {
     "sms": ("data", "html", "subject"),

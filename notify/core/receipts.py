@@ -6,7 +6,8 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Final, get_type_hints
 
-from notify.core.message import CONTENT_TYPE, Message, read_json
+from notify.core.message import CONTENT_TYPE, Message
+from notify.core.untrusted_json import read_json
 from notify.errors import MessageError
 
 VERSION: Final = 1

@@ -5,8 +5,9 @@ import socket
 from collections.abc import Callable
 
 from notify.config import Settings
+from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import Pipeline
-from notify.delivery.providers import ProviderHealth, Providers
+from notify.delivery.providers import Providers
 from notify.providers import Provider, build_provider
 from notify.stores import Stores
 from notify.telemetry.metrics import WorkerMetrics

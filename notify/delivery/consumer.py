@@ -27,7 +27,8 @@ from kombu.exceptions import DecodeError
 from kombu.pidbox import Mailbox as KombuMailbox
 from kombu.transport import pyamqp
 
-from notify.core.message import ID, TASK, check_depth
+from notify.core.message import ID, TASK
+from notify.core.untrusted_json import check_depth
 from notify.telemetry.logs import event
 
 if TYPE_CHECKING:

@@ -3,10 +3,11 @@
 import secrets
 from dataclasses import replace
 
-from notify.core.message import HEARTBEAT_RETENTION, Envelope
+from notify.core.heartbeats import HEARTBEAT_RETENTION
+from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
+from notify.delivery.health import Availability
 from notify.delivery.pipeline import PauseQueue, Pipeline
-from notify.delivery.providers import Availability
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed
 

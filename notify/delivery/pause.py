@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Final
 
-from notify.delivery.providers import Consuming
+from notify.delivery.health import Consuming
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)

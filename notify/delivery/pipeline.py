@@ -34,8 +34,9 @@ from notify.core.outcomes import (
     delay_for,
 )
 from notify.delivery.outbox import Outbox
-from notify.delivery.providers import NoProvider, Providers, Reservation
+from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import ReceiverBusy, Suppressed
+from notify.delivery.reservation import Reservation
 from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, Unavailable
 from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.ledger import Busy, Claim, Claimed, ClaimTerms, Conflict, Ledger, Unpublished

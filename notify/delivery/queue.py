@@ -19,12 +19,13 @@ from celery.concurrency.base import BasePool
 
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
 from notify.compat.delivery import is_old_heartbeat, own_envelope
-from notify.core.message import EXCHANGE, TASK, Envelope, decode, decode_published, read_json
+from notify.core.message import EXCHANGE, TASK, Envelope, decode, decode_published
+from notify.core.untrusted_json import read_json
 from notify.delivery.alone import deliver_alone
+from notify.delivery.health import Consuming
 from notify.delivery.heartbeats import deliver_heartbeat
 from notify.delivery.pause import QueuePause
 from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
-from notify.delivery.providers import Consuming
 from notify.errors import LedgerUnavailable, MessageError
 from notify.telemetry.logs import event, recurring, safe_traceback
 

@@ -7,14 +7,17 @@ heartbeat is never sent or archived, and counts neither as a notification nor ag
 
 import logging
 from collections.abc import Mapping
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from notify.broker import Publisher
 from notify.broker.publisher import publish_outcome
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
-from notify.core.message import HEARTBEAT_RETENTION, encode, heartbeat
+from notify.core.heartbeats import HEARTBEAT_ID, HEARTBEAT_RETENTION
+from notify.core.message import Envelope, encode
+from notify.core.notification import Notification
+from notify.core.recipients import NULL_RECIPIENTS
 from notify.errors import NotifyError
 from notify.ledger import Ledger
 from notify.telemetry.logs import recurring
@@ -80,3 +83,23 @@ class HeartbeatMonitor:
                 del self._pending[id]
             elif published <= oldest:
                 del self._pending[id]
+
+
+def heartbeat(channel: str, priority: str, now: datetime, every: float) -> Envelope:
+    """Builds a queue's heartbeat for the interval of ``every`` seconds that contains ``now``.
+
+    All exporters build the same id and content for an interval. The heartbeat expires after
+    ``every`` seconds.
+    """
+    slot = int(now.timestamp() / every)
+    notification = Notification(
+        channel=channel,
+        recipient=NULL_RECIPIENTS[channel],
+        id=f"{HEARTBEAT_ID}{channel}-{priority}:{every:.0f}-{slot}",
+        priority=priority,
+        subject="heartbeat" if channel == "email" else None,
+        body="heartbeat",
+        expires_at=now.astimezone(UTC) + timedelta(seconds=every),
+        created_at=now,
+    )
+    return Envelope(notification=notification, first_queued=now, heartbeat=True)

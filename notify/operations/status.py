@@ -5,7 +5,8 @@ from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from notify.archive.records import DEAD_STATES, dead_state
+from notify.archive.records import DEAD_STATES
+from notify.archive.records.rows import dead_state
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
 from notify.core.callbacks import CallbackEvent

@@ -14,7 +14,6 @@ from email.utils import parsedate_to_datetime
 from typing import Any, Final
 
 from notify.config.profiles import REASONS, CodeRule, ResponseSpec
-from notify.core.message import read_json
 from notify.core.outcomes import (
     DeliveryFailure,
     PermanentFailure,
@@ -22,6 +21,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
+from notify.core.untrusted_json import read_json
 from notify.providers.http import Response
 
 PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")

@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
-from notify.core.message import read_json
+from notify.core.untrusted_json import read_json
 from notify.providers.answers import find
 from notify.providers.standard_webhooks import rejection_reason
 

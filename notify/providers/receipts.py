@@ -18,10 +18,10 @@ from notify.config import AnyProvider, Settings, SmtpProvider
 from notify.config.profiles import REASONS, ReceiptSpec
 from notify.config.receipts import ReceiptScope
 from notify.config.zonenames import zone
-from notify.core.message import read_json
 from notify.core.notification import CHANNELS, ID_PATTERN
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.untrusted_json import read_json
 from notify.errors import ForgedReceipt, InvalidInput, Unavailable
 from notify.providers.answers import PROVIDER_ID, ParsedBody, find, first, lookup, same_code
 from notify.providers.explanations import enhanced_code, enhanced_meaning

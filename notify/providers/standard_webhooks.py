@@ -16,7 +16,7 @@ from typing import Final
 
 from standardwebhooks import Webhook
 
-from notify.core.message import read_json
+from notify.core.untrusted_json import read_json
 
 # The clock difference that the Standard Webhooks libraries accept, in either direction.
 TOLERANCE: Final = 300.0

@@ -19,7 +19,6 @@ from urllib.parse import urlencode
 from notify.config import profiles
 from notify.config.profiles import ResponseSpec
 from notify.config.providers import OAuth2Settings
-from notify.core.message import read_json
 from notify.core.outcomes import (
     DeliveryFailure,
     PermanentFailure,
@@ -27,6 +26,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
+from notify.core.untrusted_json import read_json
 from notify.providers.answers import classify, find, read_body
 from notify.providers.http import HttpClient, Request
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from notify.config import Settings, state_directory
-from notify.core.message import read_json
+from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
 from notify.ledger.connection import translated
 from notify.schedules.schedule import Schedule, read_schedule

@@ -13,8 +13,8 @@ from typing import Any, Final
 from pydantic import Field, TypeAdapter, ValidationError, field_validator
 
 from notify.config.types import Strict, describe_error, root_causes
-from notify.core.message import read_json
 from notify.core.notification import Notification
+from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import TemplateEnvironment
 from notify.templates.variables import Variable, check_names, numbers_as_text, values_type

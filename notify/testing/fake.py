@@ -8,8 +8,9 @@ from notify.broker.publisher import Outgoing, Publisher, PublishResult
 from notify.client import Client
 from notify.config import Settings
 from notify.config.load import MODELS
-from notify.core.message import Message, read_json
+from notify.core.message import Message
 from notify.core.notification import Notification
+from notify.core.untrusted_json import read_json
 from notify.errors import NotifyError
 from notify.templates import Templates
 

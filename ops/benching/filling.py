@@ -13,8 +13,8 @@ from sqlalchemy import Connection
 
 from benching.saying import say
 from notify.archive import Store
-from notify.archive.letters import micros
-from notify.archive.records import label_key
+from notify.archive.columns import micros
+from notify.archive.records.rows import label_key
 from notify.archive.schema import METADATA
 from notify.recipients import digest
 

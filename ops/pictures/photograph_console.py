@@ -18,7 +18,7 @@ from playwright.sync_api import Page, sync_playwright
 from sqlalchemy import insert
 
 from notify import Client, Notification, load_settings
-from notify.archive.letters import micros
+from notify.archive.columns import micros
 from notify.archive.schema import ACTIVITY
 from notify.config import Settings
 from notify.config.folders import private_file

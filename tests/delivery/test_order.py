@@ -6,7 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.delivery.providers import Availability, ProviderStatus, describe, in_order
+from notify.delivery.health import Availability, ProviderStatus, describe
+from notify.delivery.providers import in_order
 
 USABLE = Availability.USABLE
 

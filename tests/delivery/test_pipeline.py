@@ -19,8 +19,10 @@ from notify.core.outcomes import (
     TemporaryFailure,
 )
 from notify.core.outcomes import UnknownOutcome as Unknown
+from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import EXPIRED, Pipeline, Requeue
-from notify.delivery.providers import ProviderHealth, Providers, Reservation
+from notify.delivery.providers import Providers
+from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claim, Claimed, Command, Duplicate, NextStep, Unpublished
 from notify.ledger.suppressions import Suppression

@@ -11,7 +11,8 @@ from notify.config import AnyProvider, ChannelSettings, LimitSettings, ThrottleS
 from notify.config.profiles import Match
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure, UnknownOutcome
-from notify.delivery.providers import Consuming, NoProvider, ProviderHealth, Providers
+from notify.delivery.health import Consuming, ProviderHealth
+from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import Suppressed
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command

@@ -18,7 +18,8 @@ from notify.broker.publisher import publish_outcome
 from notify.config import WORKERS, Settings
 from notify.config.settings import MetricsSettings
 from notify.core.deadletter import DeadLetter
-from notify.core.message import HEARTBEAT, decode, encode_parts, heartbeat
+from notify.core.heartbeats import HEARTBEAT
+from notify.core.message import decode, encode_parts
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
 from notify.core.recipients import NULL_RECIPIENTS, RECIPIENT_CHECKS
 from notify.errors import (
@@ -35,6 +36,7 @@ from notify.errors import (
 )
 from notify.ledger import LedgerHealth
 from notify.operations.exporter import Sampler
+from notify.operations.heartbeat import heartbeat
 from notify.schedules.beat import CountedClient
 from notify.telemetry.metrics import (
     PUBLISH_OUTCOMES,

@@ -10,7 +10,7 @@ import redis
 
 from notify import Notification
 from notify.archive import RecordStore
-from notify.core.message import heartbeat
+from notify.operations.heartbeat import heartbeat
 from notify.testing.sandbox import Answer, Sandbox
 from tests.archive.test_records import sent
 from tests.deployment import Deployment

@@ -12,7 +12,8 @@ import pytest
 
 from notify.config import Settings, load_settings
 from notify.delivery import worker
-from notify.delivery.providers import ProviderHealth, Providers
+from notify.delivery.health import ProviderHealth
+from notify.delivery.providers import Providers
 from notify.delivery.stopping import stop_problem
 from notify.delivery.worker import adoptable, make_reloader
 from notify.errors import ConfigError

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from notify.core import deadletter
-from notify.core.message import MAX_JSON_DEPTH, TASK, TooDeep, decode, read_json
+from notify.core.message import TASK, decode
 from notify.core.notification import Notification
+from notify.core.untrusted_json import MAX_JSON_DEPTH, TooDeep, read_json
 from notify.delivery.consumer import read_properties
 from notify.errors import InvalidNotification
 from tests.unit.values import CREATED

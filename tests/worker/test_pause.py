@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from notify.delivery.health import Consuming
 from notify.delivery.pause import QueuePause
-from notify.delivery.providers import Consuming
 from tests.waiting import eventually
 
 QUEUE = "notify.sms.normal"

@@ -10,8 +10,8 @@ from typing import Any, Final
 from sqlalchemy import inspect, text
 from sqlalchemy.sql import bindparam
 
+from notify.archive.columns import instant
 from notify.archive.database import Database
-from notify.archive.letters import instant
 
 _PAGE_SIZE: Final = 500
 _HISTORY: Final = 20

@@ -16,7 +16,7 @@ from typing import Final
 from pydantic import ValidationError
 
 from notify.archive import RecordStore
-from notify.archive.letters import instant
+from notify.archive.columns import instant
 from notify.batches import Batch
 from notify.batches.batch import RUNNING
 from notify.batches.store import BatchStore

@@ -12,7 +12,7 @@ from fastapi.exceptions import RequestValidationError
 from pydantic import BaseModel, ValidationError
 from starlette.requests import ClientDisconnect
 
-from notify.core.message import MAX_JSON_DEPTH
+from notify.core.untrusted_json import MAX_JSON_DEPTH
 from notify.errors import InvalidNotification
 from notify.web.api.json_outline import containers_at, count_values, is_deeper_than, outline_of
 from notify.web.api.problems import MAX_ERRORS, ProblemError

@@ -10,7 +10,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from pydantic import Field
 
 from notify.archive.actions import note_action
-from notify.archive.letters import micros
+from notify.archive.columns import micros
 from notify.core.times import utc
 from notify.providers.explanations import explain
 from notify.telemetry.logs import legible, mask

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Form, Request, Response
 
-from notify.archive.letters import micros
+from notify.archive.columns import micros
 from notify.client import normalise_recipient
 from notify.config.settings import ChannelName
 from notify.core.notification import CHANNELS

@@ -1,0 +1,11 @@
+"""The record: one row for each generation of every notification, sent and dead alike.
+
+``store`` is the entry point. ``writing`` merges results, ``search`` builds queries, and ``rows``
+converts between records and rows.
+"""
+
+from notify.archive.records.rows import DEAD_STATES, STATES
+from notify.archive.records.search import RecordFilter, RecordPage
+from notify.archive.records.store import ActivityCount, RecordStore
+
+__all__ = ["DEAD_STATES", "STATES", "ActivityCount", "RecordFilter", "RecordPage", "RecordStore"]

@@ -1,0 +1,110 @@
+"""Converts records to rows and back, and derives the record of a dead letter."""
+
+import json
+from collections.abc import Iterable, Mapping
+from hashlib import blake2b
+from typing import Any, Final
+
+from sqlalchemy import (
+    Row,
+)
+
+from notify.archive.columns import clean, instant, micros
+from notify.archive.schema import (
+    META,
+)
+from notify.core.deadletter import DeadLetter
+from notify.core.notification import CHANNELS
+from notify.core.outcomes import Reason
+from notify.core.record import NotificationRecord, State
+from notify.recipients import digest
+from notify.telemetry.logs import mask
+
+DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
+# The states that a record can have. It only ever moves to the right: a mail can bounce after it was
+# delivered, and a copy that died says nothing against the one that was sent.
+STATES: Final = (State.WAITING, *DEAD_STATES, State.SENT, State.DELIVERED, State.UNDELIVERED)
+_TEXTS: Final = (
+    *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
+    *("provider", "provider_id", "reason", "code"),
+)
+_TIMES: Final = ("created_at", "changed_at", "sent_at")
+MAX_TEXT: Final = 256
+QUARTER_HOUR: Final = 900_000_000  # in microseconds
+CHANGES: Final = META.c.name == "changes"
+_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
+
+
+def label_key(name: str, value: str) -> int:
+    """Return the 64-bit hash that stands for a label in the table of labels."""
+    hashed = blake2b(f"{name}={value}".encode(errors="replace"), digest_size=8)
+    return int.from_bytes(hashed.digest(), signed=True)
+
+
+def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) -> dict[str, Any]:
+    """Return the row of ``notifications`` for a record. No content makes this raise."""
+    application, colon, _ = record.id.partition(":")
+    return {
+        **{name: clean(getattr(record, name), MAX_TEXT) for name in _TEXTS},
+        **{name: micros(getattr(record, name)) for name in _TIMES},
+        "seq": seq,
+        "change": change,
+        "latest": latest,
+        "generation": record.generation,
+        "state": record.state.value,
+        "application": application if colon else None,
+        "labels": _encode(dict(record.labels)),
+        "attempts": _encode(record.attempts),
+    }
+
+
+def record_from_row(row: Row[Any]) -> NotificationRecord:
+    """Read a whole row of ``notifications``."""
+    stored = row._mapping
+    values = {name: stored[name] for name in (*_TEXTS, "generation")}
+    values |= {name: instant(stored[name]) for name in _TIMES}
+    return NotificationRecord(
+        **values,
+        state=State(row.state),
+        labels=json.loads(row.labels),
+        attempts=tuple(json.loads(row.attempts)),
+    )
+
+
+def dead_state(reason: str, attempts: Iterable[Mapping[str, Any]]) -> State:
+    """Return the state of a generation that was given up after these attempts."""
+    if reason == Reason.CANCELLED:
+        return State.CANCELLED
+    unanswered = any(attempt.get("outcome") == "unknown" for attempt in attempts)
+    return State.UNKNOWN if unanswered or reason == Reason.UNKNOWN_OUTCOME else State.FAILED
+
+
+def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
+    """Return the record of a dead letter.
+
+    A message without an id or a channel has none. Nor has a conflict, whose id is another's.
+    """
+    if letter.id is None or letter.channel not in CHANNELS or letter.reason == Reason.CONFLICT:
+        return None
+    attempts = [each for each in letter.attempts if each.get("generation") == letter.generation]
+    unanswered = [each for each in attempts if each.get("outcome") == "unknown"]
+    # A foreign publisher may have put anything into these.
+    content, last = letter.notification or {}, (unanswered or attempts or [{}])[-1]
+    texts = {name: content.get(name) for name in ("template", "callback")}
+    texts |= {name: last.get(name) for name in ("provider", "code")}
+    valid: dict[str, Any] = {k: v for k, v in texts.items() if v and isinstance(v, str)}
+    return NotificationRecord(
+        id=letter.id,
+        generation=letter.generation,
+        state=dead_state(letter.reason, attempts),
+        channel=letter.channel,
+        priority=letter.priority or "",
+        recipient=mask(letter.recipient or ""),
+        recipient_key=digest(letter.channel, letter.recipient or ""),
+        created_at=letter.first_queued or letter.dead_at,
+        changed_at=letter.dead_at,
+        labels=letter.labels,
+        reason=letter.reason,
+        attempts=tuple(attempts),
+        **valid,
+    )

@@ -1,0 +1,211 @@
+"""Finds records by a filter, one page at a time."""
+
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import product
+from typing import Any, Final
+
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    Select,
+    exists,
+    false,
+    func,
+    select,
+    tuple_,
+    union_all,
+)
+
+from notify.archive.columns import clean, micros
+from notify.archive.records.rows import CHANGES, MAX_TEXT, STATES, label_key, record_from_row
+from notify.archive.schema import (
+    META,
+    NOTIFICATION_LABELS,
+    NOTIFICATIONS,
+)
+from notify.core.notification import CHANNELS
+from notify.core.recipients import channel_of
+from notify.core.record import NotificationRecord, State
+from notify.errors import InvalidInput
+from notify.recipients import digest
+
+_EXACT_FIELDS: Final = (
+    "id",
+    "recipient_key",
+    "provider",
+    "provider_id",
+    "channel",
+    "template",
+)
+_MAX_COUNTED: Final = 5000
+# Written like this, it fits none of the indexes for lists, for a query that needs another one.
+_LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
+_PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
+_CHANGE_CURSOR: Final = re.compile(r"[0-9]{0,18}")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordFilter:
+    """Selects the records that match all given fields, with ``since <= created_at < until``.
+
+    An id is listed once, as its latest generation. A recipient gets the latest that was addressed
+    to them, and a ``provider_id`` the one that has it. A phone number must be in E.164 form.
+    ``application`` selects the ids that begin with that name and a colon.
+
+    The newest come first, and ``cursor`` is the previous page's ``next``. With ``changed_after``,
+    which is "0" at first and then the previous ``next``, they come in the order of their changes.
+    """
+
+    id: str | None = None
+    recipient: str | None = None
+    recipient_key: str | None = None
+    provider: str | None = None
+    provider_id: str | None = None
+    state: State | Collection[State] | None = None
+    channel: str | None = None
+    template: str | None = None
+    labels: Mapping[str, str] | Sequence[tuple[str, str]] = ()
+    application: str | None = None
+    since: datetime | None = None
+    until: datetime | None = None
+    changed_after: str | None = None
+    limit: int = 50
+    cursor: str | None = None
+
+    @property
+    def states(self) -> list[State]:
+        """The states of which a record must have one; empty if any will do."""
+        return [self.state] if isinstance(self.state, str) else sorted(set(self.state or ()))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RecordPage:
+    """``next`` is None on the last page. A list of changes has no last page."""
+
+    records: list[NotificationRecord] = field(default_factory=list)
+    next: str | None = None
+
+
+def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
+    """Return one page. Raises ``InvalidInput`` for a cursor that no page has given."""
+    if wanted.changed_after is not None:
+        return _changes(connection, wanted)
+    rows = connection.execute(_select_newest(connection, wanted)).all()
+    page, more = rows[: wanted.limit], len(rows) > wanted.limit
+    return RecordPage(
+        records=[*map(record_from_row, page)],
+        next=f"{page[-1].created_at}_{page[-1].seq}" if more else None,
+    )
+
+
+def _select_newest(connection: Connection, wanted: RecordFilter) -> Select[Any]:
+    """Build the query for a page, and for one row more.
+
+    Indexes for lists are in the order of state, channel and time. We take the newest of each state
+    and channel and merge them, so that a rare combination is found as quickly as a common one.
+    """
+    columns, labels = NOTIFICATIONS.c, NOTIFICATION_LABELS.c
+    keys = [label_key(*each) for each in dict(wanted.labels).items()]
+    index = columns
+    if _is_lookup(wanted):
+        query = select(index.created_at, index.seq).where(*_conditions(wanted, keys))
+    elif keys:
+
+        def frequency(key: int) -> int:
+            some = select(labels.seq).where(labels.label == key).limit(_MAX_COUNTED).subquery()
+            return connection.execute(select(func.count()).select_from(some)).scalar_one()
+
+        index, (rarest, *others) = labels, sorted(keys, key=frequency)
+        matching = select(columns.seq).where(columns.seq == labels.seq)
+        query = select(index.created_at, index.seq).where(
+            labels.label == rarest,
+            # Unlike a join, this leaves the database no other index to begin with.
+            matching.where(*_conditions(wanted, others)).scalar_subquery().is_not(None),
+        )
+    else:
+        query = select(index.created_at, index.seq).where(columns.latest, *_conditions(wanted, ()))
+
+    query = query.where(*_within(index.created_at, wanted))
+    if wanted.cursor is not None:
+        if not (last := _PAGE_CURSOR.fullmatch(wanted.cursor)):
+            raise InvalidInput("cursor: must be what the previous page gave as next")
+        query = query.where(tuple_(index.created_at, index.seq) < (int(last[1]), int(last[2])))
+    query = query.order_by(index.created_at.desc(), index.seq.desc()).limit(wanted.limit + 1)
+
+    parts = [query]
+    if not _is_lookup(wanted):
+        states = wanted.states or STATES
+        channels = [clean(wanted.channel)] if wanted.channel else CHANNELS
+        parts = [
+            query.where(index.state == state, index.channel == channel)
+            for state, channel in product(states, channels)
+        ]
+    merged = union_all(*(part.subquery().select() for part in parts)).subquery().c
+    newest = select(merged.seq).order_by(merged.created_at.desc(), merged.seq.desc())
+    page = select(NOTIFICATIONS).where(columns.seq.in_(newest.limit(wanted.limit + 1)))
+    return page.order_by(columns.created_at.desc(), columns.seq.desc())
+
+
+def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
+    """Return the records that have changed since the filter's cursor, in that order."""
+    columns, after = NOTIFICATIONS.c, wanted.cursor or wanted.changed_after or "0"
+    last = connection.execute(select(META.c.value).where(CHANGES)).scalar_one()
+    # A cursor from the future is that of another archive, or from before a backup was restored.
+    if not _CHANGE_CURSOR.fullmatch(after) or int(after) > last:
+        raise InvalidInput("changed_after: must be 0, or what the previous page gave as next")
+    query = select(NOTIFICATIONS).where(
+        columns.change.between(int(after) + 1, last),
+        *_conditions(wanted, [label_key(*each) for each in dict(wanted.labels).items()]),
+        *_within(columns.created_at, wanted),
+    )
+    if not _is_lookup(wanted):
+        query = query.where(_LATEST_UNINDEXED)
+    rows = connection.execute(query.order_by(columns.change).limit(wanted.limit)).all()
+    return RecordPage(
+        records=[*map(record_from_row, rows)],
+        next=str(rows[-1].change if len(rows) == wanted.limit else last),
+    )
+
+
+def _is_lookup(wanted: RecordFilter) -> bool:
+    """Whether the filter asks for something that has an index over all generations."""
+    return {wanted.id, wanted.recipient, wanted.recipient_key, wanted.provider_id} != {None}
+
+
+def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnElement[bool]]:
+    """Return the filter's conditions on a row, except those on its time."""
+    columns = NOTIFICATIONS.c
+    found = [
+        columns[name] == clean(value, MAX_TEXT)
+        for name in _EXACT_FIELDS
+        if (value := getattr(wanted, name)) is not None
+    ]
+    if wanted.states:
+        found.append(columns.state.in_(wanted.states))
+    if wanted.application is not None:
+        # SQLite cannot know that an application has more rows than a recipient: hide its index.
+        application = columns.application + "" if _is_lookup(wanted) else columns.application
+        found.append(application == clean(wanted.application))
+    if wanted.recipient is not None:
+        channel = wanted.channel or channel_of(wanted.recipient)
+        found.append(columns.recipient_key == digest(channel, wanted.recipient))
+    if wanted.id or wanted.recipient or wanted.recipient_key:
+        other = NOTIFICATIONS.alias().c
+        later = select(func.count()).where(
+            other.id == columns.id, other.generation > columns.generation
+        )
+        if not wanted.id:
+            later = later.where(other.recipient_key + "" == columns.recipient_key)
+        found.append(_LATEST_UNINDEXED | (later.scalar_subquery() == 0))
+    for key in label_keys:
+        labels = NOTIFICATION_LABELS.alias().c
+        found.append(exists().where(labels.seq == columns.seq, labels.label == key))
+    return found
+
+
+def _within(created_at: ColumnElement[int], wanted: RecordFilter) -> list[ColumnElement[bool]]:
+    found = [] if wanted.since is None else [created_at >= micros(wanted.since)]
+    return found if wanted.until is None else [*found, created_at < micros(wanted.until)]

@@ -1,0 +1,213 @@
+"""``RecordStore``: the transactions that add, find and purge records and receipts."""
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from itertools import product
+from typing import Final
+
+from sqlalchemy import (
+    delete,
+    func,
+    select,
+    update,
+)
+
+from notify.archive.columns import clean, instant, micros
+from notify.archive.database import Database
+from notify.archive.receipts import (
+    DueReceipt,
+    insert_receipts,
+    match_receipts,
+    receipt_from_row,
+)
+from notify.archive.records.rows import DEAD_STATES, QUARTER_HOUR, STATES, record_from_row
+from notify.archive.records.search import RecordFilter, RecordPage, find_records
+from notify.archive.records.writing import delete_records, lock_records, save_records
+from notify.archive.schema import (
+    ACTIVITY,
+    CALLBACKS,
+    DEAD_LETTERS,
+    NOTIFICATIONS,
+    RECEIPTS,
+)
+from notify.core.callbacks import CallbackEvent
+from notify.core.notification import CHANNELS
+from notify.core.receipts import AppliedReceipt, DeliveryReceipt
+from notify.core.record import NotificationRecord, State
+from notify.core.settlement import contradicts
+
+_IDS_PER_QUERY: Final = 2000
+# The sums name nobody and are small, so they stay that much longer than the records.
+_ACTIVITY_OUTLIVES: Final = timedelta(days=90)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ActivityCount:
+    """How many notifications reached ``state`` in the quarter of an hour that begins ``at``.
+
+    One that was sent and then delivered counts in both states. ``seconds`` is the sum of the times
+    that they took since they were accepted. ``provider`` is empty if none was tried.
+    """
+
+    at: datetime
+    channel: str
+    provider: str
+    state: State
+    count: int
+    seconds: float
+
+
+class RecordStore(Database):
+    """Adds, finds and purges records. Every method raises ``StoreUnavailable``."""
+
+    def add(self, records: Iterable[NotificationRecord]) -> int:
+        """Save the records in one transaction, and return how many of them were news."""
+        with self.writing() as connection:
+            return len(save_records(connection, records))
+
+    def add_receipts(self, receipts: Iterable[DeliveryReceipt]) -> int:
+        """Save the receipts and apply them in one transaction; return how many were new."""
+        columns = NOTIFICATIONS.c
+        with self.writing() as connection:
+            lock_records(connection)
+            new = insert_receipts(connection, receipts)
+            ids = {row["id"] for row in new if row["id"]}
+            if others := {row["provider_id"] for row in new if not row["id"]}:
+                ids |= {
+                    *connection.scalars(select(columns.id).where(columns.provider_id.in_(others)))
+                }
+            known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
+            for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))):
+                known[row.id][row.generation] = record_from_row(row)
+            save_records(connection, match_receipts(connection, known))
+        return len(new)
+
+    def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
+        """Return the receipts of those notifications that have any, oldest first."""
+        columns, records = RECEIPTS.c, NOTIFICATIONS.c
+        query = select(RECEIPTS, records.state.label("result")).where(
+            columns.id.in_([clean(id) for id in ids]),
+            ~columns.unmatched,
+            records.id == columns.id,
+            records.generation == columns.generation,
+        )
+        found: dict[str, list[AppliedReceipt]] = {}
+        with self.reading() as connection:
+            for row in connection.execute(query.order_by(columns.received_at, columns.at)):
+                receipt = receipt_from_row(row)
+                conflict = contradicts(receipt, State(row.result))
+                applied = AppliedReceipt(
+                    receipt=receipt, generation=row.generation, conflict=conflict
+                )
+                found.setdefault(row.id, []).append(applied)
+        return found
+
+    def due_receipts(self, limit: int) -> list[DueReceipt]:
+        """Return receipts whose effects on Redis are pending."""
+        with self.reading() as connection:
+            return [
+                DueReceipt(
+                    identity=row.identity,
+                    id=row.id,
+                    generation=row.generation,
+                    receipt=receipt_from_row(row),
+                )
+                for row in connection.execute(select(RECEIPTS).where(RECEIPTS.c.due).limit(limit))
+            ]
+
+    def finish_receipts(self, receipts: Iterable[DueReceipt]) -> None:
+        """Record that the effects of these receipts were applied."""
+        done = RECEIPTS.c.identity.in_([each.identity for each in receipts])
+        with self.writing() as connection:
+            connection.execute(update(RECEIPTS).where(done).values(due=False))
+
+    def sweep_receipts(
+        self, *, stray_before: datetime, delete_before: datetime, limit: int
+    ) -> tuple[Sequence[str], int]:
+        """Mark unmatched receipts as stray, and delete old strays; at most ``limit`` of each.
+
+        Returns the provider of each new stray, and the number of deleted ones.
+        """
+        columns = RECEIPTS.c
+        unmatched = select(columns.identity).where(columns.unmatched).limit(limit)
+        new = unmatched.where(~columns.stray, columns.received_at < micros(stray_before))
+        old = unmatched.where(columns.stray, columns.received_at < micros(delete_before))
+        with self.writing() as connection:
+            lock_records(connection)
+            mark = update(RECEIPTS).where(columns.identity.in_(new)).values(stray=True)
+            providers = connection.scalars(mark.returning(columns.provider)).all()
+            deleted = connection.execute(delete(RECEIPTS).where(columns.identity.in_(old))).rowcount
+        return providers, deleted
+
+    def callbacks(self, id: str) -> list[CallbackEvent]:
+        """Return what is reported to the application of a notification, oldest first."""
+        query = select(CALLBACKS).where(CALLBACKS.c.id == clean(id)).order_by(CALLBACKS.c.seq)
+        with self.reading() as connection:
+            return [
+                CallbackEvent(
+                    id=json.loads(row.webhook)["id"],
+                    name=row.name,
+                    generation=row.generation,
+                    state=State(row.state),
+                    at=instant(row.at),
+                    published_at=instant(row.published_at),
+                )
+                for row in connection.execute(query)
+            ]
+
+    def get(self, id: str) -> list[NotificationRecord]:
+        """Return the generations of a notification, oldest first."""
+        query = select(NOTIFICATIONS).where(NOTIFICATIONS.c.id == clean(id))
+        with self.reading() as connection:
+            return [*map(record_from_row, connection.execute(query.order_by("generation")))]
+
+    def find(self, wanted: RecordFilter) -> RecordPage:
+        """Return one page. Raises ``InvalidInput`` for a cursor that no page has given."""
+        with self.reading() as connection:
+            return find_records(connection, wanted)
+
+    def activity(self, since: datetime, until: datetime) -> list[ActivityCount]:
+        """Return the counts of the quarters of an hour that overlap this time, oldest first."""
+        at = ACTIVITY.c.at
+        query = select(ACTIVITY).where(at > micros(since) - QUARTER_HOUR, at < micros(until))
+        with self.reading() as connection:
+            return [
+                ActivityCount(**row._asdict() | {"at": instant(row.at), "state": State(row.state)})
+                for row in connection.execute(query.order_by(*ACTIVITY.primary_key))
+            ]
+
+    def purge(self, before: datetime, stop: Callable[[], bool] = lambda: False) -> int:
+        """Delete the records that last changed before that time, and return their number.
+
+        An id stays as long as it has a dead letter, which would otherwise look as if it had never
+        been sent again. ``stop`` is called between two transactions, as in ``Store.purge``.
+        """
+        with self.writing() as connection:
+            connection.execute(
+                delete(ACTIVITY).where(ACTIVITY.c.at < micros(before - _ACTIVITY_OUTLIVES))
+            )
+        columns, deleted = NOTIFICATIONS.c, 0
+        expired = select(columns.id, columns.created_at).where(
+            columns.latest,
+            columns.created_at < micros(before),
+            columns.changed_at < micros(before),
+            select(func.count()).where(DEAD_LETTERS.c.id == columns.id).scalar_subquery() == 0,
+        )
+        for state, channel in product(set(STATES) - set(DEAD_STATES), CHANNELS):
+            query = expired.where(columns.state == state, columns.channel == channel)
+            page = query = query.order_by(columns.created_at).limit(_IDS_PER_QUERY)
+            while True:
+                with self.reading() as connection:
+                    rows = connection.execute(page).all()
+                if not rows:
+                    break
+                with self.writing() as connection:
+                    unchanged = columns.changed_at < micros(before)
+                    deleted += delete_records(connection, [row.id for row in rows], unchanged)
+                if stop():
+                    return deleted
+                page = query.where(columns.created_at >= rows[-1].created_at)
+        return deleted

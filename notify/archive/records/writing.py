@@ -1,0 +1,206 @@
+"""Merges new results into the stored records, and deletes records.
+
+Workers' results, dead letters and receipts arrive by separate paths: late, twice and in any order.
+All of them go through ``save_records``, which decides what is new.
+
+Writers take turns: each locks a counter until it commits, and numbers its changes from that
+counter. The numbers therefore follow the order of the commits, and a reader that continues from the
+last number misses nothing.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+from datetime import datetime, timedelta
+from itertools import product
+from typing import Any, Final
+
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    delete,
+    exists,
+    select,
+    update,
+)
+from sqlalchemy.dialects import postgresql, sqlite
+
+from notify.archive.callbacks import insert_callbacks
+from notify.archive.columns import clean, micros
+from notify.archive.database import chunks, insert_rows
+from notify.archive.receipts import (
+    match_receipts,
+    release_receipts,
+)
+from notify.archive.records.rows import (
+    CHANGES,
+    DEAD_STATES,
+    MAX_TEXT,
+    QUARTER_HOUR,
+    STATES,
+    label_key,
+    record_from_row,
+    record_row,
+)
+from notify.archive.schema import (
+    ACTIVITY,
+    CALLBACKS,
+    DEAD_LETTERS,
+    META,
+    NOTIFICATION_LABELS,
+    NOTIFICATIONS,
+    RECEIPTS,
+)
+from notify.core.record import NotificationRecord, State
+
+_MAX_CLOCK_SKEW: Final = timedelta(days=1)
+
+
+def lock_records(connection: Connection) -> int:
+    """Keep other writers out until the transaction ends, and return the last change's number.
+
+    Call it before locking any dead letter, or a receipt that closes that letter would deadlock.
+    """
+    query = select(META.c.value).where(CHANGES).with_for_update()
+    return int(connection.execute(query).scalar_one())
+
+
+def save_records(
+    connection: Connection, records: Iterable[NotificationRecord]
+) -> list[NotificationRecord]:
+    """Write the records in the caller's transaction, and return those that were news.
+
+    Repeats and order make no difference, and a state never goes back. An id that is used again
+    after the ledger has forgotten it begins anew: the records of its earlier use are deleted.
+    Each new state gets its callback, and receipts that came early are applied.
+    """
+    records, columns = list(records), NOTIFICATIONS.c
+    if not records:
+        return []
+    change = lock_records(connection)
+    known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
+    numbers: dict[tuple[str, int], tuple[int, int]] = {}  # of the row, and of its last change
+    for ids in chunks({record.id for record in records}):
+        for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))):
+            known[row.id][row.generation] = record_from_row(row)
+            numbers[row.id, row.generation] = row.seq, row.change
+    stored = dict(numbers)
+
+    news, counted = [], []
+    for record in records:
+        if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
+            # A publisher's word must not keep a record at the top of all lists, and from expiring.
+            record = replace(record, created_at=record.changed_at)
+        generations, key = known[record.id], (record.id, record.generation)
+        if any(_is_later_use(other, record) for other in generations.values()):
+            continue
+        for other in [each for each in generations.values() if _is_later_use(record, each)]:
+            release_receipts(connection, record)
+            delete_records(connection, [other.id], columns.generation == other.generation)
+            del generations[other.generation]
+        old = generations.get(record.generation)
+        if old is None or _progress(record) > _progress(old):
+            generations[record.generation] = record
+            news.append(record)
+        elif record.state is State.SENT and old.sent_at is None:  # its receipt has overtaken it
+            generations[record.generation] = replace(
+                record, state=old.state, changed_at=old.changed_at, reason=old.reason, code=old.code
+            )
+        else:
+            continue
+        if old is None or old.state != record.state:
+            counted.append(record)
+        change += 1
+        numbers[key] = numbers[key][0] if key in numbers else change, change
+
+    # All generations of a changed id are written anew, since another may be the latest now.
+    changed = dict.fromkeys(key[0] for key in numbers if numbers[key] != stored.get(key))
+    rows, labels = [], []
+    for id in changed:
+        for generation, record in known[id].items():
+            values = record_row(record, *numbers[id, generation], generation == max(known[id]))
+            rows.append(values)
+            if values["latest"]:
+                place = {name: values[name] for name in ("state", "channel", "created_at", "seq")}
+                labels += [{"label": label_key(*each), **place} for each in record.labels.items()]
+    _delete_rows(connection, [seq for (id, _), (seq, _) in stored.items() if id in changed])
+    insert_rows(connection, NOTIFICATIONS, rows)
+    insert_rows(connection, NOTIFICATION_LABELS, labels)
+    _count_activity(connection, counted)
+    connection.execute(update(META).where(CHANGES).values(value=change))
+    latest = [each for each in counted if each.generation == max(known[each.id])]
+    insert_callbacks(connection, latest)
+    save_records(connection, match_receipts(connection, known))
+    return news
+
+
+def _progress(record: NotificationRecord) -> tuple[int, datetime]:
+    return STATES.index(record.state), record.changed_at
+
+
+def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool:
+    """Whether ``record`` is of another notification, which has taken over the id of ``other``.
+
+    That is so if it was accepted after the other's result, is no replay of it, and was granted an
+    attempt. A dead letter without an attempt may be a mere copy, which the ledger never saw.
+    """
+    # The publisher's clock may be ahead.
+    accepted = min(record.created_at, record.sent_at or record.changed_at)
+    return (
+        record.generation <= other.generation
+        and accepted > max(other.created_at, other.sent_at or other.changed_at)
+        and (record.state not in DEAD_STATES or bool(record.attempts))
+    )
+
+
+def _count_activity(connection: Connection, records: Iterable[NotificationRecord]) -> None:
+    counts: Counter[tuple[Any, ...]] = Counter()
+    seconds: dict[tuple[Any, ...], float] = defaultdict(float)
+    for record in records:
+        at = micros(record.changed_at) // QUARTER_HOUR * QUARTER_HOUR
+        key = at, record.channel, clean(record.provider or "", MAX_TEXT), record.state.value
+        counts[key] += 1
+        seconds[key] += max(0.0, (record.changed_at - record.created_at).total_seconds())
+    if not counts:
+        return
+    insert = (sqlite if connection.dialect.name == "sqlite" else postgresql).insert(ACTIVITY)
+    sums = {name: ACTIVITY.c[name] + insert.excluded[name] for name in ("count", "seconds")}
+    rows = [(*key, count, seconds[key]) for key, count in counts.items()]
+    connection.execute(
+        insert.on_conflict_do_update(index_elements=ACTIVITY.primary_key, set_=sums),
+        [dict(zip(ACTIVITY.c.keys(), row, strict=True)) for row in rows],
+    )
+
+
+def delete_records(
+    connection: Connection, ids: Collection[str], *conditions: ColumnElement[bool]
+) -> int:
+    """Delete the records of these ids that meet the conditions, and return their number."""
+    columns, deleted = NOTIFICATIONS.c, 0
+    for chunk in chunks(ids):
+        lock_records(connection)
+        query = select(columns.seq).where(columns.id.in_(chunk), *conditions)
+        seqs = connection.scalars(query).all()
+        for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), (CALLBACKS, [])):
+            same = columns.id == table.c.id, columns.generation == table.c.generation
+            theirs = select(columns.seq).where(*same, *conditions).exists()
+            connection.execute(delete(table).where(table.c.id.in_(chunk), theirs, *own))
+        _delete_rows(connection, seqs)
+        deleted += len(seqs)
+    return deleted
+
+
+def delete_records_of_letters(connection: Connection, ids: Iterable[str | None]) -> None:
+    """Delete the records that were kept for dead letters of these ids which are gone now."""
+    columns, letters = NOTIFICATIONS.c, DEAD_LETTERS.c
+    delete_records(
+        connection,
+        set(filter(None, ids)),
+        columns.state.in_(DEAD_STATES) | ~columns.latest,
+        ~exists().where(letters.id == columns.id, letters.generation == columns.generation),
+    )
+
+
+def _delete_rows(connection: Connection, seqs: Collection[int]) -> None:
+    for chunk, table in product(chunks(seqs), (NOTIFICATION_LABELS, NOTIFICATIONS)):
+        connection.execute(delete(table).where(table.c.seq.in_(chunk)))

@@ -1,0 +1,30 @@
+"""What a delivery holds between choosing a provider and finishing its send."""
+
+from dataclasses import dataclass
+
+from notify.delivery.receivers import ReceiverReservation
+from notify.limits import Granted
+from notify.providers import Provider
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Reservation:
+    """The right to hand one notification to one provider now."""
+
+    provider: Provider
+    granted: Granted | None = None
+    """What was taken of the provider's limits."""
+    breaker_epoch: int = 0
+    trial: bool = False
+    """Whether this is the one send that a half-open breaker lets through."""
+    receiver: ReceiverReservation | None = None
+    """Set if the request goes to the recipient's own server."""
+
+    @property
+    def name(self) -> str:
+        return self.provider.name
+
+    @property
+    def wait(self) -> float:
+        """Seconds from the reservation until its slot begins."""
+        return self.granted.wait if self.granted else 0.0

@@ -16,9 +16,9 @@ from notify.core.message import Envelope, Message, check_id, encode
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidNotification, NotifyError
 from notify.intake import SendRequest, build, prepare
-from notify.intake.building import normalise_recipient as normalise_recipient
 from notify.intake.request import TIMING
 from notify.recipients import load_numbering_plans
+from notify.recipients import read_recipient as read_recipient
 from notify.templates import Templates
 
 

@@ -26,7 +26,7 @@ from notify.batches.batch import Batch, Row
 from notify.compat.batches.fingerprints import earlier_fingerprints
 from notify.config import Settings
 from notify.core.notification import VERSION, Notification
-from notify.core.recipients import INVISIBLE
+from notify.core.recipient_syntax import INVISIBLE
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidInput, InvalidNotification, UsageError
 from notify.intake import SendRequest, build

@@ -12,7 +12,6 @@ from notify.archive import ArchivedLetter, Filter
 from notify.archive.letters import DELIVERED, REPLAYED
 from notify.batches.batch import Batch
 from notify.batches.store import ReplayLetter
-from notify.client import normalise_recipient
 from notify.config import Settings
 from notify.config.providers import candidates
 from notify.core.callbacks import CALLBACK_PREFIX
@@ -25,7 +24,7 @@ from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.ledger import RecordSummary
 from notify.ledger.suppressions import Suppression
-from notify.telemetry.logs import mask
+from notify.recipients import mask, read_recipient
 
 OWN: Final = "own"
 """In place of a priority: each letter keeps the one that it had."""
@@ -108,8 +107,8 @@ class ReplayEdits:
         if changes and notification.id.startswith(CALLBACK_PREFIX):
             raise InvalidNotification(next(iter(changes)), "of a callback cannot be changed")
         if "recipient" in changes:
-            changes["recipient"] = normalise_recipient(
-                notification.channel, changes["recipient"], settings
+            changes["recipient"] = read_recipient(
+                notification.channel, changes["recipient"], settings.texts.default_region
             )
         if "body" in changes and notification.data is not None:
             try:

@@ -12,12 +12,11 @@ from notify.cli.context import (
     options,
     pairs,
 )
-from notify.client import normalise_recipient
 from notify.core.notification import CHANNELS
 from notify.core.outcomes import Reason
-from notify.core.recipients import channel_of
 from notify.errors import InvalidNotification, NotFound, UsageError
 from notify.operations.dead_letters import past_instant
+from notify.recipients import channel_of, read_recipient
 
 # The key in click's ``meta`` for --since and --until as they were typed.
 TYPED_TIMES: Final = "notify.times"
@@ -94,7 +93,9 @@ def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filte
     # An invalid recipient is kept as typed: the archive has those, too.
     with suppress(InvalidNotification):
         if written := given["recipient"]:
-            given["recipient"] = normalise_recipient(channel_of(written), written, context.settings)
+            given["recipient"] = read_recipient(
+                channel_of(written), written, context.settings.texts.default_region
+            )
     return Filter(labels=labels, **given, **others)
 
 

@@ -29,7 +29,7 @@ from notify.operations.privacy import (
     PersonReport,
     schedule_remark,
 )
-from notify.telemetry.logs import mask
+from notify.recipients import mask
 
 _COUNT_LABELS: Final = {
     "notifications": "records of notifications to them",

@@ -20,7 +20,6 @@ from notify.cli.context import (
     seconds,
 )
 from notify.cli.tables import show_rows
-from notify.client import normalise_recipient
 from notify.config import AnyProvider, ProfileProvider
 from notify.config.profiles import RECEIPT_URL, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
@@ -31,6 +30,7 @@ from notify.errors import ConfigError, InvalidInput, NotFound
 from notify.limits import Mode, ProviderAccount
 from notify.operations.providers import find_provider, provider_health
 from notify.providers import build_provider
+from notify.recipients import read_recipient
 
 _COLUMNS: Final = (
     *("channel", "provider", "state", "per_second", "limit_per_second", "sends", "errors"),
@@ -182,7 +182,7 @@ def test(
     It bypasses the queues and the ledger. The request and response are shown without secrets.
     """
     channel, settings = find_provider(context.settings, name, channel)
-    recipient = normalise_recipient(channel, recipient, context.settings)
+    recipient = read_recipient(channel, recipient, context.settings.texts.default_region)
     content: dict[str, Any] = {"subject": subject, "body": body}
     if data is not None:
         content = {"subject": subject, "data": read_data(data)}

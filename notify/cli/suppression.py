@@ -13,12 +13,10 @@ from notify.cli.context import (
     pass_context,
 )
 from notify.cli.tables import show_rows
-from notify.client import normalise_recipient
 from notify.core.notification import CHANNELS
 from notify.core.times import utc
 from notify.errors import InvalidNotification, NotFound
-from notify.recipients import canonical
-from notify.telemetry.logs import mask
+from notify.recipients import canonical, mask, read_recipient
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "source", "by")
 
@@ -76,7 +74,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
 @pass_context
 def add(context: Context, channel: str, recipient: str, reason: str) -> None:
     """Stop sending to a recipient on one channel."""
-    recipient = normalise_recipient(channel, recipient, context.settings)
+    recipient = read_recipient(channel, recipient, context.settings.texts.default_region)
     new = context.stores.suppressions.add(
         channel, recipient, reason=reason, source="operator", by=context.by
     )
@@ -96,7 +94,7 @@ def remove(context: Context, channel: str, recipient: str) -> None:
     """
     # A number that is no longer valid may still be on the list.
     with suppress(InvalidNotification):
-        recipient = normalise_recipient(channel, recipient, context.settings)
+        recipient = read_recipient(channel, recipient, context.settings.texts.default_region)
     if not context.stores.suppressions.remove(channel, recipient):
         raise NotFound(f"{channel} {mask(recipient)} is not suppressed")
     echo(f"{channel} {mask(recipient)}: no longer suppressed")

@@ -5,7 +5,7 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, model_validator
 
 from notify.config.types import Duration, SecretFile, Strict
-from notify.core.recipients import RECIPIENT_CHECKS, read_recipient
+from notify.core.recipient_syntax import RECIPIENT_CHECKS, clean_recipient
 
 ReceiverName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,31}$")]
 
@@ -26,7 +26,7 @@ class AlertRecipient(Strict):
             raise ValueError("needs either recipient or recipient_file")
         # Of the services only the API gets that file's content, so it is checked when it is used.
         if self.recipient is not None:
-            problem = RECIPIENT_CHECKS[self.channel](read_recipient(self.channel, self.recipient))
+            problem = RECIPIENT_CHECKS[self.channel](clean_recipient(self.channel, self.recipient))
             if problem:
                 raise ValueError(f"recipient: {problem}")
         return self

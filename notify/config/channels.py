@@ -22,7 +22,7 @@ from notify.config.types import Duration, Number, Strict, Whole
 from notify.core.attachments import FOLDER
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import RetryPolicy
-from notify.core.recipients import RECIPIENT_CHECKS
+from notify.core.recipient_syntax import RECIPIENT_CHECKS
 
 
 class QueueSettings(Strict):

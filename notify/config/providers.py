@@ -48,7 +48,7 @@ from notify.config.types import (
 )
 from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.notification import Notification
-from notify.core.recipients import NULL_RECIPIENTS
+from notify.core.recipient_syntax import NULL_RECIPIENTS
 
 HTTP = re.compile(r"https?://[^/?#]+", re.IGNORECASE)
 ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]

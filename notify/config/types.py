@@ -13,7 +13,7 @@ from urllib.parse import unquote, urlsplit
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, SecretStr
 from pydantic_core import ErrorDetails
 
-from notify.core.recipients import address_problem
+from notify.core.recipient_syntax import address_problem
 
 
 class Strict(BaseModel):

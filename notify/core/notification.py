@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
-from notify.core.recipients import RECIPIENT_CHECKS, read_recipient, unsubscribe_problem
+from notify.core.recipient_syntax import RECIPIENT_CHECKS, clean_recipient, unsubscribe_problem
 from notify.errors import InvalidNotification
 
 VERSION: Final = 1
@@ -96,7 +96,7 @@ class Notification:
         if self.channel not in CHANNELS:
             raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
         if isinstance(self.recipient, str):
-            object.__setattr__(self, "recipient", read_recipient(self.channel, self.recipient))
+            object.__setattr__(self, "recipient", clean_recipient(self.channel, self.recipient))
         if self.priority not in PRIORITIES:
             raise InvalidNotification("priority", f"must be one of {', '.join(PRIORITIES)}")
         if not isinstance(self.id, str) or not ID_PATTERN.fullmatch(self.id):

@@ -41,7 +41,8 @@ from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, 
 from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.ledger import Busy, Claim, Claimed, ClaimTerms, Conflict, Ledger, Unpublished
 from notify.ledger.suppressions import Suppression, SuppressionList
-from notify.telemetry.logs import event, mask, recurring
+from notify.recipients import mask
+from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import WorkerMetrics, reason_label
 
 log = logging.getLogger("notify.deliver")

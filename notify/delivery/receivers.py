@@ -21,7 +21,8 @@ from notify.core.outcomes import DeliveryFailure, Outcome
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
 from notify.limits import Limits, ReceiverPermit
-from notify.telemetry.logs import mask, recurring
+from notify.recipients import mask
+from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
 

@@ -26,7 +26,7 @@ from notify.intake.building import build, prepare
 from notify.intake.permissions import authorize
 from notify.intake.request import JUST_PASSED, SendRequest
 from notify.ledger.admissions import Admission, Admissions, Allowance, IdUse
-from notify.telemetry.logs import mask
+from notify.recipients import mask
 from notify.templates import Templates
 
 _REUSED: Final = "The id was used with another recipient, other content or another time"

@@ -10,12 +10,11 @@ from notify.config import Settings
 from notify.config.settings import ChannelName
 from notify.config.zonenames import zone
 from notify.core.notification import Notification, check_size
-from notify.core.recipients import read_recipient
 from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
 from notify.intake.request import FIELDS, RENDERED, SendRequest
 from notify.intake.sms import prepare_sms
-from notify.recipients import normalise_phone
+from notify.recipients import read_recipient
 from notify.templates import Templates
 from notify.templates.template import Template
 
@@ -33,7 +32,7 @@ def build(
     values = {name: value for name in _PASSED_ON if (value := getattr(request, name)) is not None}
     channel, recipient = request.channel, request.recipient
     if settings is not None and isinstance(channel, str) and isinstance(recipient, str):
-        recipient = normalise_recipient(channel, recipient, settings)
+        recipient = read_recipient(channel, recipient, settings.texts.default_region)
     values |= {"id": request.id, "channel": channel, "recipient": recipient}
     if not request.needs_rendering:
         if request.variables and request.template is None:
@@ -41,16 +40,6 @@ def build(
         return Notification(**values)
     notification = Notification(**values | _render(request, templates))
     return notification.for_request(request.hash(notification.recipient))
-
-
-def normalise_recipient(channel: str, text: str, settings: Settings) -> str:
-    """Converts a recipient as a person wrote it to the form that ``Notification`` accepts.
-
-    Raises ``InvalidNotification`` for field ``recipient``.
-    """
-    if channel != "sms":
-        return read_recipient(channel, text)
-    return normalise_phone(text, settings.texts.default_region).number
 
 
 def _render(request: SendRequest, templates: Templates | None) -> dict[str, Any]:

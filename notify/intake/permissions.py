@@ -9,12 +9,11 @@ from notify.config.api_keys import ApiKey
 from notify.core.callbacks import callback_host
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, MAX_ID, check_encodable
-from notify.core.recipients import RECIPIENT_CHECKS
+from notify.core.recipient_syntax import RECIPIENT_CHECKS
 from notify.errors import InvalidNotification, NotAllowed
-from notify.intake.building import normalise_recipient
 from notify.intake.request import SendRequest
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
-from notify.recipients import canonical
+from notify.recipients import canonical, read_recipient
 
 # Operators cancel and replay by these labels, and trust that Notify has set them.
 _RESERVED_LABELS: Final = (BATCH, IN_BATCH, REPLAY, SCHEDULE, "planned", "callback")
@@ -86,7 +85,7 @@ def _checked_id(key: ApiKey, text: str) -> str:
 def checked_recipient(channel: str, text: str, settings: Settings) -> str:
     """Normalises a recipient that an application names. Raises ``InvalidNotification``."""
     check_encodable("recipient", text)
-    recipient = normalise_recipient(channel, text, settings)
+    recipient = read_recipient(channel, text, settings.texts.default_region)
     if problem := RECIPIENT_CHECKS[channel](recipient):
         raise InvalidNotification("recipient", problem)
     # Otherwise one application could get the callbacks of another suppressed.

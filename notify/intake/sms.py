@@ -7,8 +7,7 @@ from notify.config import Settings
 from notify.core.notification import Notification
 from notify.core.segments import character_name, prepare_text
 from notify.errors import InvalidNotification
-from notify.recipients import normalise_phone
-from notify.telemetry.logs import mask
+from notify.recipients import mask, normalise_phone
 
 # The ASCII characters that take one septet in GSM 7-bit, and the room in a concatenated segment.
 _PLAIN: Final = re.compile(r"[\n\r -Z_a-z]+")

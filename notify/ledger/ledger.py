@@ -51,7 +51,7 @@ from notify.ledger.records import (
     read_summary,
 )
 from notify.recipients import digest as recipient_key
-from notify.telemetry.logs import mask
+from notify.recipients import mask
 
 _PROGRESS_KEPT: Final = 7 * 86400
 # A paused worker renews its note every second; that of a dead worker ends after so many.

@@ -15,12 +15,11 @@ from notify.config import EndpointSettings
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.recipients import RECIPIENT_CHECKS
+from notify.core.recipient_syntax import RECIPIENT_CHECKS
 from notify.core.record import NotificationRecord
 from notify.errors import InvalidInput
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
-from notify.recipients import digest
-from notify.telemetry.logs import mask
+from notify.recipients import digest, mask
 
 # The reason for an endpoint that was given up after nothing but failures.
 ENDPOINT_FAILING: Final = "endpoint_failing"

@@ -21,8 +21,8 @@ from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.operations.spreadsheets import csv_cell
 from notify.providers.explanations import enhanced_code, enhanced_meaning, explain, meaning
+from notify.recipients import mask
 from notify.stores import Stores
-from notify.telemetry.logs import mask
 
 _OUTCOME_TEXTS: Final = {
     "sent": "was accepted",

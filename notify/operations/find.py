@@ -7,11 +7,10 @@ from typing import Any, Final
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
-from notify.core.recipients import channel_of, read_recipient
 from notify.core.record import NotificationRecord
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification
-from notify.recipients import normalise_phone
+from notify.recipients import channel_of, normalise_phone, read_recipient
 
 _LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
 _NUMBER: Final = re.compile(r"[+(0][\d\s()./-]+")

@@ -17,7 +17,7 @@ from notify.config import Settings
 from notify.core.heartbeats import HEARTBEAT_ID, HEARTBEAT_RETENTION
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.core.recipients import NULL_RECIPIENTS
+from notify.core.recipient_syntax import NULL_RECIPIENTS
 from notify.errors import NotifyError
 from notify.ledger import Ledger
 from notify.telemetry.logs import recurring

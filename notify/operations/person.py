@@ -8,9 +8,15 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
-from notify.core.recipients import RECIPIENT_CHECKS, channel_of, read_recipient
+from notify.core.recipient_syntax import RECIPIENT_CHECKS
 from notify.errors import InvalidInput, InvalidNotification
-from notify.recipients import canonical, digest, national_digits, normalise_phone
+from notify.recipients import (
+    canonical,
+    channel_of,
+    digest,
+    national_digits,
+    read_recipient,
+)
 
 ERASED: Final = "[erased]"
 # Separators between the digits of a number: too few to join two numbers into one.
@@ -64,16 +70,12 @@ def parse_person(recipient: str, region: str | None = None, channel: str | None 
     """Reads a recipient as an operator typed it. ``region`` is assumed for a number without a
     country code. Raises ``InvalidInput``."""
     channel = channel or channel_of(recipient)
-    if channel == "sms":
-        try:
-            recipient = normalise_phone(recipient, region).number
-        except InvalidNotification as error:
-            raise InvalidInput(f"recipient: {error.problem}") from None
-    else:
-        recipient = canonical(channel, read_recipient(channel, recipient))
-        problem = RECIPIENT_CHECKS[channel](recipient)
-        if problem:
-            raise InvalidInput(f"recipient: {problem}")
+    try:
+        recipient = canonical(channel, read_recipient(channel, recipient, region))
+    except InvalidNotification as error:
+        raise InvalidInput(f"recipient: {error.problem}") from None
+    if problem := RECIPIENT_CHECKS[channel](recipient):
+        raise InvalidInput(f"recipient: {problem}")
 
     if channel == "sms":
         patterns, hint = _number_patterns(recipient), recipient[-_HINT_DIGITS:]

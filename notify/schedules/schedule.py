@@ -17,10 +17,10 @@ from notify.core.attachments import read_attachments
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.intake import SendRequest, build, prepare
-from notify.intake.building import check_callback, normalise_recipient, occurrence_variables
+from notify.intake.building import check_callback, occurrence_variables
 from notify.intake.request import FIELDS
+from notify.recipients import mask, read_recipient
 from notify.schedules.recurrence import Recurrence
-from notify.telemetry.logs import mask
 from notify.templates import Templates
 
 ON_TIME: Final = 30.0
@@ -271,7 +271,9 @@ def read_schedule(
         schedule = Schedule.model_validate_json(schedule.model_dump_json(exclude_defaults=True))
         if schedule.recipient is not None and schedule.channel is not None:
             schedule = schedule.evolve(
-                recipient=normalise_recipient(schedule.channel, schedule.recipient, settings)
+                recipient=read_recipient(
+                    schedule.channel, schedule.recipient, settings.texts.default_region
+                )
             )
         problems = [*schedule.problems(now)] or [*_problems(schedule, settings, templates, now)]
     except ValidationError as error:

@@ -21,7 +21,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.heartbeats import HEARTBEAT
 from notify.core.message import decode, encode_parts
 from notify.core.notification import CHANNELS, PRIORITIES, Notification
-from notify.core.recipients import NULL_RECIPIENTS, RECIPIENT_CHECKS
+from notify.core.recipient_syntax import NULL_RECIPIENTS, RECIPIENT_CHECKS
 from notify.errors import (
     BrokerBlocked,
     BrokerUnavailable,

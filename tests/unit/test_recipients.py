@@ -2,7 +2,7 @@
 
 import pytest
 
-from notify.core.recipients import address_problem
+from notify.core.recipient_syntax import address_problem
 
 POSSIBLE = [
     "ada@example.com",

@@ -19,14 +19,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.telemetry.logs import (
-    event,
-    mask,
-    recurring,
-    safe_traceback,
-    set_up_logging,
-    with_priority,
-)
+from notify.recipients import mask
+from notify.telemetry.logs import event, recurring, safe_traceback, set_up_logging, with_priority
 from tests.waiting import eventually
 
 log = logging.getLogger("notify.test")

@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.client import normalise_recipient
 from notify.config import Settings, SmsSettings
 from notify.core.notification import Notification
 from notify.core.segments import count, prepare_text
 from notify.errors import InvalidNotification
 from notify.intake.sms import prepare_sms, preview_sms
+from notify.recipients import read_recipient
 from tests.unit.configs import EMAIL, SMS, load
 
 PHONE = "+491701234567"
@@ -42,12 +42,15 @@ def refused(notification: Notification, settings: Settings) -> InvalidNotificati
 
 def test_recipients_as_people_write_them() -> None:
     german = configured(default_region="DE")
-    assert normalise_recipient("sms", "0170 1234567", german) == PHONE
-    assert normalise_recipient("email", " Ada@example.com\u200b", german) == "Ada@example.com"
-    assert normalise_recipient("webhook", "0170 1234567", german) == "0170 1234567"
+    assert read_recipient("sms", "0170 1234567", german.texts.default_region) == PHONE
+    assert (
+        read_recipient("email", " Ada@example.com\u200b", german.texts.default_region)
+        == "Ada@example.com"
+    )
+    assert read_recipient("webhook", "0170 1234567", german.texts.default_region) == "0170 1234567"
     with pytest.raises(InvalidNotification, match="no default region is configured"):
-        normalise_recipient("sms", "0170 1234567", configured())
-    assert normalise_recipient("sms", "+49 170 1234567", Settings()) == PHONE
+        read_recipient("sms", "0170 1234567", configured().texts.default_region)
+    assert read_recipient("sms", "+49 170 1234567", Settings().texts.default_region) == PHONE
 
 
 def test_the_same_text_has_the_same_digest_however_it_was_written() -> None:

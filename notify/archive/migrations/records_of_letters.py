@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias
 
 import sqlalchemy as sa
 
-from notify.telemetry.logs import mask
+from notify.recipients import mask
 
 _Values: TypeAlias = dict[str, Any]
 

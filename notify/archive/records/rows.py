@@ -17,8 +17,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.notification import CHANNELS
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.recipients import digest
-from notify.telemetry.logs import mask
+from notify.recipients import digest, mask
 
 DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
 # The states that a record can have. It only ever moves to the right: a mail can bounce after it was

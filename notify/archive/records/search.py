@@ -27,10 +27,9 @@ from notify.archive.schema import (
     NOTIFICATIONS,
 )
 from notify.core.notification import CHANNELS
-from notify.core.recipients import channel_of
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
-from notify.recipients import digest
+from notify.recipients import channel_of, digest
 
 _EXACT_FIELDS: Final = (
     "id",

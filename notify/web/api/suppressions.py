@@ -3,7 +3,7 @@
 from fastapi import APIRouter, Response
 
 from notify.intake.permissions import checked_recipient, require_listed
-from notify.telemetry.logs import mask
+from notify.recipients import mask
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey
 from notify.web.api.models import NewSuppression, SuppressedRecipient
 from notify.web.api.problems import documented

@@ -15,10 +15,8 @@ from pydantic import BaseModel, Field, model_validator
 
 from notify.archive import Filter, Store
 from notify.archive.browsing import browse
-from notify.client import normalise_recipient
 from notify.core.notification import CHANNELS
 from notify.core.outcomes import Reason
-from notify.core.recipients import channel_of
 from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout
 from notify.operations.dead_letters import (
     CSV_COLUMNS,
@@ -27,6 +25,7 @@ from notify.operations.dead_letters import (
     letter_history,
     past_instant,
 )
+from notify.recipients import channel_of, read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import PAGE_SIZE, record_reveal, redirect, render, url
 from notify.web.services import ServicesDep
@@ -161,7 +160,9 @@ def apply_filters(
     if recipient := form.recipient.strip():
         # An invalid recipient is kept as typed: the archive has those, too.
         with suppress(InvalidNotification):
-            recipient = normalise_recipient(channel_of(recipient), recipient, services.settings)
+            recipient = read_recipient(
+                channel_of(recipient), recipient, services.settings.texts.default_region
+            )
         found = browse(services.stores.dead_letters, Filter(recipient=recipient), count=1).letters
         if not found:
             errors = {"recipient": "there is no dead letter to this recipient"}

@@ -13,10 +13,10 @@ from fastapi import APIRouter, Form, Request, Response
 
 from notify.archive import RecordFilter, RecordPage
 from notify.core.notification import ID_PATTERN
-from notify.core.recipients import channel_of
 from notify.errors import InvalidInput, LedgerUnavailable
 from notify.operations.find import find, how_long_kept, recipients_meant
 from notify.operations.status import look_up
+from notify.recipients import channel_of
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
 from notify.web.services import ServicesDep

@@ -13,7 +13,6 @@ from notify.archive.records import DEAD_STATES
 from notify.batches.batch import RUNNING
 from notify.batches.engine import Options
 from notify.batches.replay_rules import OWN, LeftOutReason, ReplayEdits, ReplayRequest
-from notify.client import normalise_recipient
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import Reason
 from notify.core.record import State
@@ -28,6 +27,7 @@ from notify.ledger.cancellations import ID
 from notify.operations.cancel import CancelRequest, cancel
 from notify.operations.find import how_long_kept
 from notify.operations.status import Story, look_up
+from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
 from notify.web.services import Services, ServicesDep
@@ -118,7 +118,9 @@ def ask_to_send_again(
     row, errors = _letter(services, id, seq), {}
     try:
         if typed := form.recipient.strip():
-            form.recipient = normalise_recipient(row.letter.channel or "", typed, services.settings)
+            form.recipient = read_recipient(
+                row.letter.channel or "", typed, services.settings.texts.default_region
+            )
         _, left_out, note = services.replays.plan(form.replay(seq, user)).verdicts[seq]
         if left_out:
             field, problem = _PROBLEMS.get(left_out, ("", f"It cannot be sent again: {note}"))

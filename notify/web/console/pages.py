@@ -13,7 +13,8 @@ from notify.archive.actions import note_action
 from notify.archive.columns import micros
 from notify.core.times import utc
 from notify.providers.explanations import explain
-from notify.telemetry.logs import legible, mask
+from notify.recipients import mask
+from notify.telemetry.logs import legible
 
 PAGE_SIZE: Final = 50
 Microseconds = Annotated[int, Field(ge=0, lt=2**62)]

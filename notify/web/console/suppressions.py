@@ -9,13 +9,12 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Form, Request, Response
 
 from notify.archive.columns import micros
-from notify.client import normalise_recipient
 from notify.config.settings import ChannelName
 from notify.core.notification import CHANNELS
-from notify.core.recipients import RECIPIENT_CHECKS, channel_of
+from notify.core.recipient_syntax import RECIPIENT_CHECKS
 from notify.errors import InvalidNotification, NotFound
 from notify.ledger.suppressions import Suppression
-from notify.telemetry.logs import mask
+from notify.recipients import channel_of, mask, read_recipient
 from notify.web.console.access import Support, Viewer
 from notify.web.console.pages import (
     PAGE_SIZE,
@@ -73,7 +72,9 @@ def add(
 ) -> Response:
     channel = channel_of(recipient.strip())
     try:
-        recipient = normalise_recipient(channel, recipient.strip(), services.settings)
+        recipient = read_recipient(
+            channel, recipient.strip(), services.settings.texts.default_region
+        )
         problem = RECIPIENT_CHECKS[channel](recipient)
     except InvalidNotification as error:
         problem = error.problem

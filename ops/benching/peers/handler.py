@@ -6,8 +6,8 @@ from fastapi import FastAPI
 from fastapi.responses import JSONResponse
 
 from notify import Notification, load_settings
-from notify.client import normalise_recipient
 from notify.intake import prepare
+from notify.recipients import read_recipient
 from notify.web.api.models import NewNotification
 
 app = FastAPI()
@@ -20,7 +20,7 @@ def validate(request: NewNotification) -> JSONResponse:
     notification = Notification(
         id=f"shop:{request.id}",
         channel=request.channel,
-        recipient=normalise_recipient(request.channel, request.recipient, settings),
+        recipient=read_recipient(request.channel, request.recipient, settings.texts.default_region),
         body=request.body,
     )
     prepare(notification, settings, datetime.now(UTC))

@@ -1,9 +1,7 @@
-"""The syntax of recipients: phone numbers, email addresses and URLs.
+"""The syntax of phone numbers, email addresses and URLs, which ``Notification`` enforces.
 
-Every recipient passes through ``read_recipient``, whether it comes from Python, a command, a file
-or a schedule. ``RECIPIENT_CHECKS`` then has a function for each channel that returns the problem
-with a recipient, or None. Whether a number exists in its country's numbering plan is checked by
-``notify.recipients``.
+These checks need only the standard library. To read a recipient that a person has written, use
+``notify.recipients``, which also knows the numbering plans.
 """
 
 import re
@@ -37,7 +35,7 @@ NULL_RECIPIENTS: Final = {
 }
 
 
-def read_recipient(channel: str, text: str) -> str:
+def clean_recipient(channel: str, text: str) -> str:
     """Cleans up a recipient as a person wrote it; does not check that it is valid.
 
     An address or URL loses the invisible characters at its ends. A phone number is reduced to its
@@ -47,13 +45,6 @@ def read_recipient(channel: str, text: str) -> str:
     if channel != "sms":
         return text.strip(INVISIBLE)
     return text if _E164.fullmatch(text) else phone_digits(text)
-
-
-def channel_of(recipient: str) -> str:
-    """Guesses the channel from the form of a recipient."""
-    if "://" in recipient:
-        return "webhook"
-    return "email" if "@" in recipient else "sms"
 
 
 def _invisible_problem(text: str, joiners_from: int = 0) -> str | None:

@@ -1,78 +1,17 @@
-"""One spelling for each recipient, so that two ways to write it count as the same.
+"""Looks phone numbers up in their countries' numbering plans.
 
-The client converts a phone number to E.164 before publishing (``normalise_phone``). Addresses and
-URLs are sent as they were given; ``canonical`` spells them uniformly for suppressions, limits and
-searches.
-
-Called by every room except ``core``.
-
-Touches no server and no file. Uses ``idna`` and ``phonenumbers``. The latter is imported on first
-use, because workers do not need the numbering plans and should not pay their memory.
+``phonenumbers`` is imported on first use, because workers do not need the numbering plans and
+should not spend memory on them.
 """
 
-import hashlib
-import unicodedata
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from importlib import import_module
 from typing import Final
-from urllib.parse import urlsplit, urlunsplit
 
-import idna
-
-from notify.core.recipients import NUMBER_LIKE, phone_digits
+from notify.core.recipient_syntax import NUMBER_LIKE, phone_digits
 from notify.errors import InvalidNotification
-
-_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
-
-
-def canonical(channel: str, recipient: str) -> str:
-    """The spelling that all forms of a recipient share. Never raises."""
-    if channel == "email":
-        return _canonical_address(recipient)
-    return _canonical_url(recipient) if channel == "webhook" else recipient
-
-
-def digest(channel: str, recipient: str) -> str:
-    """A 128-bit hash that replaces the recipient in keys, since keys get logged and dumped."""
-    spelling = canonical(channel, recipient)
-    content = f"{channel}\0{spelling}".encode(errors="replace")
-    return hashlib.sha256(content).hexdigest()[:32]
-
-
-def _canonical_address(address: str) -> str:
-    """All lower case: a person who opted out as Ada@ must not get mail for ada@.
-
-    The standard allows mailboxes that differ by case alone, but nobody runs them.
-    """
-    local, _, domain = unicodedata.normalize("NFC", address).rpartition("@")
-    return f"{local.lower()}@{_canonical_domain(domain)}"
-
-
-@lru_cache(maxsize=4096)
-def _canonical_domain(domain: str) -> str:
-    try:
-        name = idna.encode(domain, uts46=True).decode()
-    except (idna.IDNAError, UnicodeError):
-        name = domain
-    return name.lower().rstrip(".")
-
-
-def _canonical_url(url: str) -> str:
-    """Scheme and host in lower case, without default port and fragment."""
-    try:
-        parts = urlsplit(url)
-        host, port = parts.hostname or "", parts.port
-    except ValueError:
-        return url
-    netloc = f"[{host}]" if ":" in host else _canonical_domain(host)
-    if port is not None and port != _DEFAULT_PORTS.get(parts.scheme):
-        netloc = f"{netloc}:{port}"
-    return urlunsplit((parts.scheme, netloc, parts.path or "/", parts.query, ""))
-
-
-# Phone numbers
 
 _CODE_NEEDED: Final = (
     "must be a phone number with its country code, like +491701234567:"

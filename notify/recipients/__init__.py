@@ -1,0 +1,29 @@
+"""Recipients: reading them (``reading``, ``phones``), comparing them (``identity``), masking them.
+
+Every entry point reads a recipient with ``read_recipient``. ``Notification`` then checks its
+syntax, with ``core.recipient_syntax``.
+"""
+
+from notify.recipients.identity import canonical, digest
+from notify.recipients.masking import mask
+from notify.recipients.phones import (
+    Phone,
+    is_region,
+    load_numbering_plans,
+    national_digits,
+    normalise_phone,
+)
+from notify.recipients.reading import channel_of, read_recipient
+
+__all__ = [
+    "Phone",
+    "canonical",
+    "channel_of",
+    "digest",
+    "is_region",
+    "load_numbering_plans",
+    "mask",
+    "national_digits",
+    "normalise_phone",
+    "read_recipient",
+]

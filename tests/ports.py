@@ -17,4 +17,4 @@ def first_of(size: int) -> int:
 
 def port_of(first: int, *process: str) -> int:
     """Where a process shows its metrics."""
-    return first + PROCESSES.index(process)
+    return first + PROCESSES[process]

@@ -39,7 +39,7 @@ from notify.archive.schema import (
     REPLAY_LETTERS,
 )
 from notify.compat.archive.tables import kept_tables
-from notify.core.recipient_syntax import RECIPIENT_CHECKS
+from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.record import NotificationRecord
 from notify.recipients import digest
 

@@ -33,7 +33,7 @@ from sqlalchemy.sql.functions import FunctionElement
 from notify.archive.columns import clean, indexed, micros
 from notify.archive.letters import label_pair
 from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.errors import NotFound
 from notify.recipients import digest
 

@@ -32,8 +32,9 @@ from tenacity import (
 from notify.broker.connection import Connection, connect
 from notify.broker.topology import work_queue
 from notify.config import BrokerSettings
+from notify.core.channels import CHANNELS
 from notify.core.message import Message
-from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.notification import PRIORITIES
 from notify.errors import (
     BrokerBlocked,
     BrokerUnavailable,

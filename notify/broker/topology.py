@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from notify.core.channels import CHANNEL_NAME
 from notify.core.message import EXCHANGE as EXCHANGE
 from notify.core.message import Message
 from notify.core.notification import PRIORITIES
@@ -73,7 +74,7 @@ class Topology:
         redelivery = {"consumer-disconnected-timeout": 5000} if version >= (4, 3) else {}
         work = Policy(
             name="notify-work",
-            pattern=r"^notify\.(sms|email|webhook)\.(urgent|normal|bulk)$",
+            pattern=rf"^notify\.{CHANNEL_NAME.pattern}\.({'|'.join(PRIORITIES)})$",
             definition={"delivery-limit": self.delivery_limit} | redelivery,
         )
         dead = Policy(

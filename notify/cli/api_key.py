@@ -10,7 +10,8 @@ from notify.cli.tables import show_rows
 from notify.config import settings_directory
 from notify.config.api_keys import KEY_ID, KEYS_FILE, Scope
 from notify.config.shipped import require_config
-from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.channels import CHANNELS
+from notify.core.notification import PRIORITIES
 from notify.errors import ConfigError, NotFound, StoreUnavailable, UsageError
 from notify.operations.api_keys import check_name_is_free, create_key, revoke_key
 

@@ -12,7 +12,7 @@ from notify.cli.context import (
     options,
     pairs,
 )
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, NotFound, UsageError
 from notify.operations.dead_letters import past_instant

@@ -20,7 +20,7 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.tables import print_table
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.core.times import utc
 from notify.operations.person import Person, parse_person
 from notify.operations.privacy import (

@@ -24,6 +24,7 @@ from notify.config import AnyProvider, ProfileProvider
 from notify.config.profiles import RECEIPT_URL, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
+from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
 from notify.errors import ConfigError, InvalidInput, NotFound
@@ -186,9 +187,9 @@ def test(
     content: dict[str, Any] = {"subject": subject, "body": body}
     if data is not None:
         content = {"subject": subject, "data": read_data(data)}
-    elif channel == "email":
+    elif ("subject",) in CHANNEL_SPECS[channel].required:
         content["subject"] = subject or "A test"
-    elif channel == "sms":
+    elif "subject" not in CHANNEL_SPECS[channel].content:
         del content["subject"]
     notification = Notification(channel=channel, recipient=recipient, **content)
     deadline = context.settings.channel(channel).send.deadline if yes else None

@@ -30,7 +30,8 @@ from notify.cli.context import (
 from notify.cli.tables import show_fields, show_rows
 from notify.compat.schedules.takeover import take_over_unless_led
 from notify.config.folders import private_file
-from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.channels import CHANNELS
+from notify.core.notification import PRIORITIES
 from notify.core.times import utc
 from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
 from notify.schedules import files

@@ -34,7 +34,8 @@ from notify.cli.send_options import (
 from notify.client import Client
 from notify.config import ProfileProvider, SmtpProvider, candidates
 from notify.core.attachments import Attachment
-from notify.core.notification import CHANNELS, PRIORITIES, Notification
+from notify.core.channels import CHANNELS
+from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
 from notify.core.times import utc
 from notify.core.untrusted_json import read_json
@@ -230,16 +231,16 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
         elif notification.channel == "sms":
             print_json(preview_sms(notification, context.settings))
         else:
-            _show_webhook(context, notification)
+            _show_request(context, notification)
     except DeliveryFailure as failure:
         raise InvalidInput(f"it would be refused: {failure}") from None
 
 
-def _show_webhook(context: Context, notification: Notification) -> None:
-    """The body of the request that the first provider for this URL would make."""
+def _show_request(context: Context, notification: Notification) -> None:
+    """The body of the request that the first provider for this recipient would make."""
     from notify.providers.http_provider import RequestComposer
 
-    found = candidates(context.settings.channel("webhook").providers, notification)
+    found = candidates(context.settings.channel(notification.channel).providers, notification)
     provider = next((each for each in found if isinstance(each, ProfileProvider)), None)
     if provider is None:
         raise UsageError("--preview: no provider with a profile is configured for this URL")

@@ -13,7 +13,7 @@ from notify.cli.context import (
     pass_context,
 )
 from notify.cli.tables import show_rows
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.core.times import utc
 from notify.errors import InvalidNotification, NotFound
 from notify.recipients import canonical, mask, read_recipient

@@ -6,7 +6,7 @@ import click
 
 from notify.cli.context import Context, echo, json_option, pairs, pass_context, print_json
 from notify.cli.tables import print_table
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.errors import UsageError
 from notify.templates import Template, Variable
 

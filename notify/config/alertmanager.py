@@ -5,7 +5,7 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, model_validator
 
 from notify.config.types import Duration, SecretFile, Strict
-from notify.core.recipient_syntax import RECIPIENT_CHECKS, clean_recipient
+from notify.core.channels import CHANNEL_SPECS, ChannelName
 
 ReceiverName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,31}$")]
 
@@ -13,7 +13,7 @@ ReceiverName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,31}$")]
 class AlertRecipient(Strict):
     """One person or chat."""
 
-    channel: Literal["sms", "email", "webhook"]
+    channel: ChannelName
     """sms, email, or webhook for a chat."""
     recipient: str | None = Field(default=None, repr=False)
     """A phone number with its country code, an address or a URL."""
@@ -26,7 +26,8 @@ class AlertRecipient(Strict):
             raise ValueError("needs either recipient or recipient_file")
         # Of the services only the API gets that file's content, so it is checked when it is used.
         if self.recipient is not None:
-            problem = RECIPIENT_CHECKS[self.channel](clean_recipient(self.channel, self.recipient))
+            kind = CHANNEL_SPECS[self.channel].recipient
+            problem = kind.problem(kind.clean(self.recipient))
             if problem:
                 raise ValueError(f"recipient: {problem}")
         return self

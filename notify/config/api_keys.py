@@ -19,6 +19,7 @@ from pydantic import AfterValidator, AwareDatetime, Field
 
 from notify.config.limits import parse_rate
 from notify.config.types import Strict
+from notify.core.channels import ChannelName
 
 KEYS_FILE: Final = "api-keys.toml"
 KEY_ID: Final = re.compile(r"[0-9A-Za-z]{8}")
@@ -55,7 +56,7 @@ class ApiKey(Strict):
     scopes: tuple[Scope, ...] = Field(min_length=1)
     """The key's permissions: send (and cancel), read, reveal (a dead letter's recipient),
     suppress."""
-    channels: tuple[Literal["sms", "email", "webhook"], ...] | None = None
+    channels: tuple[ChannelName, ...] | None = None
     """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)
     """The priorities that the key may use."""

@@ -8,6 +8,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr
 from notify.config.providers import CallbackProvider
 from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
 from notify.core.callbacks import callback_host
+from notify.core.channels import CHANNELS, ChannelName
 
 CALLBACKS_FILE: Final = "callbacks.toml"
 SigningSecret = Annotated[SecretStr, BeforeValidator(read_signing_secret)]
@@ -33,7 +34,7 @@ class CallbackSettings(Strict):
     events: tuple[EventName, ...] = ("delivered", "undelivered", "failed", "unknown")
     """The statuses to report. You can also add "cancelled" and "sent"; "sent" costs one webhook per
     notification."""
-    channels: tuple[Literal["sms", "email", "webhook"], ...] = ("sms", "email", "webhook")
+    channels: tuple[ChannelName, ...] = CHANNELS
     """The channels whose notifications are reported."""
     proxy: ProxyUrl = Field(default=None, repr=False)
     """An HTTP proxy, optionally with a user and password."""

@@ -20,9 +20,9 @@ from notify.config.profiles import shipped
 from notify.config.providers import ProfileProvider, Provider
 from notify.config.types import Duration, Number, Strict, Whole
 from notify.core.attachments import FOLDER
+from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import RetryPolicy
-from notify.core.recipient_syntax import RECIPIENT_CHECKS
 
 
 class QueueSettings(Strict):

@@ -18,12 +18,13 @@ from notify.config.api_keys import KEY_ID, KEYS_FILE, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
 from notify.config.profiles import MailProfile, Profile, shipped_names
-from notify.config.providers import PROVIDER_TYPES, ProfileProvider, SmtpProvider
+from notify.config.providers import ProfileProvider, SmtpProvider
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
 from notify.config.shipped import require_config
 from notify.config.types import Strict, describe_error, root_causes
-from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE, CHANNELS
+from notify.core.channels import CHANNEL_SPECS, CHANNELS
+from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.errors import ConfigError
 
 ENVIRONMENT_KEYS = {
@@ -47,6 +48,8 @@ ENVIRONMENT_KEYS = {
 WEBHOOK_SANDBOX = "NOTIFY_WEBHOOK_SANDBOX"
 """The variable that sets the key ``sandbox`` of every webhook provider; ``notify up`` uses it."""
 MODELS: Mapping[str, type[ChannelSettings]] = {
+    **dict.fromkeys(CHANNELS, ChannelSettings),
+    # These channels have defaults and keys of their own.
     "sms": SmsSettings,
     "email": EmailSettings,
     "webhook": WebhookSettings,
@@ -247,7 +250,7 @@ class _Loader:
                     provider["sandbox"] = url
 
     def _check_providers(self, path: Path, channel: ChannelSettings) -> None:
-        kinds = PROVIDER_TYPES[path.stem]
+        kinds = CHANNEL_SPECS[path.stem].provider_types
         # A text that may have arrived is sent again only if the gateway recognises the repeat.
         resends_texts = path.stem == "sms" and channel.send.unknown == "resend"
         for number, provider in enumerate(channel.providers):

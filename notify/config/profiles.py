@@ -15,6 +15,7 @@ from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, mo
 from notify.config.limits import Zone
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
+from notify.core.channels import ChannelName
 from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
 
@@ -386,7 +387,7 @@ class Profile(Strict):
     name: str
     title: str
     source: Page
-    channels: tuple[Literal["sms", "email", "webhook"], ...] = Field(min_length=1)
+    channels: tuple[ChannelName, ...] = Field(min_length=1)
     takes_idempotency_key: bool = False
     # The recipient URLs that this profile handles, if a channel has several kinds.
     match: tuple[Match, ...] = ()

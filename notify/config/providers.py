@@ -47,8 +47,8 @@ from notify.config.types import (
     read_signing_secret,
 )
 from notify.core.callbacks import CALLBACK_PREFIX
+from notify.core.channels import NULL_RECIPIENTS
 from notify.core.notification import Notification
-from notify.core.recipient_syntax import NULL_RECIPIENTS
 
 HTTP = re.compile(r"https?://[^/?#]+", re.IGNORECASE)
 ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
@@ -448,11 +448,6 @@ class PythonProvider(AnyProvider):
 
 
 Provider = Annotated[ProfileProvider | SmtpProvider | PythonProvider, Field(discriminator="type")]
-PROVIDER_TYPES = {
-    "sms": ("profile", "python"),
-    "email": ("smtp", "profile", "python"),
-    "webhook": ("profile", "python"),
-}
 
 
 _Settings = TypeVar("_Settings", bound=AnyProvider)

@@ -37,22 +37,28 @@ from notify.config.types import (
     read_sentinel_url,
 )
 from notify.config.web import ApiSettings, ConsoleSettings
-from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName
+from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
 from notify.errors import ConfigError
 
-ChannelName = Literal["sms", "email", "webhook"]
 WORKERS: Final = {"urgent": ("urgent",), "normal": ("normal", "bulk")}
 """The workers, and the priorities that each delivers."""
-# In the order of their ports; the workers for one channel are for sites that split.
-PROCESSES: Final[tuple[tuple[str, ...], ...]] = (
-    *((worker,) for worker in WORKERS),
-    ("archiver",),
-    ("beat",),
-    ("exporter",),
-    *((channel, worker) for channel in CHANNELS for worker in WORKERS),
-    ("api",),
-)
+# Each process with the distance of its port from ``metrics.first_port``. Sites scrape these ports,
+# so they never change. The workers for one channel are for sites that split their workers.
+PROCESSES: Final[Mapping[tuple[str, ...], int]] = {
+    ("urgent",): 0,
+    ("normal",): 1,
+    ("archiver",): 2,
+    ("beat",): 3,
+    ("exporter",): 4,
+    **{
+        (channel, worker): spec.metrics_port + number
+        for channel, spec in CHANNEL_SPECS.items()
+        for number, worker in enumerate(WORKERS)
+    },
+    ("api",): 11,
+}
 # The distance between the ports of two copies of a process; it leaves room for new processes.
 _PORTS_PER_COPY: Final = 20
 _DAY: Final = 86400.0
@@ -253,7 +259,7 @@ class MetricsSettings(Strict):
         """
         if not self.first_port:
             return 0
-        port = self.first_port + PROCESSES.index(process) + (copy - 1) * _PORTS_PER_COPY
+        port = self.first_port + PROCESSES[process] + (copy - 1) * _PORTS_PER_COPY
         return port if copy >= 1 and port < 65536 else 0
 
 
@@ -318,7 +324,7 @@ class Settings(OldSettings):
         """Raises ``ConfigError`` if the channel's file is invalid, ``KeyError`` if it has none."""
         if name not in self.channels:
             self.raise_if_invalid(name)
-        return self.channels[name]  # type: ignore[index]
+        return self.channels[name]
 
     def raise_if_invalid(self, channel: str) -> None:
         """Raises ``ConfigError`` if errors in the channel's file kept it out of ``channels``."""

@@ -1,4 +1,4 @@
-"""Values and pure decisions: notification, message, outcome, retry policy, dead letter.
+"""Values and pure decisions: channels, notification, message, outcome, retry policy, dead letter.
 
 Called by every room.
 

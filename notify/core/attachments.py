@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
 from typing import Any, Final, Self
 
+from notify.core.channels import CHANNEL_SPECS
 from notify.errors import InvalidNotification
 
 FOLDER: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
@@ -101,7 +102,7 @@ def check_attachments(channel: str, attachments: Any, html: str | None) -> None:
         isinstance(each, Attachment) for each in attachments
     ):
         raise _invalid("must be a tuple of Attachment")
-    if attachments and channel != "email":
+    if attachments and "attachments" not in CHANNEL_SPECS[channel].extras:
         raise _invalid(f"is not used by channel {channel}")
     if len(attachments) > MAX_ATTACHMENTS:
         raise _invalid(f"must be at most {MAX_ATTACHMENTS}")

@@ -17,8 +17,9 @@ from decimal import Decimal
 from typing import Any, Final, NoReturn, Self
 
 from notify.core import message
+from notify.core.channels import CHANNELS
 from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
-from notify.core.notification import CHANNELS, ID_PATTERN, PRIORITIES, parse_instant
+from notify.core.notification import ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
 from notify.core.untrusted_json import TooDeep, read_json
 from notify.errors import InvalidNotification, MessageError

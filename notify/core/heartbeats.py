@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from notify.core.recipient_syntax import NULL_RECIPIENTS
+from notify.core.channels import NULL_RECIPIENTS
 
 HEARTBEAT: Final = "notify-heartbeat"
 """The header that marks a heartbeat."""

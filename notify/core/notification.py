@@ -14,11 +14,11 @@ from datetime import UTC, datetime
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
-from notify.core.recipient_syntax import RECIPIENT_CHECKS, clean_recipient, unsubscribe_problem
+from notify.core.channels import CHANNEL_SPECS, CHANNELS
+from notify.core.recipient_syntax import unsubscribe_problem
 from notify.errors import InvalidNotification
 
 VERSION: Final = 1
-CHANNELS: Final = ("sms", "email", "webhook")
 PRIORITIES: Final = ("urgent", "normal", "bulk")
 """From the highest to the lowest. Batches send with ``bulk``."""
 
@@ -44,11 +44,6 @@ MAX_LABELS: Final = 20
 _MAX_LABEL_VALUE: Final = 256
 # Less than ``MAX_JSON_DEPTH``, to leave room for the message around the data.
 _MAX_DATA_DEPTH: Final = 300
-_UNUSED_CONTENT = {
-    "sms": ("data", "html", "subject"),
-    "email": ("data",),
-    "webhook": ("html",),
-}
 _canonical_json: Final = json.JSONEncoder(
     sort_keys=True, ensure_ascii=False, separators=(",", ":")
 ).encode
@@ -95,20 +90,21 @@ class Notification:
         # An error names the field and never quotes its value, which may be personal data.
         if self.channel not in CHANNELS:
             raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
+        spec = CHANNEL_SPECS[self.channel]
         if isinstance(self.recipient, str):
-            object.__setattr__(self, "recipient", clean_recipient(self.channel, self.recipient))
+            object.__setattr__(self, "recipient", spec.recipient.clean(self.recipient))
         if self.priority not in PRIORITIES:
             raise InvalidNotification("priority", f"must be one of {', '.join(PRIORITIES)}")
         if not isinstance(self.id, str) or not ID_PATTERN.fullmatch(self.id):
             raise InvalidNotification("id", "must be 1 to 128 letters, digits, '_', ':' or '-'")
         _check_texts(self)
-        if problem := RECIPIENT_CHECKS[self.channel](self.recipient):
+        if problem := spec.recipient.problem(self.recipient):
             raise InvalidNotification("recipient", problem)
         _check_content(self)
         if self.data is not None:
             object.__setattr__(self, "_data_size", _check_data(self.data))
         if self.unsubscribe is not None:
-            if self.channel != "email":
+            if "unsubscribe" not in spec.extras:
                 raise InvalidNotification("unsubscribe", f"is not used by channel {self.channel}")
             if problem := unsubscribe_problem(self.unsubscribe):
                 raise InvalidNotification("unsubscribe", problem)
@@ -280,21 +276,16 @@ def _check_texts(notification: Notification) -> None:
 
 def _check_content(notification: Notification) -> None:
     """Checks that the content fields are those that the channel needs."""
-    channel = notification.channel
-    for name in _UNUSED_CONTENT[channel]:
+    channel, spec = notification.channel, CHANNEL_SPECS[notification.channel]
+    for name in spec.unused_content:
         if getattr(notification, name) is not None:
             raise InvalidNotification(name, f"is not used by channel {channel}")
-    if channel == "sms" and not notification.body:
-        raise InvalidNotification("body", "is required for sms")
-    if channel == "email" and not notification.subject:
-        raise InvalidNotification("subject", "is required for email")
-    if channel == "email" and not (notification.body or notification.html):
-        raise InvalidNotification("body", "body or html is required for email")
-    if (
-        channel == "webhook"
-        and notification.subject is notification.body is notification.data is None
-    ):
-        raise InvalidNotification("data", "data or body is required for webhook")
+    if spec.raw_payload and any(getattr(notification, name) is not None for name in spec.content):
+        return
+    for group in spec.required:
+        if not any(getattr(notification, name) for name in group):
+            either = f"{' or '.join(group)} " if len(group) > 1 else ""
+            raise InvalidNotification(group[0], f"{either}is required for {channel}")
 
 
 def _check_data(data: Any) -> int:

@@ -27,24 +27,10 @@ INVISIBLE: Final = "".join(
 _INVISIBLE_SIGN: Final = re.compile(f"[{re.escape(INVISIBLE.replace(' ', ''))}]")
 _JOINERS: Final = "\u200c\u200d"
 
-# The recipients of heartbeats do not exist: RFC 2606 reserves the name; no country has the code.
-NULL_RECIPIENTS: Final = {
-    "sms": "+9990000000",
-    "email": "heartbeat@notify.invalid",
-    "webhook": "https://notify.invalid/heartbeat",
-}
 
-
-def clean_recipient(channel: str, text: str) -> str:
-    """Cleans up a recipient as a person wrote it; does not check that it is valid.
-
-    An address or URL loses the invisible characters at its ends. A phone number is reduced to its
-    digits, after a + if it has a country code. Raises ``InvalidNotification`` for an ambiguous
-    number.
-    """
-    if channel != "sms":
-        return text.strip(INVISIBLE)
-    return text if _E164.fullmatch(text) else phone_digits(text)
+def trim(text: str) -> str:
+    """Removes white space and other invisible characters from both ends."""
+    return text.strip(INVISIBLE)
 
 
 def _invisible_problem(text: str, joiners_from: int = 0) -> str | None:
@@ -269,10 +255,3 @@ def unsubscribe_problem(url: str) -> str | None:
             " without '=?'"
         )
     return url_problem(url)
-
-
-RECIPIENT_CHECKS: Final = {
-    "sms": phone_problem,
-    "email": address_problem,
-    "webhook": url_problem,
-}

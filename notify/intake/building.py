@@ -3,11 +3,10 @@
 from collections.abc import Mapping
 from dataclasses import fields
 from datetime import UTC, datetime, tzinfo
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from notify.compat.intake import former_variables
 from notify.config import Settings
-from notify.config.settings import ChannelName
 from notify.config.zonenames import zone
 from notify.core.notification import Notification, check_size
 from notify.errors import InvalidNotification
@@ -82,7 +81,7 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     Raises ``InvalidNotification`` if this configuration could never deliver it, and ``ConfigError``
     if its channel's file is invalid.
     """
-    channel = settings.channels.get(cast(ChannelName, notification.channel))
+    channel = settings.channels.get(notification.channel)
     if channel is None:
         settings.raise_if_invalid(notification.channel)
         raise InvalidNotification("channel", f"{notification.channel} is not configured")

@@ -7,9 +7,9 @@ from typing import Final
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
 from notify.core.callbacks import callback_host
+from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, MAX_ID, check_encodable
-from notify.core.recipient_syntax import RECIPIENT_CHECKS
 from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.request import SendRequest
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE

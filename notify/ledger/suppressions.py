@@ -12,10 +12,10 @@ from functools import partial
 from typing import Any, Final, cast
 
 from notify.config import EndpointSettings
+from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.recipient_syntax import RECIPIENT_CHECKS
 from notify.core.record import NotificationRecord
 from notify.errors import InvalidInput
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated

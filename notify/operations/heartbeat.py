@@ -8,16 +8,16 @@ heartbeat is never sent or archived, and counts neither as a notification nor ag
 import logging
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Final
+from typing import Any, Final
 
 from notify.broker import Publisher
 from notify.broker.publisher import publish_outcome
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
+from notify.core.channels import CHANNEL_SPECS, NULL_RECIPIENTS
 from notify.core.heartbeats import HEARTBEAT_ID, HEARTBEAT_RETENTION
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.core.recipient_syntax import NULL_RECIPIENTS
 from notify.errors import NotifyError
 from notify.ledger import Ledger
 from notify.telemetry.logs import recurring
@@ -92,14 +92,14 @@ def heartbeat(channel: str, priority: str, now: datetime, every: float) -> Envel
     ``every`` seconds.
     """
     slot = int(now.timestamp() / every)
+    content: dict[str, Any] = CHANNEL_SPECS[channel].minimal_content("heartbeat")
     notification = Notification(
         channel=channel,
         recipient=NULL_RECIPIENTS[channel],
         id=f"{HEARTBEAT_ID}{channel}-{priority}:{every:.0f}-{slot}",
         priority=priority,
-        subject="heartbeat" if channel == "email" else None,
-        body="heartbeat",
         expires_at=now.astimezone(UTC) + timedelta(seconds=every),
         created_at=now,
+        **content,
     )
     return Envelope(notification=notification, first_queued=now, heartbeat=True)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
-from notify.core.recipient_syntax import RECIPIENT_CHECKS
+from notify.core.channels import EMAIL_ADDRESS, PHONE_NUMBER, RECIPIENT_CHECKS, URL, recipient_kind
 from notify.errors import InvalidInput, InvalidNotification
 from notify.recipients import (
     canonical,
@@ -53,7 +53,7 @@ class Person:
     def is_in(self, text: str) -> bool:
         """Whether a text names them, in any spelling."""
         folded = text if text.isascii() else unicodedata.normalize("NFC", text)
-        number = self.channel == "sms"
+        number = recipient_kind(self.channel) is PHONE_NUMBER
         if self.hint not in (folded.translate(_DROP_SEPARATORS) if number else folded.casefold()):
             return False
         return any(pattern.search(folded) for pattern in self.patterns)
@@ -77,12 +77,15 @@ def parse_person(recipient: str, region: str | None = None, channel: str | None 
     if problem := RECIPIENT_CHECKS[channel](recipient):
         raise InvalidInput(f"recipient: {problem}")
 
-    if channel == "sms":
+    kind = recipient_kind(channel)
+    if kind is PHONE_NUMBER:
         patterns, hint = _number_patterns(recipient), recipient[-_HINT_DIGITS:]
-    elif channel == "email":
+    elif kind is EMAIL_ADDRESS:
         patterns, hint = _address_patterns(recipient), recipient.rpartition("@")[0]
-    else:
+    elif kind is URL:
         patterns, hint = _url_patterns(recipient), urlsplit(recipient).netloc
+    else:
+        patterns, hint = _literal_patterns(recipient), recipient
     compiled = tuple(re.compile(each, re.IGNORECASE) for each in patterns)
     return Person(channel=channel, recipient=recipient, patterns=compiled, hint=hint.casefold())
 
@@ -115,3 +118,8 @@ def _url_patterns(url: str) -> Iterator[str]:
     origin = f"{parts.scheme}://{parts.netloc}"
     rest = re.escape(url[len(origin) :]) if url != f"{origin}/" else "/?"
     yield rf"(?-i:(?i:{re.escape(origin)}){rest})(?!\w|[\-/=&%~+]|[.,:;!?@$*]+[\w/])"
+
+
+def _literal_patterns(recipient: str) -> Iterator[str]:
+    """Matches a recipient that has only one spelling, unless it is part of a longer word."""
+    yield rf"(?<!\w)(?-i:{re.escape(recipient)})(?!\w)"

@@ -18,7 +18,8 @@ from notify.config import AnyProvider, Settings, SmtpProvider
 from notify.config.profiles import REASONS, ReceiptSpec
 from notify.config.receipts import ReceiptScope
 from notify.config.zonenames import zone
-from notify.core.notification import CHANNELS, ID_PATTERN
+from notify.core.channels import CHANNELS
+from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.untrusted_json import read_json

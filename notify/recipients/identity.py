@@ -12,14 +12,17 @@ from urllib.parse import urlsplit, urlunsplit
 
 import idna
 
+from notify.core.channels import EMAIL_ADDRESS, URL, recipient_kind
+
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
 def canonical(channel: str, recipient: str) -> str:
     """The spelling that all forms of a recipient share. Never raises."""
-    if channel == "email":
+    kind = recipient_kind(channel)
+    if kind is EMAIL_ADDRESS:
         return _canonical_address(recipient)
-    return _canonical_url(recipient) if channel == "webhook" else recipient
+    return _canonical_url(recipient) if kind is URL else recipient
 
 
 def digest(channel: str, recipient: str) -> str:

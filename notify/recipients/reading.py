@@ -1,6 +1,7 @@
 """Reads a recipient as a person wrote it, in a program, a command, a file or a form."""
 
-from notify.core.recipient_syntax import clean_recipient
+from notify.core.channels import PHONE_NUMBER, RECIPIENT_CHECKS, recipient_kind
+from notify.core.recipient_syntax import trim
 from notify.recipients.phones import normalise_phone
 
 
@@ -10,13 +11,16 @@ def read_recipient(channel: str, text: str, region: str | None = None) -> str:
     A phone number without a country code is read as one of ``region``. An address or URL is only
     trimmed; ``Notification`` checks it. Raises ``InvalidNotification`` for field ``recipient``.
     """
-    if channel == "sms":
+    kind = recipient_kind(channel)
+    if kind is PHONE_NUMBER:
         return normalise_phone(text, region).number
-    return clean_recipient(channel, text)
+    return kind.clean(text) if kind else trim(text)
 
 
 def channel_of(recipient: str) -> str:
-    """Guesses the channel from the form of a recipient."""
+    """Guesses the channel from the form of a recipient. An unrecognised one counts as a number."""
     if "://" in recipient:
         return "webhook"
-    return "email" if "@" in recipient else "sms"
+    if "@" in recipient:
+        return "email"
+    return next((name for name, check in RECIPIENT_CHECKS.items() if not check(recipient)), "sms")

@@ -14,6 +14,7 @@ from pydantic_core import PydanticSerializationError, to_json
 from notify.config import Settings
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
+from notify.core.channels import ChannelName
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.intake import SendRequest, build, prepare
@@ -94,7 +95,7 @@ class Schedule(Recurrence):
     file: str | None = None
     encoding: str = ""
     python: str | None = Field(default=None, pattern=f"^{_FUNCTION}$")
-    channel: Literal["sms", "email", "webhook"] | None = None
+    channel: ChannelName | None = None
     priority: Literal["urgent", "normal", "bulk"] = "normal"
     subject: str | None = None
     body: str | None = None

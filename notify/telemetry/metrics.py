@@ -28,7 +28,7 @@ from prometheus_client import (
 )
 
 from notify.config import Settings
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.telemetry.logs import event
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 from pydantic import Field, TypeAdapter, ValidationError, field_validator
 
 from notify.config.types import Strict, describe_error, root_causes
+from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
@@ -20,21 +21,11 @@ from notify.templates.environment import TemplateEnvironment
 from notify.templates.variables import Variable, check_names, numbers_as_text, values_type
 
 _DECLARATION: Final = "template.toml"
-# The file of each field of a notification; a webhook with JSON posts nothing else.
-_FILES: Final[Mapping[str, Mapping[str, str]]] = {
-    "sms": {"body": "sms.txt"},
-    "email": {"subject": "subject.txt", "body": "text.txt", "html": "html.html"},
-    "webhook": {"data": "json.json", "subject": "subject.txt", "body": "text.txt"},
-}
-_CONTENT: Final = sorted({file for files in _FILES.values() for file in files.values()})
+_CONTENT: Final = sorted(
+    {file for spec in CHANNEL_SPECS.values() for file in spec.content.values()}
+)
 _SHARED: Final = "_shared"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
-# Dummy recipients, with which rendered samples are validated as notifications.
-_RECIPIENTS: Final = {
-    "sms": "+491701234567",
-    "email": "ada@example.com",
-    "webhook": "https://example.com/hook",
-}
 
 
 class TemplateDeclaration(Strict):
@@ -133,8 +124,9 @@ class Template:
             raise InvalidNotification(
                 _key(("variables", *location)), describe_error(item)
             ) from None
-        files = {field: file for field, file in _FILES[channel].items() if file in self._texts}
-        if "data" in files:
+        spec = CHANNEL_SPECS[channel]
+        files = {field: file for field, file in spec.content.items() if file in self._texts}
+        if spec.raw_payload and "data" in files:
             files = {"data": files["data"]}
         try:
             content: dict[str, Any] = {
@@ -237,7 +229,7 @@ def _try_samples(template: Template) -> Iterator[str]:
                 rendered = template.render(channel, values)
                 Notification(
                     channel=channel,
-                    recipient=_RECIPIENTS[channel],
+                    recipient=CHANNEL_SPECS[channel].recipient.example,
                     subject=rendered.subject,
                     body=rendered.body,
                     html=rendered.html,
@@ -288,13 +280,12 @@ def _read_text(path: Path) -> str:
 
 
 def _channels(files: Collection[str]) -> tuple[str, ...]:
-    has_body = "text.txt" in files or "html.html" in files
-    supported = {
-        "sms": "sms.txt" in files,
-        "email": "subject.txt" in files and has_body,
-        "webhook": "json.json" in files or "text.txt" in files,
-    }
-    return tuple(channel for channel, is_supported in supported.items() if is_supported)
+    """The channels whose required content these files provide."""
+    return tuple(
+        channel
+        for channel, spec in CHANNEL_SPECS.items()
+        if all(any(spec.content[field] in files for field in group) for group in spec.required)
+    )
 
 
 def _read_declaration(path: Path, text: str) -> TemplateDeclaration:

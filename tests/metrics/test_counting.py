@@ -17,11 +17,11 @@ from notify.broker import Outgoing, Publisher, PublishResult
 from notify.broker.publisher import publish_outcome
 from notify.config import WORKERS, Settings
 from notify.config.settings import MetricsSettings
+from notify.core.channels import CHANNELS, NULL_RECIPIENTS, RECIPIENT_CHECKS
 from notify.core.deadletter import DeadLetter
 from notify.core.heartbeats import HEARTBEAT
 from notify.core.message import decode, encode_parts
-from notify.core.notification import CHANNELS, PRIORITIES, Notification
-from notify.core.recipient_syntax import NULL_RECIPIENTS, RECIPIENT_CHECKS
+from notify.core.notification import PRIORITIES, Notification
 from notify.errors import (
     BrokerBlocked,
     BrokerUnavailable,

@@ -10,9 +10,9 @@ from notify.archive.search import Filter
 from notify.broker import Publisher
 from notify.broker.topology import DEAD
 from notify.config import PROCESSES
+from notify.core.channels import NULL_RECIPIENTS
 from notify.core.message import Envelope, Message, encode
 from notify.core.notification import Notification
-from notify.core.recipient_syntax import NULL_RECIPIENTS
 from notify.operations.heartbeat import heartbeat
 from tests.deployment import Deployment, sms
 from tests.metrics.scrapes import samples, until_shown, value

@@ -11,7 +11,8 @@ from packaging.requirements import Requirement
 
 from notify.broker.topology import DEAD, EXCHANGE, RETURN_EXCHANGE, build, work_queue
 from notify.config import load_settings
-from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.channels import CHANNELS
+from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS
 from notify.delivery import watchdog
 from notify.delivery.stopping import stop_problem

@@ -11,7 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from notify.core.notification import CHANNELS, Notification, new_id
+from notify.core.channels import CHANNELS
+from notify.core.notification import Notification, new_id
 from notify.errors import InvalidNotification
 from tests.unit.values import ADDRESS, BODY, CREATED, PHONE, URL, make, notifications
 

@@ -7,7 +7,8 @@ import pytest
 from notify.broker import topology
 from notify.broker.topology import Binding, Exchange, Queue
 from notify.config import Settings
-from notify.core.notification import CHANNELS, PRIORITIES
+from notify.core.channels import CHANNELS
+from notify.core.notification import PRIORITIES
 from notify.delivery.app import make_app
 
 PAIRS = [("sms", "urgent"), ("sms", "normal")]

@@ -13,8 +13,8 @@ from notify.archive.columns import clean, instant, micros
 from notify.archive.schema import (
     META,
 )
+from notify.core.channels import CHANNELS
 from notify.core.deadletter import DeadLetter
-from notify.core.notification import CHANNELS
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.recipients import digest, mask

@@ -26,7 +26,7 @@ from notify.archive.schema import (
     NOTIFICATION_LABELS,
     NOTIFICATIONS,
 )
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
 from notify.recipients import channel_of, digest

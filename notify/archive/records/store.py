@@ -34,7 +34,7 @@ from notify.archive.schema import (
     RECEIPTS,
 )
 from notify.core.callbacks import CallbackEvent
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import contradicts

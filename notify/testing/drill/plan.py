@@ -7,7 +7,7 @@ from enum import StrEnum
 from itertools import count, cycle
 from typing import Final
 
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 
 
 class FaultKind(StrEnum):

@@ -14,7 +14,8 @@ from typing import Any, Final, Literal, NamedTuple
 
 from notify.client import Client, Sent
 from notify.config import WORKERS, Settings
-from notify.core.notification import CHANNELS, PRIORITIES, Notification
+from notify.core.channels import CHANNELS
+from notify.core.notification import PRIORITIES, Notification
 from notify.core.record import State
 from notify.errors import Unavailable
 from notify.schedules.schedule import Schedule, read_schedule

@@ -2,10 +2,11 @@
 
 from datetime import datetime
 from enum import StrEnum
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
+from notify.core.channels import CHANNELS
 from notify.core.notification import MAX_LABELS
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
@@ -27,10 +28,11 @@ Labels = Annotated[
 Variables = Annotated[dict[str, Any], BeforeValidator(empty_as_map)]
 
 
-class Channel(StrEnum):
-    SMS = "sms"
-    EMAIL = "email"
-    WEBHOOK = "webhook"
+# An enum, so that the OpenAPI document has one named schema. Type checkers cannot evaluate it.
+if TYPE_CHECKING:
+    Channel = StrEnum
+else:
+    Channel = StrEnum("Channel", {name.upper(): name for name in CHANNELS})
 
 
 class Priority(StrEnum):

@@ -15,7 +15,7 @@ from pydantic import BaseModel, Field, model_validator
 
 from notify.archive import Filter, Store
 from notify.archive.browsing import browse
-from notify.core.notification import CHANNELS
+from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout
 from notify.operations.dead_letters import (

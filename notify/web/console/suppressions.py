@@ -9,9 +9,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Form, Request, Response
 
 from notify.archive.columns import micros
-from notify.config.settings import ChannelName
-from notify.core.notification import CHANNELS
-from notify.core.recipient_syntax import RECIPIENT_CHECKS
+from notify.core.channels import CHANNELS, RECIPIENT_CHECKS, ChannelName
 from notify.errors import InvalidNotification, NotFound
 from notify.ledger.suppressions import Suppression
 from notify.recipients import channel_of, mask, read_recipient

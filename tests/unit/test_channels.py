@@ -1,0 +1,56 @@
+"""The table of channels is consistent, and the metrics ports of earlier releases stay."""
+
+import json
+import re
+
+import pytest
+
+from notify.broker.topology import work_queue
+from notify.config import PROCESSES
+from notify.config.settings import MetricsSettings
+from notify.core.channels import CHANNEL_NAME, CHANNEL_SPECS
+from notify.core.notification import PRIORITIES, Notification
+from notify.recipients import channel_of
+from tests.unit.test_architecture import ROOT
+
+PORTS = {
+    ("urgent",): 9464,
+    ("normal",): 9465,
+    ("archiver",): 9466,
+    ("beat",): 9467,
+    ("exporter",): 9468,
+    ("sms", "urgent"): 9469,
+    ("sms", "normal"): 9470,
+    ("email", "urgent"): 9471,
+    ("email", "normal"): 9472,
+    ("webhook", "urgent"): 9473,
+    ("webhook", "normal"): 9474,
+    ("api",): 9475,
+}
+
+
+def test_the_published_metrics_ports_stay() -> None:
+    assert {process: MetricsSettings().port(*process) for process in PORTS} == PORTS
+
+
+def test_no_two_processes_or_copies_share_a_metrics_port() -> None:
+    ports = [MetricsSettings().port(*each, copy=copy) for each in PROCESSES for copy in (1, 2, 3)]
+    assert len(set(ports)) == len(ports)
+
+
+@pytest.mark.parametrize("channel", CHANNEL_SPECS)
+def test_a_channel_accepts_its_own_examples(channel: str) -> None:
+    spec = CHANNEL_SPECS[channel]
+    assert {name for group in spec.required for name in group} <= spec.content.keys()
+    for recipient in (spec.recipient.example, spec.recipient.nobody):
+        made = Notification(channel=channel, recipient=recipient, **spec.minimal_content("Hello"))
+        assert made.recipient == recipient
+        assert CHANNEL_SPECS[channel_of(recipient)].recipient is spec.recipient
+
+
+@pytest.mark.parametrize("channel", CHANNEL_SPECS)
+def test_the_shipped_policies_cover_a_channels_queues(channel: str) -> None:
+    assert CHANNEL_NAME.fullmatch(channel)
+    for policies in json.loads((ROOT / "ops/rabbitmq/policies.json").read_text()).values():
+        (pattern,) = [each["pattern"] for each in policies if each["name"] == "notify-work"]
+        assert all(re.search(pattern, work_queue(channel, each)) for each in PRIORITIES)

@@ -18,7 +18,6 @@ from notify.errors import ConfigError, InvalidNotification, NotifyError
 from notify.intake import SendRequest, build, prepare
 from notify.intake.request import TIMING
 from notify.recipients import load_numbering_plans
-from notify.recipients import read_recipient as read_recipient
 from notify.templates import Templates
 
 

@@ -21,7 +21,8 @@ pytestmark = [pytest.mark.broker, pytest.mark.redis]
 DIES_AFTER_ITS_COMMIT = """
 import signal
 from notify import load_settings
-from notify.archive.archiver import RecordStream, run_archiver
+from notify.archiver.process import run_archiver
+from notify.ledger.stream import RecordStream
 
 RecordStream.remove = lambda *_, **__: signal.raise_signal(signal.SIGKILL)
 run_archiver(load_settings())

@@ -4,6 +4,9 @@ That release sent its own replays, schedule occurrences, reports and heartbeats 
 publishers' exchange. Any publisher can write such headers and ids, so they prove nothing. They only
 tell what to look up, and a message counts as Notify's own if Redis has a trace of it. Every other
 one is read as a publisher's.
+
+Of a schedule that was changed or has ended, only the archive has a trace. Until the takeover has
+copied that to Redis, such messages wait in a delay queue, marked to be checked again.
 """
 
 import json
@@ -22,6 +25,8 @@ _OCCURRENCE: Final = re.compile(r"schedule:([a-z0-9_-]+):([0-9]{8}T[0-9]{6})(?:_
 _ROW: Final = re.compile(r"(schedule-([a-z0-9_-]+)-([0-9]{8}T[0-9]{6})(?:[0-9]{6})?Z):([0-9]+)")
 _REPORT: Final = re.compile(r"endpoint-disabled:([0-9a-f]{32}):[0-9-]{10}:(\w+)")
 _OWN_PREFIXES: Final = ("schedule:", "schedule-", "endpoint-disabled:")
+# The mark takes the place of a provider's name, which older workers pass on and ignore.
+_UNVERIFIED: Final = "?unverified"
 # The clock of the beat's host may be this far ahead.
 _CLOCK_TOLERANCE: Final = timedelta(seconds=60)
 
@@ -48,8 +53,18 @@ def own_envelope(ledger: Ledger, headers: Mapping[str, Any], notification: Any) 
         )
     if not id.startswith(_OWN_PREFIXES) or not _is_upgrading(ledger):
         return None
+    # The takeover writes its list before it ends, so the list must be read after this.
+    pending = bool(ledger.query("EXISTS", [f"beat:{key}" for key in BOOKKEEPING]))
     # A copy of what the ledger knows cannot take the place of another notification.
-    return envelope if known or _was_published(ledger, id, notification) else None
+    if known or _was_published(ledger, id, notification, pending):
+        return envelope
+    scheduled = _OCCURRENCE.fullmatch(id) or _ROW.fullmatch(id)
+    return envelope.evolve(provider=_UNVERIFIED) if pending and scheduled else None
+
+
+def is_unverified(provider: str) -> bool:
+    """Whether a message with this pinned provider must still be treated as a publisher's."""
+    return provider == _UNVERIFIED
 
 
 def is_old_heartbeat(ledger: Ledger, headers: Mapping[str, Any], notification: Any) -> bool:
@@ -75,21 +90,20 @@ def _is_upgrading(ledger: Ledger) -> bool:
     return bool(ledger.query("EXISTS", [f"beat:{key}" for key in (PUBLISHED, *BOOKKEEPING)]))
 
 
-def _was_published(ledger: Ledger, id: str, notification: Mapping[str, Any]) -> bool:
+def _was_published(ledger: Ledger, id: str, notification: Mapping[str, Any], pending: bool) -> bool:
     if report := _REPORT.fullmatch(id):
         # Once the report is marked as published, Notify never uses its id again.
         key = f"b:webhook:{report[1]}"
         return bool(ledger.query("HMGET", [key], "reason", "unreported") == [report[2], None])
     if occurrence := _OCCURRENCE.fullmatch(id):
-        # The takeover writes its list before it ends, so the list must be read last.
-        schedule = _fired_schedule(ledger, *occurrence.groups())
+        schedule = _fired_schedule(ledger, *occurrence.groups()) if pending else None
         if schedule and "recipient" in schedule:
             return has_signature(notification, signature(schedule))
         expected = ledger.query("HGET", [f"beat:{PUBLISHED}"], id)
         return expected is not None and has_signature(notification, expected)
     if row := _ROW.fullmatch(id):
         batch, name, stamp, number = row.groups()
-        schedule = _fired_schedule(ledger, name, stamp)
+        schedule = _fired_schedule(ledger, name, stamp) if pending else None
         if schedule and "recipient" not in schedule:
             return True
         return int(number) <= int(ledger.query("HGET", [f"beat:{PUBLISHED}"], batch) or 0)
@@ -97,10 +111,8 @@ def _was_published(ledger: Ledger, id: str, notification: Mapping[str, Any]) -> 
 
 
 def _fired_schedule(ledger: Ledger, name: str, stamp: str) -> dict[str, Any] | None:
-    """The schedule of this name, if 4202b41's beat still has it and that instant has come."""
+    """The schedule of this name, if it exists and that instant has come."""
     definition = ledger.query("HGET", [f"beat:{name}"], "definition")
-    if not ledger.query("EXISTS", [f"beat:{key}" for key in BOOKKEEPING]):
-        return None
     try:
         planned = datetime.strptime(stamp, "%Y%m%dT%H%M%S").replace(tzinfo=UTC)
         stored = json.loads(definition)["kwargs"]

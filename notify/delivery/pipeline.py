@@ -135,7 +135,7 @@ class Pipeline:
         try:
             reserved = self._reserve(envelope, on_trial)  # order, rate limit, breaker; may wait
             if isinstance(reserved, Postponed):
-                return self._postpone(envelope, reserved)
+                return self.postpone(envelope, reserved)
             claim, reserved = self._claim(envelope, reserved, redelivered)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
@@ -226,7 +226,8 @@ class Pipeline:
         if isinstance(reserved, Reservation):
             self.providers.release(reserved)
 
-    def _postpone(self, envelope: Envelope, postponed: Postponed) -> str:
+    def postpone(self, envelope: Envelope, postponed: Postponed) -> str:
+        """Publishes the message to a delay queue. Raises ``Requeue``."""
         self._outbox.delay(envelope, delay_for(postponed.seconds, self._retry_delays))
         self._log("skipped", envelope, outcome=postponed.reason)
         return postponed.reason
@@ -283,7 +284,7 @@ class Pipeline:
         if isinstance(claim, Conflict):
             return self.archive(envelope, Reason.CONFLICT, "the id is known with other content")
         if isinstance(claim, Busy):  # the message returns when the other owner's lease has ended
-            return self._postpone(envelope, Postponed(claim.seconds, "busy"))
+            return self.postpone(envelope, Postponed(claim.seconds, "busy"))
         self._log("skipped", envelope, outcome="duplicate")
         return "skipped"
 

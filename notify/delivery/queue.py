@@ -18,20 +18,21 @@ from typing import Any, Final, Literal
 from celery.concurrency.base import BasePool
 
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
-from notify.compat.delivery import is_old_heartbeat, own_envelope
-from notify.core.message import EXCHANGE, TASK, Envelope, decode, decode_published
+from notify.compat.delivery import is_old_heartbeat, is_unverified, own_envelope
+from notify.core.message import EXCHANGE, TASK, Envelope, decode, decode_published, pinned_provider
 from notify.core.untrusted_json import read_json
 from notify.delivery.alone import deliver_alone
 from notify.delivery.health import Consuming
 from notify.delivery.heartbeats import deliver_heartbeat
 from notify.delivery.pause import QueuePause
-from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
+from notify.delivery.pipeline import PauseQueue, Pipeline, Postponed, Requeue
 from notify.errors import LedgerUnavailable, MessageError
 from notify.telemetry.logs import event, recurring, safe_traceback
 
 log = logging.getLogger(__name__)
 
 _NOTE_EVERY: Final = 1.0
+_UNVERIFIED_DELAY: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +72,7 @@ class WorkQueue:
         try:
             notification = _read_body(message.body)
             ledger, headers = self.pipeline.ledger, message.headers
-            if info["exchange"] != EXCHANGE:
+            if info["exchange"] != EXCHANGE and not is_unverified(pinned_provider(headers)):
                 envelope = decode(headers, notification)
             elif is_old_heartbeat(ledger, headers, notification):
                 return Settlement("ack", "heartbeat dropped")
@@ -111,6 +112,8 @@ class WorkQueue:
             )
             self.pipeline.metrics.heartbeats.labels(*envelope.queue, result).inc()
             return f"heartbeat {result}"
+        if is_unverified(envelope.provider):
+            return self.pipeline.postpone(envelope, Postponed(_UNVERIFIED_DELAY, "not verified"))
         if envelope.alone:
             return deliver_alone(self.pipeline, envelope, redelivered, on_trial)
         return self.pipeline.deliver(envelope, redelivered=redelivered, on_trial=on_trial)

@@ -26,6 +26,5 @@ def drain_warning(settings: Settings) -> str:
     return waiting and (
         f"messages of release 4202b41 wait in {waiting}. If your applications use ids that begin"
         " with schedule:, status: or heartbeat:, drain these queues with the old workers first: the"
-        " new ones archive such messages as invalid. Start the new beat before the new workers, or"
-        " they do the same with the last occurrences of schedules that no longer exist."
+        " new ones archive such messages as invalid."
     )

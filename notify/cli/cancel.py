@@ -27,7 +27,7 @@ from notify.operations.cancel import CancelReport, CancelRequest
 
 _REACHED: Final = {
     "waiting": "waiting in a queue or for a retry",
-    "scheduled": "scheduled for later; archived when their time comes",
+    "scheduled": "scheduled for later",
     "unpublished": "not published yet",
     "cancelled": "archived as cancelled",
 }

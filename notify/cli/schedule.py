@@ -153,7 +153,7 @@ def _open(context: Context) -> Iterator[Schedules]:
 @click.option("--prefix", default="", help="Select names that start with this.")
 @click.option(
     "--state",
-    type=click.Choice(["active", "paused", "ended", "quarantined"]),
+    type=click.Choice(["active", "paused", "ended", "quarantined", "cancelled"]),
     help="Select by state.",
 )
 @click.option(

@@ -368,6 +368,10 @@ class Ledger:
         )
         return bool(self._redis.run(scripts.END_UNQUEUED, (self._key(id), self._stream), arguments))
 
+    def reopen_unqueued(self, id: str) -> None:
+        """Forgets that ``end_unqueued`` has cancelled a notification, so that it can be sent."""
+        self._replication.confirm(self._prefix, scripts.REOPEN_UNQUEUED.command([self._key(id)]))
+
     def confirm_delivery(self, record: NotificationRecord) -> bool:
         """Records that a dead letter has arrived after all, as a receipt says.
 

@@ -313,6 +313,15 @@ local state, owner, unpublished = get($state, $owner, $unpublished)
 return state == 'dead' and not owner and unpublished and 1 or 0
 """)
 
+# Takes back END_UNQUEUED for a cancelled notification. A record that a worker has written stays.
+REOPEN_UNQUEUED: Final = _script("""
+if type_of(key) ~= 'hash' then return end
+local owner, next_step = get($owner, $next_step)
+if not owner and next_step and cjson.decode(next_step).reason == 'cancelled' then
+  redis.call('DEL', key)
+end
+""")
+
 MARK_PUBLISHED: Final = _script("""
 local generation, attempt = unpack(ARGV)
 -- The message of the next attempt may have overtaken this call, and even be sent already.

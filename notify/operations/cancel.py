@@ -25,7 +25,7 @@ from notify.ledger import Cancellation, Ledger
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
 from notify.ledger.ledger import selectors
 from notify.operations.queues import read_queues
-from notify.schedules.ending import end_cancelled
+from notify.schedules.ending import end_cancelled, restore_cancelled
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
@@ -131,6 +131,8 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
         _count_records(ledger, report)
         if report.done:
             end_cancelled(schedules, scheduled, report.cancellation)
+            if request.keep_scheduled and report.earlier:
+                restore_cancelled(schedules, cancellation.selector, ledger.cancellations())
 
     if request.kind != ID:
         _check_running_batches(settings, report)
@@ -155,15 +157,15 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
     scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
     if not (scheduled or admission or record):
         raise NotFound(f"nothing is known of {id}")
-    if not dry_run and (record is None or record.state in ("sending", "waiting")):
+    # One that a label has cancelled is still stored, and must not come back if that is lifted.
+    stored = [e for e in schedules.read([id]) if e.schedule and e.schedule.origin == "once"]
+    if not dry_run and (stored or record is None or record.state in ("sending", "waiting")):
         now = datetime.now(UTC)
         due = max(now, scheduled["at"]) if scheduled else now
         until = int(due.timestamp() + _seconds_kept(schedules.settings))
         cancellation = Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until)
         ledger.cancel(cancellation)
-        if scheduled:
-            stored = [each for each in schedules.read([id]) if each.schedule]
-            end_cancelled(schedules, stored, cancellation)
+        end_cancelled(schedules, stored, cancellation)
         # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
         record = ledger.record(id)
     if record is None:
@@ -179,8 +181,8 @@ def _seconds_kept(settings: Settings) -> float:
 def lift(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Cancellation:
     """Removes a cancellation, and returns it. What has not been archived yet is sent after all.
 
-    A batch with unpublished rows becomes paused, and a schedule stays paused. Raises ``NotFound``
-    and ``Unavailable``.
+    A batch with unpublished rows becomes paused, and a schedule stays paused. A ``send_at`` is
+    scheduled again, unless it was cancelled by its id. Raises ``NotFound`` and ``Unavailable``.
     """
     with Stores(settings) as stores:
         ledger = stores.ledger
@@ -197,6 +199,10 @@ def lift(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Cancel
             if batch := batches.find(found.value):
                 complete = batch.sent + batch.rejected + batch.failed == batch.total
                 batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
+        if found.kind != ID:
+            others = {selector: each for selector, each in in_force.items() if each != found}
+            with Schedules(settings) as schedules:
+                restore_cancelled(schedules, found.selector, others)
         ledger.lift(found)
     return found
 
@@ -261,11 +267,15 @@ def _find_scheduled(schedules: Schedules, report: CancelReport) -> list[Entry]:
             "Scheduled ones are spared, and keep the content with which they were accepted."
         )
         return []
-    report.counts[SCHEDULED] = len(found)
-    spare = "" if by_id or report.done else " --keep-scheduled spares them."
-    report.notes.append(
-        f"Cancelling deletes the content of scheduled ones; --lift cannot restore it.{spare}"
-    )
+    # The ledger has those that are cancelled already, and they are counted there.
+    report.counts += Counter({SCHEDULED: sum(each.state != "cancelled" for each in found)})
+    if by_id:
+        report.notes.append("Cancelling deletes its content, so --lift cannot restore it.")
+    elif cancellation.kind == TEMPLATE:
+        report.notes.append(
+            "Scheduled ones were rendered when they were accepted. Correcting the template does not"
+            " change them."
+        )
     return found
 
 

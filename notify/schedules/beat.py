@@ -317,9 +317,10 @@ class Scheduler(RedBeatScheduler):
         log.error("schedule in quarantine", extra=event(schedule=name, why=reason))
 
     def _idle(self, following: float | None) -> float:
-        """Updates the gauges and systemd's status; returns the seconds until the next tick."""
+        """Tidies up, and updates the gauges and systemd's status; returns the seconds to wait."""
         if time.monotonic() >= self._count_at:
             self._count_at = time.monotonic() + _COUNT_EVERY
+            self._schedules.purge_cancelled(datetime.now(UTC))
             counts = self._schedules.counts() | {"lost": count_lost(self._schedules)}
             self._stored = counts["stored"]
             for state, count in counts.items():

@@ -4,7 +4,7 @@ The ledger's record is written first, and the schedule is removed last. So the i
 state, an interrupted ending can be repeated, and a copy that a beat has just published is dropped.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -15,6 +15,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Reason
 from notify.errors import NotifyError
 from notify.ledger import Cancellation
+from notify.ledger.cancellations import ID
 from notify.ledger.ledger import selectors
 from notify.schedules.schedule import Schedule, firing_labels, notification
 from notify.schedules.store import Entry, Schedules
@@ -23,13 +24,38 @@ from notify.schedules.store import Entry, Schedules
 def end_cancelled(
     schedules: Schedules, entries: Iterable[Entry], cancellation: Cancellation
 ) -> None:
-    """Records the notifications as cancelled, and deletes their content. It needs only Redis.
+    """Records the notifications as cancelled, without dead letters. It needs only Redis.
 
+    One that is cancelled by its id is deleted. A label or a template may cover thousands by
+    mistake, so those stay stored as ``cancelled`` until their times, for ``restore_cancelled``.
     Raises ``LedgerUnavailable``.
     """
+
+    def change(entry: Entry) -> Entry | None:
+        if entry.schedule is None:
+            return None
+        return replace(entry, score=None) if cancellation.kind == ID else entry.as_cancelled()
+
     for entry in entries:
         _end_in_ledger(schedules, entry, Reason.CANCELLED, str(cancellation))
-        schedules.update(entry.name, lambda now: replace(now, score=None))
+        schedules.update(entry.name, change)
+
+
+def restore_cancelled(
+    schedules: Schedules, selector: str, in_force: Mapping[str, Cancellation]
+) -> None:
+    """Schedules again what was cancelled by ``selector``, unless one ``in_force`` covers it."""
+
+    def change(entry: Entry) -> Entry | None:
+        if entry.schedule is None or entry.state != "cancelled":
+            return None
+        return entry.evolve(entry.schedule, entry.position)
+
+    for entry in schedules.entries():
+        matches = entry.state == "cancelled" and selector in _selectors(entry)
+        if matches and not _covering(entry, in_force):
+            schedules.ledger.reopen_unqueued(entry.name)
+            schedules.update(entry.name, change)
 
 
 def without_cancelled(schedules: Schedules, entries: Sequence[Entry]) -> list[Entry]:
@@ -38,23 +64,30 @@ def without_cancelled(schedules: Schedules, entries: Sequence[Entry]) -> list[En
     Cancelling ends what is stored at that moment. This finds what was accepted later within its
     ``--for``, or was left by an interrupted command or an earlier release.
     """
-    wanted = {
-        entry.name: selectors(entry.name, schedule.template, firing_labels(schedule, schedule.at))
-        for entry in entries
-        if (schedule := entry.schedule) and schedule.origin == "once" and schedule.at
-    }
-    if not wanted:
-        return list(entries)
-    in_force = schedules.ledger.cancellations(*{s for own in wanted.values() for s in own})
+    wanted = {selector for entry in entries for selector in _selectors(entry)}
+    in_force = schedules.ledger.cancellations(*wanted) if wanted else {}
     others = []
     for entry in entries:
-        for each in filter(None, map(in_force.get, wanted.get(entry.name, ()))):
-            if entry.position.watermark < each.before and not each.keep_scheduled:
-                end_cancelled(schedules, [entry], each)
-                break
+        if in_force and (cancellation := _covering(entry, in_force)):
+            end_cancelled(schedules, [entry], cancellation)
         else:
             others.append(entry)
     return others
+
+
+def _selectors(entry: Entry) -> list[str]:
+    """Returns what a ``send_at`` can be cancelled by; nothing for any other schedule."""
+    schedule = entry.schedule
+    if schedule is None or schedule.origin != "once" or schedule.at is None or schedule.for_many:
+        return []
+    return selectors(entry.name, schedule.template, firing_labels(schedule, schedule.at))
+
+
+def _covering(entry: Entry, in_force: Mapping[str, Cancellation]) -> Cancellation | None:
+    for each in filter(None, map(in_force.get, _selectors(entry))):
+        if entry.position.watermark < each.before and not each.keep_scheduled:
+            return each
+    return None
 
 
 def end_failed(

@@ -176,6 +176,8 @@ def fire_now(
     schedule, position = entry.schedule, entry.position
     if schedule is None or entry.state == "quarantined":
         raise UsageError(f"{name}: is switched off: {entry.error}")
+    if entry.state == "cancelled":
+        raise NotFound(f"{name}: is cancelled")
     if planned is not None:
         before = [each for each in position.history if each.planned == planned and each.id]
         if planned in position.running:

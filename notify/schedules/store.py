@@ -55,6 +55,8 @@ PAUSED: Final = -1.0
 ENDED: Final = -2.0
 QUARANTINED: Final = -3.0
 STATES: Final = {PAUSED: "paused", ENDED: "ended", QUARANTINED: "quarantined"}
+# The score of a cancelled ``send_at`` is its time, negated, and so is always below this.
+_CANCELLED_BELOW: Final = -1000.0
 # Entries that are read and written together.
 CHUNK: Final = 500
 # The beat checks an entry this often while one of its batches runs.
@@ -168,7 +170,12 @@ class Entry:
     def state(self) -> str:
         if self.schedule is None or self.score is None:
             return STATES[QUARANTINED]
-        return STATES.get(self.score, "active")
+        return "cancelled" if self.score < _CANCELLED_BELOW else STATES.get(self.score, "active")
+
+    def as_cancelled(self) -> Self:
+        """Returns the entry of a ``send_at`` in the state ``cancelled``, which never fires."""
+        assert self.schedule is not None and self.schedule.at is not None
+        return replace(self, score=-self.schedule.at.timestamp())
 
     @property
     def error(self) -> str:
@@ -227,7 +234,9 @@ class Schedules:
         )
         self._replication = Replication(self._shared, settings.redis.replicas)
         self.redis: Any = self._shared.client
-        self.ledger = Ledger(self._shared, prefix=settings.redis.prefix)
+        self.ledger = Ledger(
+            self._shared, prefix=settings.redis.prefix, replicas=settings.redis.replicas
+        )
         self._due_key = f"{self.prefix}:schedule"
 
     def close(self) -> None:
@@ -295,11 +304,11 @@ class Schedules:
                 raise IdReused("id: is in use, for another time or with other content")
 
     def scheduled(self, id: str) -> dict[str, Any] | None:
-        """The status of a notification of ``send_at``; None once it is published, or if there is
-        none. ``state`` is "scheduled", "paused", "quarantined" or "missed"."""
+        """The status of a notification of ``send_at``; None once it is published or cancelled, or
+        if there is none. ``state`` is "scheduled", "paused", "quarantined" or "missed"."""
         entry = self.read([id])[0]
         schedule, history = entry.schedule, entry.position.history
-        if schedule is None or schedule.origin != "once":
+        if schedule is None or schedule.origin != "once" or entry.state == "cancelled":
             return None
         state = {"active": "scheduled", "ended": "missed"}.get(entry.state, entry.state)
         problem = entry.error or (history[0].error if history else "")
@@ -463,7 +472,8 @@ class Schedules:
     def page(self, state: str, start: int, limit: int) -> tuple[list[Entry], dict[str, int]]:
         """Reads ``limit`` entries of one state from the ``start``-th on, the soonest first, and
         counts the entries of each state. The work does not grow with their number."""
-        scores = {STATES[score]: (score, score) for score in sorted(STATES)}
+        scores = {"cancelled": (float("-inf"), _CANCELLED_BELOW)}
+        scores |= {STATES[score]: (score, score) for score in sorted(STATES)}
         scores["active"] = (0, float("inf"))
         with translated(self.redis), self.redis.pipeline() as pipe:
             for low, high in scores.values():
@@ -475,6 +485,15 @@ class Schedules:
             keys = self.redis.zrange(self._due_key, below + start, below + end - 1) if end else []
         entries = self.read([self._name(key) for key in keys])
         return [each for each in entries if each.score is not None], counts
+
+    def purge_cancelled(self, now: datetime) -> None:
+        """Deletes up to ``CHUNK`` cancelled entries whose time has passed."""
+        with translated(self.redis):
+            keys = self.redis.zrangebyscore(
+                self._due_key, -now.timestamp(), _CANCELLED_BELOW, start=0, num=CHUNK
+            )
+        entries = self.read([self._name(key) for key in keys])
+        self.write(replace(each, score=None) for each in entries if each.state == "cancelled")
 
     def counts(self) -> dict[str, int]:
         """Counts the ``stored`` schedules, and among them the ``paused`` and ``quarantined``."""
@@ -498,6 +517,8 @@ class Schedules:
             entry = self.get(name)
             if entry.schedule is None:
                 raise InvalidInput(f"{name}: cannot be read: {entry.problem}")
+            if entry.state == "cancelled":
+                raise InvalidInput(f"{name}: is cancelled; notify cancel --list shows what to lift")
             new = change(entry.schedule)
             if not new.paused and new.next_after(datetime.now(UTC)) is None:
                 raise InvalidInput(f"{name}: nothing would ever be fired")

@@ -105,17 +105,17 @@ def test_cancel_reaches_queued_retrying_and_scheduled_notifications_and_no_other
     daily = facts(site, "schedule show daily")
     assert daily["state"] == "paused"
     site.send(sms("corrected", id="corrected", labels=SPRING), sms(id="ahead", template="welcome"))
-    run(site, f"schedule fire later --planned {LATER} --early")
+    run(site, f"schedule fire later --planned {LATER} --early", 1)
     run(site, "retry --yes")
     run(site, "providers enable sms texts")
     fired = daily["history"][0]["id"]
-    until_cancelled(site, "queued", "retry", "later", "welcome", "ahead", "single", fired)
+    until_cancelled(site, "queued", "retry", "welcome", "ahead", "single", fired)
     assert "label campaign was cancelled by ada" in run(site, "status retry")
     assert facts(site, "cancel --template welcome")["counts"] == {"cancelled": 2}
     assert facts(site, "cancel --schedule daily")["counts"] == {"cancelled": 1}
 
-    run(site, "dead replay later --yes")
-    site.until_sent("later")
+    run(site, "dead replay queued --yes")
+    site.until_sent("queued")
     run(site, "cancel --label campaign=spring --lift --yes")
     run(site, "cancel --label campaign=spring --lift --yes", 1)
     assert "spared: scheduled" in run(site, "status spared")
@@ -123,14 +123,15 @@ def test_cancel_reaches_queued_retrying_and_scheduled_notifications_and_no_other
     for id in ("other", "corrected", "spared"):
         site.until_sent(id)
     bodies = sorted(each.body for each in site.sandbox.received())
-    assert bodies == ["corrected", "gone", "later", "other", "retry", "spared"]
+    assert bodies == ["Hello", "corrected", "gone", "other", "retry", "spared"]
 
     # Erasing a person removes the labels' hashes, too.
     site.ledger.erase("gone")
     site.ledger.erase("retry")
     assert facts(site, "cancel --label campaign=spring")["counts"] == {
+        "scheduled": 1,
         "sent": 3,
-        "cancelled": 2,
+        "cancelled": 1,
     }
 
 

@@ -321,7 +321,11 @@ def test_single_notifications_for_later_come_in_pages(site: Deployment, plain_pa
     assert "Next page" not in click(plain_page, "Next page")
     click(plain_page, "later-52")
     click(plain_page, "Cancel")
-    assert "archived and not sent" in click(plain_page, "Cancel it")
+    assert "its content is deleted" in click(plain_page, "Cancel it")
+    assert "later-52" not in site.cli("schedule", "list", "--limit", "100").stdout
+    site.cli("cancel", "--label", "schedule=later-51", "--yes")
+    plain_page.goto("/schedules")
+    assert "later-51" in click(plain_page, "1 cancelled")
 
 
 def test_the_overview_shows_the_last_day_and_what_waits(site: Deployment, page: Page) -> None:

@@ -15,6 +15,7 @@ from notify import Client, Schedules
 from notify.errors import InvalidInput
 from notify.operations.api_keys import create_key
 from notify.schedules.schedule import Schedule, read_schedule
+from notify.stores import Stores
 from tests.deployment import sms
 from tests.intake.templates import write_template
 from tests.waiting import eventually
@@ -278,7 +279,7 @@ def test_a_send_at_that_cannot_be_queued_fails_with_a_callback(site, shop, sched
 
 
 @pytest.mark.parametrize("way", ["http", "id", "label", "template"])
-def test_a_cancelled_send_at_ends_at_once_and_keeps_no_content(site, shop, schedules, way):
+def test_a_cancelled_send_at_ends_at_once_without_a_dead_letter(site, shop, schedules, way):
     name, id = f"off-{way}", f"shop:off-{way}"
     write_template(site, name, "Secret {{ name }}", name="line")
     request = ADA | {"body": None, "template": name, "labels": {"way": way}, "send_at": LATER}
@@ -289,10 +290,11 @@ def test_a_cancelled_send_at_ends_at_once_and_keeps_no_content(site, shop, sched
     else:
         selector = {"id": [id], "label": ["--label", "way=label"], "template": ["--template", name]}
         site.cli("cancel", *selector[way])
-        assert id in schedules.names(), "a dry run changes nothing"
+        assert shop.state(name) == "scheduled", "a dry run changes nothing"
         assert site.cli("cancel", *selector[way], "--yes").returncode == 0
 
-    assert id not in site.cli("schedule", "list").stdout
+    listed = json.loads(site.cli("schedule", "list", "--prefix", id, "--json").stdout)
+    assert [each["state"] for each in listed] == ([] if way in ("http", "id") else ["cancelled"])
     assert shop.state(name) == "cancelled"
     assert json.loads(site.cli("status", id, "--json").stdout)["state"] == "cancelled"
     assert until_called_back(site, id) == ("cancelled", "cancelled")
@@ -306,6 +308,44 @@ def test_a_cancelled_send_at_ends_at_once_and_keeps_no_content(site, shop, sched
     with pytest.raises(InvalidInput, match="id: was cancelled"):
         schedules.add_once(id, TEXT | {"at": LATER})
     assert id not in schedules.names()
+
+
+def test_lifting_a_labels_cancellation_schedules_again_what_nothing_else_covers(
+    site, shop, schedules
+):
+    labels = {"back": {}, "deleted": {}, "twice": {"other": "x"}, "over": {}}
+    rows = [TEXT | {"id": id, "labels": own | {"oops": "1"}} for id, own in labels.items()]
+    assert shop.batch(*(each | {"send_at": LATER} for each in rows)).status_code == 202
+    for label in ("oops=1", "other=x"):
+        site.cli("cancel", "--label", label, "--yes")
+    assert shop.cancel("deleted").status_code == 204
+    assert "is cancelled" in site.cli("schedule", "resume", "shop:back").stderr
+    schedules.update(
+        "shop:over", lambda e: replace(e, schedule=e.schedule.evolve(at=ago(days=1))).as_cancelled()
+    )
+    schedules.purge_cancelled(datetime.now(UTC))
+    assert until_called_back(site, "shop:back") == ("cancelled", "cancelled")
+
+    assert site.cli("cancel", "--label", "oops=1", "--lift", "--yes").returncode == 0
+
+    assert [shop.state(id) for id in labels] == ["scheduled", *["cancelled"] * 3]
+    assert {"shop:deleted", "shop:over"}.isdisjoint(schedules.names())
+    make_due(schedules, "shop:back", ago(seconds=1))
+    site.until_sent("shop:back")
+    eventually(lambda: "shop:back" in str(shop.page("state=sent")), "its new record")
+
+    site.cli("cancel", "--label", "other=x", "--keep-scheduled", "--yes")
+    assert shop.state("twice") == "scheduled"
+
+
+def test_the_record_of_a_cancelled_send_at_expires_like_others(site, shop):
+    shop.send("purged", send_at=LATER)
+    shop.cancel("purged")
+    until_called_back(site, "shop:purged")
+    with Stores(site.settings) as stores:
+        assert stores.records.get("shop:purged")
+        stores.records.purge(datetime.now(UTC))
+        assert stores.records.get("shop:purged") == []
 
 
 def test_what_a_running_cancellation_covers_ends_without_a_dead_letter(site, shop, schedules):

@@ -196,7 +196,9 @@ class RecordStore(Database):
             columns.changed_at < micros(before),
             select(func.count()).where(DEAD_LETTERS.c.id == columns.id).scalar_subquery() == 0,
         )
-        for state, channel in product(set(STATES) - set(DEAD_STATES), CHANNELS):
+        # Of the dead states, only a cancelled ``send_at`` has a record but no dead letter.
+        states = set(STATES) - set(DEAD_STATES) | {State.CANCELLED}
+        for state, channel in product(states, CHANNELS):
             query = expired.where(columns.state == state, columns.channel == channel)
             page = query = query.order_by(columns.created_at).limit(_IDS_PER_QUERY)
             while True:

@@ -21,7 +21,7 @@ def list_schedules(
     request: Request,
     services: ServicesDep,
     user: Viewer,
-    state: Literal["active", "paused", "quarantined", "ended"] = "active",
+    state: Literal["active", "paused", "quarantined", "ended", "cancelled"] = "active",
     start: Annotated[int, Query(ge=0, lt=2**32)] = 0,
     name: str = "",
 ) -> Response:
@@ -73,4 +73,6 @@ def cancel_schedule(request: Request, services: ServicesDep, user: Operator, nam
     wanted = CancelRequest(kind=kind, value=name, by=user.name)
     record_action(request, "cancel", name, "a schedule")
     report = cancel(services.settings, wanted, dry_run=False)
+    if kind == ID:
+        return redirect(url("/notifications", name), "It is cancelled, and its content is deleted.")
     return redirect(url("/schedules", name), " ".join(["It is cancelled.", *report.notes]))

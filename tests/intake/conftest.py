@@ -9,16 +9,16 @@ import pytest
 
 from notify import load_settings
 from notify.testing.sandbox import Sandbox
-from tests.conftest import new_vhost
 from tests.deployment import Deployment
 from tests.intake.templates import write_template
+from tests.vhosts import new_vhost
 
 
 @pytest.fixture(scope="module")
-def site(servers, own_servers, tmp_path_factory):
+def site(servers, tmp_path_factory):
     directory = tmp_path_factory.mktemp("intake")
     with (
-        new_vhost(servers, own_servers) as vhost,
+        new_vhost(servers) as vhost,
         Sandbox() as sandbox,
         closing(Deployment(directory, sandbox, servers, vhost.url, f"t{uuid4().hex[:8]}")) as site,
     ):

@@ -69,8 +69,8 @@ class Site:
             result = connection.execute(text(statement))
             return [*map(tuple, result)] if result.returns_rows else []
 
-    def differences(self, expected: dict[str, Any]) -> list[str]:
-        """Runs commands, and lists what their output lacks of what the release printed."""
+    def compare(self, expected: dict[str, Any]) -> None:
+        """Runs commands, whose output must include all that the release printed."""
         found = []
         for command, printed in expected.items():
             with chdir(self.deployment.directory):
@@ -79,7 +79,7 @@ class Site:
                 found.append(f"{command}: exit code {ran.returncode}: {ran.stderr}")
             elif printed is not None:
                 found += missing(printed, json.loads(ran.stdout or "null"), command)
-        return found
+        assert not found, "\n".join(found)
 
     def messages(self) -> list[dict[str, Any]]:
         return json.loads(self.read("wire.json"))

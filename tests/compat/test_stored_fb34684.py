@@ -7,13 +7,12 @@ import requests
 
 from notify import Notification
 from notify.core import deadletter
-from tests.compat.samples import RELEASES, load, notification_in
+from tests.compat.samples import DATABASES, RELEASES, load, notification_in
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.promise, pytest.mark.broker, pytest.mark.redis]
 
 RELEASE = "fb34684"
-DATABASES = ("sqlite",)
 # What the release has printed for these is no command's output.
 NOT_COMMANDS = ("wire message", "records that wait")
 ARRIVED = ("sent", "delivered")
@@ -30,7 +29,7 @@ def test_every_command_shows_what_the_release_showed(site):
     expected = json.loads(site.read("expected.json"))
     commands = {key: value for key, value in expected.items() if not key.startswith(NOT_COMMANDS)}
     assert len(commands) > 70
-    assert site.differences(commands) == []
+    site.compare(commands)
 
 
 @pytest.mark.parametrize("database", DATABASES)

@@ -175,7 +175,8 @@ class Deployment:
                 (config / "channels" / f"{name}.toml").write_text(text)
         self.environ = dict(os.environ) | self.servers.environment() | self._own(config)
         self.settings: Settings = load_settings(environ=self.environ)
-        provision.declare_all(self.settings)
+        patient = self.settings.broker.model_copy(update={"confirm_timeout": 60.0})
+        provision.declare_all(self.settings.model_copy(update={"broker": patient}))
         redis = self.settings.redis
         self.ledger = Ledger(SharedRedis(redis.url, redis.timeout), prefix=redis.prefix)
         self.store = Store(self.settings.archive.url)

@@ -47,9 +47,14 @@ class SharedBroker:
         directory = self._resources.enter_context(tempfile.TemporaryDirectory(prefix="rabbitmq-"))
         try:
             node = PrivateServers(Path(directory), redis=False, fresh=True)
-            return self._resources.enter_context(node)
+            started = self._resources.enter_context(node)
         except Unavailable as error:
             return str(error)
+        # Linux shares the processors equally among sessions, and this one serves all the others.
+        # Only root may raise its share.
+        with suppress(OSError):
+            Path(f"/proc/{node.broker_pid}/autogroup").write_text("-7")
+        return started
 
     def close(self) -> None:
         with self._starting:

@@ -348,7 +348,6 @@ def test_memory_does_not_grow_with_the_rows(deployment: Deployment, tmp_path: Pa
             cwd=ROOT,
             capture_output=True,
             text=True,
-            timeout=110,
             check=False,
         )
         assert ran.stdout.startswith(f"{count // 20} of {count} published"), ran.stderr

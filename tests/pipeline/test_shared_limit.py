@@ -53,8 +53,9 @@ def test_four_workers_keep_one_limit_and_urgent_ones_do_not_wait(
         urgent = {}
         while time.time() < started + SECONDS:
             notification = sms(recipient="+491700000001", priority="urgent")
-            urgent[notification.id] = time.time()
             client.send(notification)
+            # From the confirm on: how long RabbitMQ takes for that is not the limit's doing.
+            urgent[notification.id] = time.time()
             deployment.sandbox.wait_for(len(urgent), 20, recipient="+491700000001")
     received: list[Received] = eventually(lambda: deployment.sandbox.received(), "arrivals")
     arrivals = sorted(item.at for item in received if started <= item.at <= started + SECONDS)

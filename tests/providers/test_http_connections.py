@@ -231,6 +231,9 @@ def test_an_answer_before_all_of_the_request_was_read_counts(hooks: Provider) ->
     def serve(connection: socket.socket) -> None:
         connection.recv(1000)
         connection.sendall(b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n")
+        # Closing with unread data would send a reset, which can make the client's next write fail
+        # before it has read the response. Real servers linger for that reason.
+        peer.closing.wait(10)
 
     with Peer(serve) as peer:
         error = failure(hooks, hook(peer.url, data="x" * 15_000_000), deadline=5)

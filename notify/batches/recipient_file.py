@@ -53,7 +53,7 @@ _NAME: Final = re.compile(r"[A-Za-z_.-]{1,32}")
 _KEY: Final = re.compile(r'"([A-Za-z_]{1,32})"\s*:')
 # Bytes that cannot be decoded become these surrogates.
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
-_OTHER_ENCODING: Final = "has bytes that are not of this encoding; --encoding names another"
+_OTHER_ENCODING: Final = "has bytes that are invalid in this encoding; set --encoding"
 _CHUNK: Final = 1 << 16
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
@@ -88,7 +88,7 @@ class RecipientFile:
         try:
             "a".encode(file_format.encoding or "utf-8")
         except (LookupError, ValueError):
-            raise UsageError("--encoding: is no encoding of text that is known here") from None
+            raise UsageError("--encoding: is not a known text encoding") from None
         self.name = "standard input" if file_format.path == STDIN else file_format.path
         self._format = file_format
         self._file = file
@@ -208,7 +208,7 @@ def csv_rows(
             return
         except (_LineTooLong, csv.Error) as error:
             if source.line > line:
-                problem = "the rest of the file cannot be told into rows"
+                problem = "the rest of the file cannot be split into rows"
                 raise InvalidInput(
                     f"{name}:{line}: {error}; {problem}: is a quotation mark missing?"
                 ) from error
@@ -313,7 +313,7 @@ def _read_header(
         if column not in header and column not in defaults:
             raise InvalidInput(f"{name}:{source.line}: column {column!r} is missing")
     if len(set(named)) < len(named):
-        raise InvalidInput(f"{name}:{source.line}: a column stands there twice")
+        raise InvalidInput(f"{name}:{source.line}: a column appears twice")
     return header
 
 

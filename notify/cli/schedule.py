@@ -118,7 +118,7 @@ def _schedule_values(caller: Caller, given: Mapping[str, Any]) -> dict[str, Any]
     if "data" in values:
         values["data"] = read_data(values["data"])
     if "encoding" in values and "file" not in values:
-        raise InvalidInput("--encoding: is that of --file")
+        raise InvalidInput("--encoding: applies only to --file")
     if "file" in values:
         # The path is relative to this shell's directory; the beat runs in another.
         values["file"] = str(caller.absolute(Path(values["file"])))
@@ -366,12 +366,12 @@ def edit(
     """
     changes = _schedule_values(context.caller, given)
     if not changes and not clear:
-        raise UsageError("give what is to be changed")
+        raise UsageError("give at least one option to change")
     with _open(context) as schedules:
         old, new = schedules.edit(name, changes, [key.replace("-", "_") for key in clear])
     show_rows(_changes(name, old, new), ["name", "key", "old", "new"], as_json=as_json)
     if old.origin == "file":
-        echo("it is from a file: the next apply makes it again what that says", err=True)
+        echo("it is defined in a file, so the next apply will undo this change", err=True)
 
 
 def _changes(name: str, old: Schedule | None, new: Schedule | None) -> list[dict[str, Any]]:
@@ -569,7 +569,7 @@ def fire(
     with _open(context) as schedules, InternalClient(context.settings) as client:
         if planned is None and not yes:
             schedules.get(name)
-            echo(f"{name}: would be fired now, beside its plan; repeat with --yes")
+            echo(f"{name}: would fire now, as an extra occurrence; repeat with --yes")
             return
         instant = None
         if planned == "last":

@@ -206,13 +206,15 @@ def _send_file(
 
     command = click.get_current_context()
     if path == STDIN and takes_piped_text(command):
-        raise UsageError("--file -: standard input is the file, and no other text")
+        raise UsageError("--file -: no other option can also read standard input")
     # Options that do not apply to a file are refused, not ignored: above all --preview.
     allowed = {"template", "variables", "callback", "as_json", "by"}
     allowed |= {each.name for each in fields(file)}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
-            raise UsageError(f"--file: the columns of the file say all, not {parameter.opts[0]}")
+            raise UsageError(
+                f"--file: the file's columns define the rows; remove {parameter.opts[0]}"
+            )
     cells = {"template": content.template} if content.template else {}
     if callback := command.params["callback"]:
         cells["callback"] = callback
@@ -227,7 +229,7 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
         if notification.channel == "email":
             _show_mail(context, notification, target)
         elif target != _STDOUT:
-            raise UsageError("--preview: only a mail is written to a file")
+            raise UsageError("--preview: only an email can be written to a file")
         elif notification.channel == "sms":
             print_json(preview_sms(notification, context.settings))
         else:

@@ -63,11 +63,12 @@ _VARIABLE = re.compile(r"\$\{([A-Z][A-Z0-9_]*)(?::-([^}]*))?\}")
 def load_settings(
     directory: Path | str | None = None, environ: Mapping[str, str] | None = None
 ) -> Settings:
-    """Reads ``directory`` (default: ``NOTIFY_CONFIG``, else ``config``).
+    """Loads the configuration from ``directory`` (default: ``NOTIFY_CONFIG``, else ``config``).
 
-    ``${NAME}`` and ``${NAME:-default}`` in texts are replaced from the environment. A channel whose
-    file is wrong is left out: ``problems`` of the settings says so, and ``channel`` raises it.
-    Raises ``ConfigError`` with every problem found where ``notify.toml`` has one.
+    In strings, ``${NAME}`` and ``${NAME:-default}`` are replaced from the environment. A channel
+    with an invalid file is left out: ``Settings.problems`` lists its errors, and
+    ``Settings.channel`` raises them. If ``notify.toml`` is invalid, this raises ``ConfigError``
+    with every problem found.
     """
     environment = os.environ if environ is None else environ
     return _Loader(settings_directory(directory, environment), environment).load()

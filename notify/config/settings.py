@@ -272,7 +272,7 @@ class ApplicationSettings(Strict):
 
 
 class Settings(OldSettings):
-    """Everything, as read from ``notify.toml`` and ``channels/*.toml``."""
+    """The whole configuration, as returned by ``load_settings``."""
 
     broker: BrokerSettings = BrokerSettings()
     redis: RedisSettings = RedisSettings()
@@ -308,7 +308,7 @@ class Settings(OldSettings):
 
     @property
     def problems(self) -> list[str]:
-        """The errors in files of channels and profiles. Files without errors are in use."""
+        """The errors in channel and profile files. Files without errors remain in use."""
         return [problem for found in self._problems.values() for problem in found]
 
     def read_from(
@@ -321,7 +321,10 @@ class Settings(OldSettings):
         return settings
 
     def channel(self, name: str) -> ChannelSettings:
-        """Raises ``ConfigError`` if the channel's file is invalid, ``KeyError`` if it has none."""
+        """Returns a channel's settings.
+
+        Raises ``ConfigError`` if the channel's file is invalid, and ``KeyError`` if it has none.
+        """
         if name not in self.channels:
             self.raise_if_invalid(name)
         return self.channels[name]

@@ -265,7 +265,7 @@ def check_id(id: str) -> None:
     found = _RESERVED_ID.match(id)
     if found:
         raise InvalidNotification(
-            "id", f"must not begin with {found[0]}, as those that Notify makes itself"
+            "id", f"must not begin with {found[0]}, which is reserved for Notify"
         )
 
 

@@ -224,7 +224,7 @@ def check_keys(values: Mapping[Any, Any], known: Collection[str]) -> None:
         # A key that does not look like a field name may be personal data, and is not quoted.
         if isinstance(name, str) and _FIELD_NAME.fullmatch(name):
             raise InvalidNotification(name, "is not a field of a notification")
-        raise InvalidNotification("notification", "has a name that is no field's")
+        raise InvalidNotification("notification", "has an unknown field")
     for name in ("channel", "recipient"):
         if name not in values:
             raise InvalidNotification(name, "is missing")
@@ -313,7 +313,7 @@ def _check_data(data: Any) -> int:
         raise InvalidNotification("data", "must be a JSON value") from None
     # JSON would turn other keys into text, and the worker would compute another digest.
     if not all(isinstance(key, str) for each in objects for key in each):
-        raise InvalidNotification("data", "must have text for the names in objects")
+        raise InvalidNotification("data", "must have strings as object keys")
     check_encodable("data", text)
     return len(text.encode())
 

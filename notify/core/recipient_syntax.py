@@ -41,7 +41,7 @@ def _invisible_problem(text: str, joiners_from: int = 0) -> str | None:
     for found in _INVISIBLE_SIGN.finditer(text):
         if found[0] not in _JOINERS or found.start() < joiners_from:
             position = f"after character {found.start()}: {character_name(found[0])}"
-            return f"has something that cannot be seen {position}"
+            return f"has an invisible character {position}"
     return None
 
 
@@ -103,7 +103,7 @@ def phone_digits(text: str) -> str:
         plain = re.sub("[,.' ]", "", number[1])
     if not _SIGNS.fullmatch(plain) or _IN_BRACKETS.fullmatch(plain):
         if _EXTENSION.search(plain) or _IN_BRACKETS.fullmatch(plain):
-            raise _invalid("must not have an extension: texts cannot be sent to one")
+            raise _invalid("must not have an extension: SMS cannot be sent to one")
         if any(map(str.isalpha, plain)):
             raise _invalid("must not have letters: write the digits")
         raise _invalid(NUMBER_LIKE)

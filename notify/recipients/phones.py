@@ -74,9 +74,9 @@ class Phone:
     def warning(self) -> str:
         """A reason why a text may not arrive, or ""."""
         if not self.valid:
-            return "is in no range that its numbering plan is known to use"
+            return "is not in a known range of its numbering plan"
         receives_texts = self.kind in _RECEIVE_TEXTS
-        return "" if receives_texts else f"is no mobile number ({self.kind}): texts may not arrive"
+        return "" if receives_texts else f"is not a mobile number ({self.kind}): SMS may not arrive"
 
 
 def normalise_phone(text: str, region: str | None = None) -> Phone:
@@ -131,7 +131,7 @@ def _look_up(digits: str, region: str | None) -> Phone:
                 raise _invalid("can be read in two ways: write it with + and its country code")
     # The next program that reads the number would drop a surplus prefix (+49 00 170).
     if digits != number and parse(number, None)[1] != number:
-        raise _invalid("has a prefix after its country code that is dialled within it only")
+        raise _invalid("has a national dialling prefix after its country code")
 
     code = phonenumbers.region_code_for_number(parsed) or ""
     return Phone(number=number, region=code if code.isalpha() else "", kind=kind)

@@ -176,7 +176,7 @@ def missing(schedules: Schedules, path: Path, file: BinaryIO) -> Iterator[Entry]
                         raise ValueError("the name would lead its snapshot out of the folder")
                     restored = new_entry(schedule, Position.decode(meta))
                 except (ValueError, TypeError, KeyError, AttributeError):
-                    raise InvalidInput(f"{path}: {name}: is no schedule that can be read") from None
+                    raise InvalidInput(f"{path}: {name}: is not a readable schedule") from None
                 yield restored
 
 
@@ -211,7 +211,7 @@ def _read_copy(path: Path, file: BinaryIO) -> Iterator[tuple[str, Mapping[str, A
             if "copy" not in values:
                 yield values["schedule"]["name"], values["schedule"], values["meta"]
         except (ValueError, KeyError, TypeError):
-            problem = "is no line of notify schedule export"
+            problem = "is not a line from notify schedule export"
             raise InvalidInput(f"{path}: line {number}: {problem}") from None
 
 

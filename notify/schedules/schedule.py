@@ -338,12 +338,12 @@ def _problems(
             check_callback(schedule.callback, settings)
         for key in ("data", "attachments"):
             if getattr(schedule, key):
-                yield f"{key}: is not for many; their rows have their own"
+                yield f"{key}: cannot be set for many recipients; set it in their rows"
     elif schedule.channel is None:
         yield "channel: is required"
     else:
         if schedule.spread:
-            yield "spread: is for many; one recipient may have a jitter"
+            yield "spread: is for many recipients; for one, use jitter"
         # Build the notification once, to refuse now what could never be delivered.
         ready = notification(schedule, now, templates).evolve(expires_at=None)
         prepare(ready, settings, now)

@@ -217,9 +217,11 @@ class DueEntries:
 class Schedules:
     """Writes schedules; a beat fires them. One per process is enough.
 
-    with Schedules(load_settings()) as schedules:
-        schedules.send_at(notification, datetime(2027, 3, 1, 9, tzinfo=ZoneInfo("Europe/Berlin")))
-        schedules.add("standup", {"cron": "0 9 * * 1-5", "zone": "Europe/Berlin", ...})
+    For example:
+
+        with Schedules(load_settings()) as schedules:
+            schedules.send_at(notification, datetime(2027, 3, 1, 9, tzinfo=UTC))
+            schedules.add("standup", {"cron": "0 9 * * 1-5", "zone": "Europe/Berlin", ...})
 
     Methods raise ``InvalidInput`` naming the key, ``NotFound``, and ``LedgerUnavailable``.
     """
@@ -304,8 +306,10 @@ class Schedules:
                 raise IdReused("id: is in use, for another time or with other content")
 
     def scheduled(self, id: str) -> dict[str, Any] | None:
-        """The status of a notification of ``send_at``; None once it is published or cancelled, or
-        if there is none. ``state`` is "scheduled", "paused", "quarantined" or "missed"."""
+        """Returns the status of a ``send_at`` notification, or None if it is not waiting.
+
+        Its ``state`` is "scheduled", "paused", "quarantined" or "missed".
+        """
         entry = self.read([id])[0]
         schedule, history = entry.schedule, entry.position.history
         if schedule is None or schedule.origin != "once" or entry.state == "cancelled":
@@ -315,10 +319,10 @@ class Schedules:
         return {"state": state, "at": schedule.at, "problem": problem}
 
     def cancel(self, id: str) -> None:
-        """Removes a notification of ``send_at`` before its time, which frees its id."""
+        """Removes a ``send_at`` notification before it is due, which frees its id."""
         stored = self.get(id).schedule
         if stored is not None and stored.origin != "once":
-            raise NotFound(f"{id}: is no notification that is sent at an instant")
+            raise NotFound(f"{id}: is not a scheduled notification")
         self.remove(id)
 
     def edit(
@@ -337,7 +341,7 @@ class Schedules:
                     }
             for key in cleared:
                 if values.pop(key, None) is None:
-                    raise UsageError(f"there is no {key} to be taken away")
+                    raise UsageError(f"there is no {key} to remove")
             for key in once.outdated_by_edit(old, {*changes, *cleared}, self.templates):
                 values.pop(key, None)
             new, misfire = dict(changes), changes.get("misfire")
@@ -355,10 +359,11 @@ class Schedules:
         self._edit(name, lambda old: old.evolve(paused=True))
 
     def resume(self, name: str) -> None:
-        """Reactivates a paused or quarantined schedule. Instants planned meanwhile do not fire."""
+        """Reactivates a paused or quarantined schedule. Missed occurrences do not fire."""
         self._edit(name, lambda old: old.evolve(paused=False), anew=True)
 
     def remove(self, name: str) -> None:
+        """Removes a schedule. Notifications that it has already published are still sent."""
         if name.startswith(":"):  # These are the store's own keys, such as the sorted set.
             raise _not_found(name)
         note = admission_keys(self.settings.redis.prefix, name)
@@ -368,6 +373,7 @@ class Schedules:
             raise _not_found(name)
 
     def get(self, name: str) -> Entry:
+        """Returns a schedule with its current state."""
         entry = self.read([name])[0]
         if entry.score is None and not entry.meta:
             raise _not_found(name)
@@ -455,7 +461,7 @@ class Schedules:
         return [_parse_entry(*each) for each in zip(names, rows, scores, strict=True)]
 
     def names(self) -> list[str]:
-        """The names of all schedules, sorted."""
+        """Returns the names of all schedules, sorted."""
         with translated(self.redis):
             return sorted(
                 {self._name(key) for key, _ in self.redis.zscan_iter(self._due_key, count=1000)}
@@ -583,7 +589,7 @@ def _parse_entry(name: str, row: Any, score: float | None) -> Entry:
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         # A decoder's message quotes its input, which may be personal data.
         own = type(error) is ValueError and definition and meta
-        problem = str(error) if own else "is no schedule that could be read"
+        problem = str(error) if own else "is not a readable schedule"
     return entry(position=Position(watermark=datetime.fromtimestamp(0, UTC)), problem=problem)
 
 

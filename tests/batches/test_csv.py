@@ -112,7 +112,7 @@ def test_the_same_row_has_the_same_id_each_time() -> None:
         ("+491701234567,sms\n", "people.csv:1: unknown column number 1; known: id, channel"),
         ("channel,body\n", "people.csv:1: column 'recipient' is missing"),
         ("recipient,body\n", "people.csv:1: column 'channel' is missing"),
-        ("channel,recipient,body,body\n", "people.csv:1: a column stands there twice"),
+        ("channel,recipient,body,body\n", "people.csv:1: a column appears twice"),
         ('channel,"recipient\n', "people.csv:1: unexpected end of data"),
         (HEAD + "sms,+491701234567\n", "people.csv:2: has 2 cells, the header has 3"),
         (HEAD + "sms,+491701234567,a,b\n", "people.csv:2: has 4 cells, the header has 3"),

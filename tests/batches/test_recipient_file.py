@@ -72,7 +72,7 @@ def test_latin_1_by_its_name(opening: Opening) -> None:
     content = (HEAD + "sms,+491701234567,Grüße\n").encode("latin-1")
     assert bodies(opening(content, encoding="latin-1")) == ["Grüße"]
     assert problems(opening(content)) == [
-        (2, "body", "has bytes that are not of this encoding; --encoding names another")
+        (2, "body", "has bytes that are invalid in this encoding; set --encoding")
     ]
 
 

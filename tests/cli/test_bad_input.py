@@ -40,10 +40,10 @@ WRONG = [
     (("send", "--file", "no-such.csv"), "no-such.csv: cannot be read: No such file"),
     (
         ("send", "--file", "a.csv", "--preview"),
-        "--file: the columns of the file say all, not --pre",
+        "--file: the file's columns define the rows; remove --pre",
     ),
-    (("send", "--file", "a.csv", "--priority", "urgent"), "say all, not --priority"),
-    (("send", "sms", PHONE, "--file", "a.csv"), "say all, not channel"),
+    (("send", "--file", "a.csv", "--priority", "urgent"), "define the rows; remove --priority"),
+    (("send", "sms", PHONE, "--file", "a.csv"), "define the rows; remove channel"),
     (("send", "--file", "."), ".: cannot be read: Is a directory"),
     (("worker", "fax", "normal"), "no worker for fax normal: name one of urgent, normal"),
     (("worker", "sms", "high"), "no worker for sms high: name one of urgent, normal"),
@@ -99,7 +99,10 @@ SCHEDULES = [
     (("a", "sms", *TO, "--every", "5s", "--cap", "3"), "misfire: cap is for run-all only"),
     (("a", "sms", *TO, "--every", "5s", "--jitter", "6s"), "jitter: must be shorter than 5 s"),
     (("a", "sms", *TO, "--every", "5s", "--label", "x"), "--label: must be NAME=VALUE"),
-    (("a", "sms", *TO, "--every", "5s", "--encoding", "utf-8"), "--encoding: is that of --file"),
+    (
+        ("a", "sms", *TO, "--every", "5s", "--encoding", "utf-8"),
+        "--encoding: applies only to --file",
+    ),
     (("a", "sms", "--every", "5s"), "recipient, file, python: exactly one of them"),
     (("a", "webhook", "https://a.b/c", "--data", "{", "--every", "5s"), "--data: is not valid"),
 ]
@@ -119,7 +122,7 @@ MORE = [
     (("schedule", "preview", "a", "--every", "5s"), "give NAME, or --cron, --every or --at"),
     (("schedule", "preview", "--every", "5s", "--from", "now"), "--from: must be like"),
     (("schedule", "preview", "--every", "5m", "--jitter", "5s"), "--jitter: depends on the name"),
-    (("schedule", "edit", "a"), "give what is to be changed"),
+    (("schedule", "edit", "a"), "give at least one option to change"),
     (("schedule", "fire", "a", "--early"), "--early: needs --planned"),
     (("schedule", "apply", "--copy", "no-such.jsonl"), "no-such.jsonl: cannot be read: No such"),
 ]
@@ -225,7 +228,7 @@ def test_the_reference_shows_keys_for_people_and_for_programs(offline: Callable[
         "redis.prefix",
         '"notify"',
         "notify.toml",
-        "Every key starts with this. Environment: NOTIFY_REDIS_PREFIX.",
+        "The prefix of every Redis key. Environment: NOTIFY_REDIS_PREFIX.",
     ]
     assert len(json.loads(offline("config", "reference", "--json").out)) > 100
     assert offline("config", "reference", "colour").code == 2

@@ -59,9 +59,13 @@ def test_data(piped: Callable[[bytes, tuple[str, ...]], Ran]) -> None:
         (
             b"a",
             ("send", "--file", "-", "--var", "code=-"),
-            "--file -: standard input is the file, and no other text",
+            "--file -: no other option can also read standard input",
         ),
-        (b"a", ("send", "--file", "-", "--body", "-"), "--file -: standard input is the file"),
+        (
+            b"a",
+            ("send", "--file", "-", "--body", "-"),
+            "--file -: no other option can also read standard input",
+        ),
     ],
 )
 def test_what_cannot_be(

@@ -21,4 +21,4 @@ def test_a_local_number_is_read_in_the_configured_region(
 
 def test_a_number_that_gets_no_texts_is_warned_of(offline: Callable[..., Ran]) -> None:
     shown = json.loads(offline("send", "sms", "+49 30 1234567", "--body", "x", "--preview").out)
-    assert "is no mobile number (fixed line)" in shown["warning"]
+    assert "is not a mobile number (fixed line)" in shown["warning"]

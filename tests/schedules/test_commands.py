@@ -225,7 +225,8 @@ def test_what_redis_has_lost_is_said_and_brought_back(
     ok(shell, "schedule export")
     copy.write_text("nonsense\n")
     assert (
-        "line 1: is no line of notify schedule export" in shell(f"schedule apply --copy {copy}").err
+        "line 1: is not a line from notify schedule export"
+        in shell(f"schedule apply --copy {copy}").err
     )
 
 
@@ -233,7 +234,7 @@ def test_what_redis_has_lost_is_said_and_brought_back(
     ("forged", "problem"),
     [
         ({"name": "mine", "python": "code:interact"}, "is not allowed behind sudo"),
-        ({"name": "a/../../b", "file": "/etc/passwd"}, "is no schedule that can be read"),
+        ({"name": "a/../../b", "file": "/etc/passwd"}, "is not a readable schedule"),
     ],
 )
 def test_a_forged_copy_neither_runs_code_nor_leaves_the_folder(

@@ -185,7 +185,7 @@ def test_something_invisible_within_a_recipient_is_named(
 ) -> None:
     with pytest.raises(InvalidNotification) as refused:
         make(channel, recipient=recipient)
-    assert refused.value.problem.startswith(f"has something that cannot be seen {where}")
+    assert refused.value.problem.startswith(f"has an invisible character {where}")
 
 
 @pytest.mark.parametrize(

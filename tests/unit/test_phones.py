@@ -152,8 +152,8 @@ REFUSED = [
     ("00", "DE", SHORT),
     ("555 0123", "US", "must have its area code"),
     # What comes of it would be read as yet another number.
-    ("+49 00 170 1234567", "DE", "has a prefix after its country code"),
-    ("+971 0 052 776 1664", None, "has a prefix after its country code"),
+    ("+49 00 170 1234567", "DE", "has a national dialling prefix after its country code"),
+    ("+971 0 052 776 1664", None, "has a national dialling prefix after its country code"),
     ("+999123456", "DE", "has a country code that does not exist"),
     ("+0491701234567", "DE", "has a country code that does not exist"),
     ("0170 123456789012345", "DE", "is too long"),
@@ -198,10 +198,10 @@ def test_what_was_read_once_is_read_as_the_same(text: str) -> None:
 def test_possible_is_the_gate_and_valid_a_warning() -> None:
     new_range = normalise_phone("+1 555 000 0001")
     assert (new_range.number, new_range.region, new_range.valid) == ("+15550000001", "", False)
-    assert "no range" in new_range.warning
+    assert "not in a known range" in new_range.warning
     landline = normalise_phone("+49 30 1234567")
     assert (landline.kind, landline.valid) == ("fixed line", True)
-    assert landline.warning == "is no mobile number (fixed line): texts may not arrive"
+    assert landline.warning == "is not a mobile number (fixed line): SMS may not arrive"
     assert normalise_phone("+1 202 555 0123").warning == ""
     assert normalise_phone(GERMAN).warning == ""
 

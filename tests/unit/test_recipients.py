@@ -105,6 +105,6 @@ def test_addresses_that_can_be_somebodys(address: str) -> None:
 @pytest.mark.parametrize("address", IMPOSSIBLE, ids=lambda a: ascii(a)[:40])
 def test_addresses_that_can_be_nobodys(address: str) -> None:
     problem = address_problem(address)
-    unseen = "has something that cannot be seen after character"
+    unseen = "has an invisible character after character"
     assert problem
     assert problem.startswith(("must be an email address like name@example.com", unseen))

@@ -153,7 +153,7 @@ def test_preview_of_what_would_be_refused() -> None:
     text = sms("\u60a8" * 100, recipient="+4930123456")
     shown = preview_sms(text, configured(max_segments=1), reveal=True)
     assert shown["recipient"] == "+4930123456"
-    assert shown["warning"] == "is no mobile number (fixed line): texts may not arrive"
+    assert shown["warning"] == "is not a mobile number (fixed line): SMS may not arrive"
     assert (shown["encoding"], shown["segments"], shown["units_left"]) == ("ucs-2", 2, 34)
     assert shown["forced_by"] == ["U+60A8 CJK UNIFIED IDEOGRAPH-60A8"]
     assert shown["problem"].startswith("needs 2 segments, at most 1 are allowed")

@@ -27,10 +27,6 @@
 
 What a provider raises about a delivery (temporary, permanent, unknown) is not an
 error of this package but an outcome: see ``notify.core.outcomes``.
-
-Called by every room.
-
-Touches nothing.
 """
 
 from collections.abc import Sequence

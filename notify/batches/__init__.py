@@ -5,9 +5,7 @@
 ``replay_rules``). ``preview`` checks rows before they are published; ``outcomes`` finds out what
 became of them.
 
-Called by programs (``run_batch``), ``schedules``, ``operations``, ``testing`` and ``cli``.
-
-Touches the archive's database (SQLAlchemy), RabbitMQ and Redis through the rooms that own them,
+Touches the archive's database (SQLAlchemy), RabbitMQ and Redis through their packages,
 recipient files, temporary files, and /proc to see whether a batch's process is alive.
 """
 

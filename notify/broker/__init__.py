@@ -1,7 +1,6 @@
 """RabbitMQ: the topology as data, confirmed publishing, queue depths, the management API.
 
-Called by ``archive``, ``client`` and the rooms below them. Consuming is not here, but in
-``delivery`` and ``archive``. Everything that connects takes ``BrokerSettings``.
+Consuming is in ``delivery`` and ``archiver``. Everything that connects takes ``BrokerSettings``.
 
 Touches RabbitMQ over AMQP (``pika``, with ``tenacity`` for reconnecting) and its management API
 (``requests``).

@@ -3,8 +3,6 @@
 ``load`` reads the directory into the models of ``settings``, ``channels``, ``providers`` and
 ``profiles``. The docstring below a field is its entry in ``notify config reference``.
 
-Called by every room from ``telemetry`` down.
-
 Touches the environment, the configuration directory, and the files that it names: secrets,
 certificates, attachments. No server. Uses ``pydantic``, and ``dkim`` to read a signing key.
 """

@@ -1,6 +1,4 @@
 """Values and pure decisions: channels, notification, message, outcome, retry policy, dead letter.
 
-Called by every room.
-
 Touches no server and no file, and imports the standard library only.
 """

@@ -1,7 +1,7 @@
 """The notification: one message for one recipient, as a frozen value.
 
-The constructor makes every check that needs neither the configuration nor a server. A notification
-that exists can therefore be encoded, stored and sent.
+The constructor runs every check that needs neither the configuration nor a server, so any
+``Notification`` can be encoded, stored and sent. ``channels`` defines what each channel requires.
 """
 
 import hashlib
@@ -20,13 +20,13 @@ from notify.errors import InvalidNotification
 
 VERSION: Final = 1
 PRIORITIES: Final = ("urgent", "normal", "bulk")
-"""From the highest to the lowest. Batches send with ``bulk``."""
+"""From highest to lowest. Batches use ``bulk``."""
 
-# Safe in Redis keys, AMQP and HTTP headers, and in signed content, where Standard Webhooks
-# separates the id from what follows by a full stop.
 MAX_ID: Final = 128
+# These characters are safe in Redis keys and in AMQP and HTTP headers. There is no full stop,
+# because Standard Webhooks uses it as the separator in signed content.
 ID_PATTERN = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_:-]{{0,{MAX_ID - 1}}}")
-# Part of a host name, and of a provider's name.
+# A callback's name becomes part of a host name and of a provider's name.
 CALLBACK_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,21}[a-z0-9])?")
 CALLBACK_NAME_RULE: Final = "1 to 23 lower-case letters, digits or inner '-'"
 _FIELD_NAME = re.compile(r"[A-Za-z_][A-Za-z_-]{0,39}")
@@ -36,13 +36,13 @@ _TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html", "callback")
 DELIVERY_FIELDS: Final = frozenset(
     ("id", "priority", "expires_at", "labels", "callback", "created_at")
 )
-"""These say how a notification is delivered, not what the recipient gets. No hash covers them."""
+"""Fields that control the delivery and are not content. No hash includes them."""
 
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 MAX_LABELS: Final = 20
 _MAX_LABEL_VALUE: Final = 256
-# Less than ``MAX_JSON_DEPTH``, to leave room for the message around the data.
+# Less than ``MAX_JSON_DEPTH``, because the enclosing message adds a few levels.
 _MAX_DATA_DEPTH: Final = 300
 _canonical_json: Final = json.JSONEncoder(
     sort_keys=True, ensure_ascii=False, separators=(",", ":")
@@ -50,7 +50,7 @@ _canonical_json: Final = json.JSONEncoder(
 
 
 def new_id() -> str:
-    """A new unique notification id."""
+    """Returns a new unique notification id."""
     return uuid.uuid4().hex
 
 
@@ -120,11 +120,11 @@ class Notification:
 
     @property
     def digest(self) -> str:
-        """A 128-bit hash of channel, recipient and content. Cached: a worker reads it often."""
+        """A 128-bit hash of channel, recipient and content. It is computed once."""
         if self._digest:
             return self._digest
         content = [self.channel, self.recipient, self.subject, self.body, self.html, self.data]
-        # Newer fields count only when they are set, because stored digests outlive a release.
+        # Newer fields are hashed only when set, so digests stored by earlier releases still match.
         files = [each.to_dict() for each in self.attachments]
         if files or self.unsubscribe:
             newer = {"attachments": files, "unsubscribe": self.unsubscribe}
@@ -135,7 +135,7 @@ class Notification:
 
     @property
     def request_hash(self) -> str:
-        """Identifies the template and variables that it was rendered from; otherwise empty.
+        """A hash of the request from which it was rendered, or empty if it has no template.
 
         A copy with the same id and request hash is a duplicate, even if the template has changed.
         The hash travels in a header, and is not part of the JSON form.
@@ -143,7 +143,7 @@ class Notification:
         return self._request_hash
 
     def for_request(self, request_hash: str) -> Self:
-        """Sets ``request_hash`` on a notification that has just been made, and returns it."""
+        """Sets ``request_hash`` on a newly built notification, and returns the notification."""
         object.__setattr__(self, "_request_hash", request_hash)
         return self
 
@@ -170,7 +170,7 @@ class Notification:
         texts = [getattr(self, name) or "" for name in _TEXT_FIELDS]
         for label in self.labels.items():
             texts += label
-        # No character takes more than a control character, which JSON writes as \u001f.
+        # The longest encoding of a character is six bytes, as in \u001f.
         return _JSON_OVERHEAD + self._data_size + 8 * len(texts) + 6 * sum(map(len, texts))
 
     def to_dict(self) -> dict[str, Any]:
@@ -212,7 +212,7 @@ class Notification:
 
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
-# Keys and punctuation, the id, two timestamps, and the short fields.
+# Bytes for keys and punctuation, the id, two timestamps, and the short fields.
 _JSON_OVERHEAD: Final = sum(len(name) + 8 for name in _JSON_KEYS) + 128 + 2 * 48 + 64
 
 
@@ -231,7 +231,7 @@ def check_keys(values: Mapping[Any, Any], known: Collection[str]) -> None:
 
 
 def parse_instant(field_name: str, value: Any) -> datetime:
-    """An ISO 8601 date and time with an offset. Raises ``InvalidNotification``."""
+    """Parses an ISO 8601 date and time. Raises ``InvalidNotification``."""
     if isinstance(value, datetime):
         return value
     try:
@@ -257,7 +257,7 @@ def has_control(text: str) -> bool:
 
 
 def _check_texts(notification: Notification) -> None:
-    """Checks that every text can be encoded, and that those used in headers are one line."""
+    """Checks that all text fields can be encoded, and that header fields are one line."""
     for name in _TEXT_FIELDS:
         value = getattr(notification, name)
         if value is None and name != "recipient":
@@ -275,7 +275,7 @@ def _check_texts(notification: Notification) -> None:
 
 
 def _check_content(notification: Notification) -> None:
-    """Checks that the content fields are those that the channel needs."""
+    """Checks that the channel's required content is present, and no content that it ignores."""
     channel, spec = notification.channel, CHANNEL_SPECS[notification.channel]
     for name in spec.unused_content:
         if getattr(notification, name) is not None:
@@ -290,8 +290,8 @@ def _check_content(notification: Notification) -> None:
 
 def _check_data(data: Any) -> int:
     """Checks that ``data`` is a JSON value, and returns the size of its JSON form in bytes."""
-    # The depth is counted first, level by level: ``json`` recurses, and may overflow the stack.
-    # A value that contains itself is too deep, too.
+    # Measure the depth iteratively first, because ``json`` recurses and may overflow the stack.
+    # This also rejects a value that contains itself.
     objects: list[dict[Any, Any]] = []
     level = [data]
     for _ in range(_MAX_DATA_DEPTH + 1):
@@ -311,7 +311,7 @@ def _check_data(data: Any) -> int:
         text = json.dumps(data, allow_nan=False, ensure_ascii=False)
     except (TypeError, ValueError, RecursionError):
         raise InvalidNotification("data", "must be a JSON value") from None
-    # JSON would turn other keys into text, and the worker would compute another digest.
+    # JSON would convert other keys to strings, and the worker would compute a different digest.
     if not all(isinstance(key, str) for each in objects for key in each):
         raise InvalidNotification("data", "must have strings as object keys")
     check_encodable("data", text)
@@ -339,7 +339,7 @@ def _check_instant(name: str, value: Any) -> None:
 
 
 def check_encodable(name: str, value: str) -> None:
-    """Raises ``InvalidNotification`` for a text that UTF-8 cannot express."""
+    """Raises ``InvalidNotification`` for a string that cannot be encoded as UTF-8."""
     try:
         value.encode()
     except UnicodeEncodeError:

@@ -1,7 +1,8 @@
 """How a notification is delivered: reserve, claim, send, decide, record. Read ``deliver`` first.
 
-A message is acknowledged only when its next step is durable: the delivery is in the ledger, or
-RabbitMQ has confirmed the next attempt or the dead letter.
+A message is acknowledged only when its next step is durable: either the ledger has recorded it as
+sent, or RabbitMQ has confirmed its retry or its dead letter. RabbitMQ therefore delivers each
+message at least once, and the claim in the ledger keeps a redelivery from being sent again.
 """
 
 import logging
@@ -49,10 +50,10 @@ log = logging.getLogger("notify.deliver")
 
 _T = TypeVar("_T")
 EXPIRED: Final = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
-# The delay for a notification whose own providers are down while others of the channel work.
+# The delay for a notification whose providers are down while the channel's other providers work.
 _NO_PROVIDER_DELAY: Final = 30.0
-# How long a known outcome waits for Redis and RabbitMQ. That is less than RabbitMQ's consumer
-# timeout of 30 minutes, which would close the channel for all messages.
+# How long we keep trying to store an outcome in Redis and RabbitMQ. It must be less than RabbitMQ's
+# consumer timeout of 30 minutes, which would close the AMQP channel and requeue all its messages.
 _DURABLE_TIMEOUT: Final = 1200.0
 _DURABLE_TIMEOUT_WHEN_STOPPING: Final = 5.0
 _LONGEST_PAUSE: Final = 15.0
@@ -63,7 +64,7 @@ class Requeue(Exception):
 
 
 class PauseQueue(Requeue):
-    """The message must go back, and the queue must pause until something can be sent again."""
+    """The message must be requeued, and its queue must pause until sending is possible again."""
 
 
 class Postponed(NamedTuple):
@@ -74,7 +75,7 @@ class Postponed(NamedTuple):
 
 
 class Attempt(NamedTuple):
-    """The outcome at one provider. ``commands`` go to Redis with the ledger's next write."""
+    """The outcome at one provider. ``commands`` share the round trip of the next ledger write."""
 
     outcome: Outcome
     started: datetime
@@ -84,10 +85,10 @@ class Attempt(NamedTuple):
 
 
 class Pipeline:
-    """Delivers the notifications of one queue of the channel ``name``. Thread-safe.
+    """Delivers the notifications from one queue of the channel ``name``. Thread-safe.
 
-    ``retry_delays`` are those of the delay queues, in seconds. ``pause`` waits that many seconds
-    and returns whether the worker is stopping. ``draw`` is uniform in [0, 1).
+    ``retry_delays`` are the delay queues' delays, in seconds. ``pause(seconds)`` waits, and returns
+    whether the worker is stopping. ``draw`` returns a random number in [0, 1), for jitter.
     """
 
     def __init__(
@@ -124,16 +125,17 @@ class Pipeline:
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> str:
-        """Returns what was done as soon as the next step is durable, or raises ``Requeue``.
+        """Processes one message, and returns the kind of outcome once the next step is durable.
 
-        ``redelivered`` says that the broker has handed the message out before. A message
-        ``on_trial`` was fetched from a paused queue to try a provider, and waits for one.
+        Raises ``Requeue`` if the message must go back to its queue. ``redelivered`` means that
+        RabbitMQ has delivered the message before. ``on_trial`` means that it was fetched from a
+        paused queue to probe a provider, and should wait until one is available.
         """
         if problem := self._problem(envelope.notification):
             return self.archive(envelope, Reason.INVALID, problem)
 
         try:
-            reserved = self._reserve(envelope, on_trial)  # order, rate limit, breaker; may wait
+            reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
                 return self.postpone(envelope, reserved)
             claim, reserved = self._claim(envelope, reserved, redelivered)
@@ -149,7 +151,7 @@ class Pipeline:
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
             attempts.append(self._send(envelope, another))
 
-        step = self._decide(envelope, attempts)  # None, a retry or the archive
+        step = self._decide(envelope, attempts)  # None if sent, else a retry or a dead letter
         result = self._log_attempt(envelope, attempts[-1], step)
         history = self._record(envelope, claim, attempts[-1], step)  # one atomic write
         if step is not None:
@@ -163,7 +165,7 @@ class Pipeline:
         return "dead"
 
     def adopt(self, settings: ChannelSettings) -> None:
-        """Works out what follows from the settings, at the start and after a reload."""
+        """Applies the channel's settings, at start-up and after a reload."""
         self.settings = settings
         self.terms = ClaimTerms(
             lease=settings.send.lease,
@@ -178,7 +180,7 @@ class Pipeline:
     # of the reservation: it is claimed and recorded like any other, with that as its outcome.
 
     def _problem(self, notification: Notification) -> str | None:
-        """Returns why the notification can never be sent, if that is so."""
+        """Returns the reason why the notification can never be sent, or None."""
         if notification.channel != self.name:
             return f"channel: {notification.channel} on a queue of {self.name}"
         try:
@@ -190,7 +192,7 @@ class Pipeline:
     def _reserve(
         self, envelope: Envelope, on_trial: bool
     ) -> Reservation | PermanentFailure | Postponed:
-        """Waits for a provider. Raises ``PauseQueue`` if the whole channel has none."""
+        """Waits for a provider. Raises ``PauseQueue`` if none of the channel's is available."""
         notification = envelope.notification
         if cancellation := self.ledger.known_cancellation(envelope):
             return PermanentFailure(Reason.CANCELLED, str(cancellation))
@@ -237,9 +239,9 @@ class Pipeline:
     def _claim(
         self, envelope: Envelope, reserved: Reservation | PermanentFailure, redelivered: bool
     ) -> tuple[Claim, Reservation | PermanentFailure]:
-        """Asks for the right to send. A cancellation or suppression replaces the reservation."""
+        """Claims the right to send. A cancellation or suppression replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
-        # Reserving may have taken long: only a lookup in the claim's round trip is recent enough.
+        # The recipient may have been suppressed during a long reservation, so check with the claim.
         lookup = self._suppressions.get_command(notification.channel, notification.recipient)
         try:
             claim = self.ledger.claim(
@@ -267,7 +269,7 @@ class Pipeline:
     def _check_lease(
         self, id: str, claim: Claimed, reserved: Reservation | PermanentFailure, since: float
     ) -> None:
-        """Keeps a process that was suspended from sending when its lease could end in mid-send."""
+        """Requeues if the lease could expire during the send, as when the process was suspended."""
         if time.monotonic() - since > self.terms.lease - self.settings.send.deadline:
             self._release(reserved)
             self._until_durable(lambda: self.ledger.release(id, claim))
@@ -283,20 +285,20 @@ class Pipeline:
             return step.do
         if isinstance(claim, Conflict):
             return self.archive(envelope, Reason.CONFLICT, "the id is known with other content")
-        if isinstance(claim, Busy):  # the message returns when the other owner's lease has ended
+        if isinstance(claim, Busy):  # try again when the other worker's lease has expired
             return self.postpone(envelope, Postponed(claim.seconds, "busy"))
         self._log("skipped", envelope, outcome="duplicate")
         return "skipped"
 
-    # Send it, through one provider or the next.
+    # Send the notification, and fail over to another provider if that is safe.
 
     def _send(self, envelope: Envelope, reserved: Reservation | PermanentFailure) -> Attempt:
-        """Sends, and passes the outcome on to the provider's limits and the suppression list."""
+        """Sends, and reports the outcome to the provider's limits and the suppression list."""
         notification = envelope.notification
         started, begun = self.now(), time.monotonic()
         if not isinstance(reserved, Reservation):
             return Attempt(reserved, started)
-        if notification.expired(started):  # while it waited for the reservation
+        if notification.expired(started):  # it expired while waiting for a provider
             self.providers.release(reserved)
             return Attempt(EXPIRED, started)
         provider = reserved.name
@@ -311,16 +313,16 @@ class Pipeline:
         return Attempt(outcome, started, provider, round(seconds * 1000), commands)
 
     def _report(self, notification: Notification, suppression: Suppression | None) -> None:
-        """Publishes a report that is due. If that fails, the recipient's next message does it."""
+        """Reports a disabled endpoint once. After a failure, its next notification tries again."""
         report = self._suppressions.report(suppression) if suppression else None
         if report is not None and self._outbox.try_report(report):
             self._suppressions.mark_reported(notification.channel, notification.recipient)
 
     def _another_provider(self, envelope: Envelope, attempts: list[Attempt]) -> Reservation | None:
-        """Reserves another provider if the last was at fault and surely did not take it."""
+        """Reserves another provider, if the last one failed and certainly did not send."""
         outcome, tried = attempts[-1].outcome, {attempt.provider for attempt in attempts}
         surely_not_taken = isinstance(outcome, TemporaryFailure) and outcome.at_provider
-        # The envelope names the provider that may have taken an earlier attempt.
+        # Never leave a provider that may have accepted an earlier attempt (``envelope.provider``).
         if surely_not_taken and envelope.provider not in tried and not self.pause(0):
             with suppress(LedgerUnavailable):
                 return self.providers.reserve_another(envelope.notification, tried)
@@ -329,7 +331,7 @@ class Pipeline:
     def _fail_over(
         self, envelope: Envelope, claim: Claimed, failed: Attempt, another: Reservation
     ) -> None:
-        """Records that one provider has failed and which one is next."""
+        """Records the failed attempt and the next provider in the ledger."""
         self._log_attempt(envelope, failed, None)
         id, renewed_at = envelope.notification.id, time.monotonic()
         entry = _history_entry(claim, failed)
@@ -344,13 +346,13 @@ class Pipeline:
             raise
         self._check_lease(id, claim, another, renewed_at)
 
-    # Decide what follows, and record it.
+    # Decide on the next step, and record it.
 
     def _decide(self, envelope: Envelope, attempts: list[Attempt]) -> NextStep | None:
         *earlier, last = attempts
         outcome = last.outcome
         if isinstance(outcome, TemporaryFailure):
-            # An earlier provider that only hit its rate limit will take the notification later.
+            # Prefer an earlier provider's rate limit: that provider can accept the retry.
             for attempt in earlier:
                 if isinstance(attempt.outcome, TemporaryFailure) and attempt.outcome.rate_limited:
                     outcome = attempt.outcome
@@ -372,7 +374,7 @@ class Pipeline:
         return NextStep(
             do="delay",
             seconds=delay_for(decision.seconds, self._retry_delays),
-            # After an unknown outcome, only the same provider can recognise the repeat.
+            # After an unknown outcome, only the same provider can recognise a duplicate.
             provider=last.provider if isinstance(outcome, UnknownOutcome) else envelope.provider,
             rate_limited=envelope.rate_limited + (decision.rate_limited or decision.early),
             refusals=envelope.refusals + 1 if decision.rate_limited else 0,
@@ -399,7 +401,7 @@ class Pipeline:
         return history.reply if history else ()
 
     def _until_durable(self, write: Callable[[], _T]) -> _T:
-        """Repeats a write to Redis or RabbitMQ until it succeeds, or raises ``Requeue``."""
+        """Retries a write to Redis or RabbitMQ with backoff. Raises ``Requeue`` on giving up."""
         pause, give_up = 0.5, time.monotonic() + _DURABLE_TIMEOUT
         try:
             while True:
@@ -422,7 +424,7 @@ class Pipeline:
     # Each step is counted and logged, with the recipient masked and without content.
 
     def _log_attempt(self, envelope: Envelope, attempt: Attempt, step: NextStep | None) -> str:
-        """Returns the kind of outcome under which the attempt was logged."""
+        """Counts and logs an attempt, and returns its kind of outcome."""
         metrics, queue, outcome = self.metrics, envelope.queue, attempt.outcome
         if isinstance(outcome, Receipt):
             name, kind, reason = "delivered", "sent", ""

@@ -1,11 +1,9 @@
 """What Redis knows of notifications: claims, outcomes, next steps, and the suppression list.
 
 ``ledger`` has the steps of a delivery, and ``scripts`` the Lua that makes each of them atomic.
-``stream`` has the records that wait there until ``archive`` takes them.
+``stream`` has the records that wait there until the archiver takes them.
 
-Called by ``delivery`` for every notification, and by ``batches``, ``schedules``, ``operations``,
-``testing`` and ``cli`` to read, replay, cancel and erase. ``limits`` and ``schedules`` use
-``connection`` for keys of their own.
+``limits`` and ``schedules`` use ``connection`` for their own keys.
 
 Touches Redis and its sentinels, through redis-py.
 """

@@ -6,9 +6,6 @@ message, ``smtp`` sends it, and ``smtp_replies`` maps the replies. Both use ``re
 personal data and secrets from what the other side said. What a vendor reports later is read by
 ``receipts`` and ``bounces``.
 
-Called by ``delivery``, through ``build_provider``; by ``cli`` for previews and test sends; by
-``operations`` for ``explanations``; and by ``web`` and ``cli`` for receipts.
-
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
 the endpoints, files or commands that supply tokens. It also uses certifi, idna, dkimpy and
 standardwebhooks. It never touches RabbitMQ, Redis or the archive.

@@ -5,8 +5,6 @@
 - ``beat``: the process; ``planning`` decides what is due, and ``firing`` publishes it
 - ``audience``: schedules with many recipients, whose firings are batches
 
-Called by programs (``Schedules``), ``operations``, ``testing`` and ``cli``.
-
 Touches Redis (redis-py, RedBeat), RabbitMQ through the client, the archive through ``batches``,
 ``config/schedules/``, recipient files and the state directory. Starts a process for each batch.
 Uses Celery's beat, cronsim and pydantic.

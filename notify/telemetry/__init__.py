@@ -1,6 +1,4 @@
 """How a running process is observed and supervised: logs, metrics, systemd, SIGHUP.
 
-Called by every room from ``broker`` down.
-
 Touches standard error, systemd's notification socket and the metrics port (``prometheus_client``).
 """

@@ -3,8 +3,7 @@
 ``template`` reads the folders and renders them, ``variables`` validates the values, and
 ``environment`` makes sure that no value becomes markup or a link.
 
-Called by the rooms that publish (``client``, ``batches``, ``schedules``), and by ``operations`` and
-``cli`` to check and show templates. Workers get rendered content, and never load this room.
+Workers get rendered content, and never load this package.
 
 Touches the files below the templates directory, which it only reads, and no server. It uses Jinja2
 and pydantic.

@@ -6,8 +6,7 @@
 runs Notify's own processes between the two. ``application`` plays a user of the HTTP API. ``up``,
 ``demo`` and ``drill`` build on these four.
 
-Called by the command line (``notify up``, ``notify drill``), by tests and by benchmarks. No worker
-imports it.
+Workers never load this package.
 
 Touches RabbitMQ and Redis (private ones, or its own virtual host and key prefix on given ones),
 loopback ports, child processes and a data directory. The drill host-loss also makes network

@@ -4,7 +4,5 @@
 for people. Their handlers work with ``services``, and call the same code as the commands do.
 ``sockets`` opens the sockets, and ``monitoring`` counts and logs the requests.
 
-Called by ``cli``.
-
-Touches RabbitMQ, Redis and the archive through the rooms above it. Uses FastAPI and uvicorn.
+Touches RabbitMQ, Redis and the archive through ``stores``. Uses FastAPI and uvicorn.
 """

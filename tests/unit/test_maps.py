@@ -15,7 +15,7 @@ def first_column(page: Path, section: str) -> list[str]:
 
 def test_the_rooms_are_those_that_there_are_in_their_order() -> None:
     rooms = [room for room in ROOMS if room != "__main__"]
-    assert first_column(ROOT / "notify" / "README.md", "The rooms") == rooms
+    assert first_column(ROOT / "notify" / "README.md", "Packages") == rooms
 
 
 def test_every_folder_of_tests_is_explained() -> None:

@@ -9,6 +9,8 @@ from notify.batches.batch import PRIORITY, Batch, Row, RowResult, check_name, la
 from notify.batches.engine import Options, Send, run
 from notify.batches.store import BatchStore
 from notify.client import Client
+from notify.compat import old_keyword
+from notify.compat.batches.knobs import options_from_knobs
 from notify.config import Settings
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
@@ -19,6 +21,7 @@ from notify.stores import Stores
 from notify.templates import Templates
 
 
+@old_keyword("knobs", "run_batch(options=…)", options_from_knobs)
 def run_batch(
     settings: Settings,
     name: str,

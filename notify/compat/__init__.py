@@ -8,7 +8,12 @@ Other packages contain no legacy cases, only a few calls into this one.
 """
 
 import sys
-from functools import cache
+from collections.abc import Callable, Mapping
+from functools import cache, wraps
+from typing import Any, ParamSpec, TypeVar
+
+_Parameters = ParamSpec("_Parameters")
+_Result = TypeVar("_Result")
 
 
 def deprecated(old: str, new: str) -> None:
@@ -22,3 +27,25 @@ def deprecated(old: str, new: str) -> None:
 
 deprecated_once = cache(deprecated)
 """The same, but only once in each process: for functions that a program calls repeatedly."""
+
+
+def old_keyword(
+    name: str, use: str, convert: Callable[[Any], Mapping[str, Any]] = lambda _: {}
+) -> Callable[[Callable[_Parameters, _Result]], Callable[_Parameters, _Result]]:
+    """Makes a function accept a former keyword argument, which its signature does not show.
+
+    ``convert`` turns the value into today's keyword arguments; by default it is ignored.
+    """
+
+    def decorate(function: Callable[_Parameters, _Result]) -> Callable[_Parameters, _Result]:
+        @wraps(function)
+        def call(*arguments: Any, **keywords: Any) -> _Result:
+            if name in keywords:
+                deprecated_once(f"the argument {name}", use)
+                keywords.update(convert(keywords.pop(name)))
+            return function(*arguments, **keywords)
+
+        vars(call)["old_keywords"] = (name,)
+        return call
+
+    return decorate

@@ -70,6 +70,11 @@ _RESTART_AFTER: Final = 10.0
 _STOP_TIMEOUT: Final = 20.0
 
 
+def _clock_offset() -> float:
+    """How far the wall clock is ahead of a clock that nobody can set."""
+    return time.time() - time.monotonic()
+
+
 def run_beat(settings: Settings) -> int:
     """Fires schedules until SIGTERM or SIGINT.
 
@@ -142,6 +147,7 @@ class Scheduler(RedBeatScheduler):
         self._count_at = 0.0
         self._stored = 0
         self._skewed = False
+        self._clock_offset = _clock_offset()
         super().__init__(app, **options)
         # RedBeat would wait for the lock in a Celery signal handler, which swallows errors.
         # ``_lead`` takes it instead.
@@ -332,6 +338,11 @@ class Scheduler(RedBeatScheduler):
 
     def _compare_clocks(self, redis_time: float) -> None:
         """Planned instants are read from this machine's clock, leases from that of Redis."""
+        offset = _clock_offset()
+        step, self._clock_offset = offset - self._clock_offset, offset
+        if abs(step) > _TOLERATED_SKEW:
+            self._metrics.clock_steps.inc()
+            log.warning("clock was set", extra=event(by_s=round(step, 1)))
         skew = time.time() - redis_time
         self._metrics.clock_skew_seconds.set(skew)
         if (abs(skew) > _TOLERATED_SKEW) != self._skewed:

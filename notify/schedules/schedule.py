@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import BeforeValidator, Field, ValidationError, field_validator, model_validator
 from pydantic_core import PydanticSerializationError, to_json
 
+from notify.compat.schedules.definitions import with_new_keys
 from notify.config import Settings
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
@@ -264,7 +265,7 @@ def read_schedule(
     now = now or datetime.now(UTC)
     if not isinstance(values, Mapping):
         raise InvalidInput("schedule: must be a table")
-    given = {key: value for key, value in values.items() if value is not None}
+    given = {key: value for key, value in with_new_keys(values).items() if value is not None}
     given = {"origin": origin} | given | {"name": name}
     try:
         # Check the JSON form, which is what gets stored: dates in a webhook's data become text.

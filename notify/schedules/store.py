@@ -23,6 +23,8 @@ from typing import Any, Final, Self, TypeVar
 
 from pydantic import ValidationError
 
+from notify.compat import old_keyword
+from notify.compat.schedules.definitions import ScheduledId, scheduled_id
 from notify.compat.schedules.entries import WATERMARK, current_texts
 from notify.config import Settings
 from notify.core.message import TASK
@@ -226,6 +228,7 @@ class Schedules:
     Methods raise ``InvalidInput`` naming the key, ``NotFound``, and ``LedgerUnavailable``.
     """
 
+    @old_keyword("actor", "Schedules(settings)")
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.templates = Templates(settings.templates)
@@ -258,7 +261,7 @@ class Schedules:
             raise InvalidInput(f"name: there is a schedule {name!r}; remove it first")
         return schedule
 
-    def send_at(self, notification: Notification, at: datetime) -> str:
+    def send_at(self, notification: Notification, at: datetime) -> ScheduledId:
         """Schedules one notification, and returns its id once Redis's disk and replicas have it.
 
         Repeating the call with the same id, time and content changes nothing; another time or
@@ -269,7 +272,8 @@ class Schedules:
             channel=notification.channel, recipient=notification.recipient, send_at=at
         )
         values = once.once_values(request, notification)
-        return self.add_once(notification.id, values, notification.expires_at).name
+        schedule = self.add_once(notification.id, values, notification.expires_at)
+        return scheduled_id(schedule.name, schedule.at)
 
     def add_once(
         self, id: str, values: Mapping[str, Any], expires_at: datetime | None = None

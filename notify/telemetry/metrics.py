@@ -338,6 +338,9 @@ class BeatMetrics(ProcessMetrics):
             "Duration of one pass over the schedules, including publishing",
             buckets=_UP_TO_A_MINUTE,
         )
+        self.clock_steps = self._counter(
+            "notify_beat_clock_steps", "Times that this machine's clock jumped by over a second"
+        )
         self.clock_skew_seconds = self._gauge(
             "notify_beat_clock_skew_seconds",
             "How far this machine's clock is ahead of Redis's",

@@ -22,6 +22,7 @@ from jinja2.exceptions import SecurityError
 from jinja2.runtime import BlockReference, Context, Macro
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
+from notify.compat import old_keyword
 from notify.config.zonenames import zone
 from notify.templates.variables import CheckedUrl, NotGiven
 
@@ -186,6 +187,7 @@ def _to_json(value: Any) -> Any:
     return value.isoformat() if isinstance(value, date) else vars(value)
 
 
+@old_keyword("zone", "date(timezone=…)", lambda name: {"timezone": name})
 def _format_date(value: Any, format: str = "%Y-%m-%d", timezone: str = "UTC") -> str:
     """Format a date, or a time in a zone: ``{{ at|date("%H:%M", "Asia/Tokyo") }}``."""
     if not isinstance(value, date):

@@ -16,6 +16,9 @@ def test_the_help_lists_each_command_in_a_section_and_on_one_line() -> None:
     assert titles == ["Options:", "Daily:", "Setting", "Services", "Developing:"]
     for name, command in cli.commands.items():
         assert command.name == name
+        if command.hidden:
+            assert not any(line.startswith(f"  {name}  ") for line in lines)
+            continue
         (line,) = (line for line in lines if line.startswith(f"  {name}  "))
         assert line.endswith(".")
         assert not line.endswith("...")

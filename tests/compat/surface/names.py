@@ -115,6 +115,8 @@ def _call(thing, function):
                 yield thing, f"keyword {name}"
             if each.default is each.empty:
                 yield thing, f"requires {name}"
+    code = function.__init__ if inspect.isclass(function) else function
+    yield from ((thing, f"keyword {name}") for name in getattr(code, "old_keywords", ()))
     if not inspect.isclass(function):
         for result in filter(_is_ours, _parts(_result_type(function))):
             yield from ((thing, f"result has {name}") for name in _attributes(result))

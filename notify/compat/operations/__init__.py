@@ -1,0 +1,1 @@
+"""Operations that only earlier releases had."""

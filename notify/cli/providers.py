@@ -72,9 +72,7 @@ def _add_mode_command(name: str, mode: Mode, help: str) -> None:
 
 
 _add_mode_command("disable", "disabled", "Stop using a provider, also after restarts.")
-_add_mode_command(
-    "drain", "draining", "Use a provider only to resend notifications that it may already have."
-)
+_add_mode_command("drain", "draining", "Use a provider only to resend what it may already have.")
 _add_mode_command("enable", "enabled", "Use a provider again.")
 
 

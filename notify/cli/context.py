@@ -4,7 +4,6 @@ import json
 import logging
 import os
 import sys
-import syslog
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields
 from functools import cached_property, wraps
@@ -39,12 +38,6 @@ PARTLY: Final = 5
 _PIPED: Final = "notify.piped"
 # The longest name that Redis stores with a provider's mode or a suppression.
 _MAX_BY: Final = 64
-# Options and arguments whose values hold neither personal data nor secrets.
-_PUBLIC: Final = {
-    *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template"),
-    *("channel", "provider", "with-provider", "code", "file", "output", "copy"),
-    *("for", "since", "until", "older-than", "at", "cron", "every", "zone", "planned"),
-}
 _CODES: Final = (
     (UsageError, 2),
     (ConfigError, 3),
@@ -72,7 +65,7 @@ class Context:
         """Warns of errors in a channel's file. Only a command that needs that channel fails."""
         settings = load_settings(self.directory)
         for problem in (*settings.problems, *settings.deprecations):
-            echo(with_priority(logging.WARNING, f"notify: warning: {problem}"), err=True)
+            warn(problem)
         return settings
 
     @property
@@ -198,9 +191,8 @@ def option_group(name: str, kind: type, *decorators: Decorator) -> Decorator:
 def by_option(function: Callable[..., None]) -> Callable[..., None]:
     """Adds ``--by`` to a command that changes or reveals something, and records who runs it.
 
-    The command line goes to the system log before the command starts, so it is recorded even if
-    every server is down or the command is killed. A command with ``--reveal`` is recorded only
-    when that is given. A command that stores the name, too, reads it from ``Context.by``.
+    ``audit`` says where. A command with ``--reveal`` is recorded only when that is given. A command
+    that stores the name, too, reads it from ``Context.by``.
     """
 
     @click.option(
@@ -208,6 +200,8 @@ def by_option(function: Callable[..., None]) -> Callable[..., None]:
     )
     @wraps(function)
     def recorded(*arguments: Any, by: str | None, **values: Any) -> None:
+        from notify.cli.audit import audited
+
         command = click.get_current_context()
         context: Context = command.obj
         user = context.by
@@ -218,29 +212,14 @@ def by_option(function: Callable[..., None]) -> Callable[..., None]:
             if not by.isprintable() or len(by) > room:
                 raise UsageError(f"--by: must be printable, and at most {room} characters")
             context.by = by + suffix
-        if values.get("reveal", True):
-            entry = {"user": user, "by": context.by, "command": _redacted_command_line(command)}
-            syslog.openlog("notify-audit", syslog.LOG_PID, syslog.LOG_AUTHPRIV)
-            syslog.syslog(syslog.LOG_NOTICE, json.dumps(entry))
-        function(*arguments, **values)
+        if not values.get("reveal", True):
+            function(*arguments, **values)
+            return
+        given, directory = given_parameters(command), context.directory
+        with audited(command, given, user=user, by=context.by, directory=directory, warn=warn):
+            function(*arguments, **values)
 
     return recorded
-
-
-def _redacted_command_line(command: click.Context) -> str:
-    """The command with all that was given to it; asterisks replace what may be personal."""
-    words = [command.command_path]
-    for parameter in given_parameters(command):
-        name, value = parameter.opts[0], command.params[parameter.name]
-        if name == "--by" or value is False:
-            continue
-        for each in value if isinstance(value, tuple) else [value]:
-            if isinstance(parameter, click.Option):
-                words.append(name)
-            public = name.lstrip("-") in _PUBLIC or isinstance(parameter.type, click.Choice)
-            if each is not True:
-                words.append(str(each) if public or isinstance(each, int | float) else "***")
-    return " ".join(words)
 
 
 def given_parameters(command: click.Context) -> list[click.Parameter]:
@@ -253,6 +232,10 @@ def given_parameters(command: click.Context) -> list[click.Parameter]:
 def echo(text: str, *, err: bool = False, nl: bool = True) -> None:
     """Prints a text with its control characters escaped: foreign text cannot drive the terminal."""
     click.echo(legible(text), err=err, nl=nl)
+
+
+def warn(problem: str) -> None:
+    echo(with_priority(logging.WARNING, f"notify: warning: {problem}"), err=True)
 
 
 def print_json(value: Any) -> None:

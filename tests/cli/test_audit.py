@@ -3,9 +3,12 @@
 import json
 import syslog
 from collections.abc import Callable
+from contextlib import closing
 
 import pytest
 
+from notify.archive import Store
+from notify.archive.actions import list_actions
 from notify.cli.main import cli
 from tests.cli.conftest import Ran
 from tests.cli.test_environment import options
@@ -47,3 +50,31 @@ def test_a_command_is_recorded_without_servers_and_without_personal_data(
         "notify schedule remove bills standup --yes",
         "notify schedule add code sms *** --body *** --every 1h",
     ]
+
+
+def test_changes_are_in_the_archives_audit_log_too(offline, logged, tmp_path):
+    path = tmp_path / "archive.sqlite3"
+    offline("suppression", "add", "sms", "+491701234567")
+    assert not path.exists()
+
+    with closing(Store(f"sqlite:///{path}")) as archive:
+        archive.create()
+        offline("cancel", "order-7")
+        offline("cancel", "--yes")
+        offline("dead", "list", "--reveal")
+        offline("cancel", "order-7", "--yes", "--by", "ticket 4711")
+        offline("suppression", "add", "sms", "+491701234567")
+        entries, _ = list_actions(archive, limit=9)
+    assert [(each.actor, each.action, each.subject, each.detail) for each in entries] == [
+        ("ada", "suppression add", "sms ***", "command line"),
+        ("ticket 4711 (ada)", "cancel", "order-7", "command line --yes"),
+        ("ada", "reveal", "dead list", "0 shown"),
+    ]
+    assert len(logged) == 6
+
+
+def test_a_command_works_while_the_archive_is_down(offline, logged, monkeypatch):
+    monkeypatch.setenv("NOTIFY_ARCHIVE_URL", "postgresql://127.0.0.1:1/notify")
+    ran = offline("api-key", "create", "shop", "--scope", "send")
+    assert (ran.code, "recorded in the system log only" in ran.err) == (0, True)
+    assert [each["command"] for each in logged] == ["notify api-key create shop --scope send"]

@@ -8,7 +8,7 @@ all common, no index is selective; we then scan ``FACETS``, which is quicker tha
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -31,9 +31,10 @@ from sqlalchemy.sql.compiler import SQLCompiler
 from sqlalchemy.sql.functions import FunctionElement
 
 from notify.archive.columns import clean, indexed, micros
-from notify.archive.letters import label_pair
+from notify.archive.letters import OPEN, label_pair
 from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
 from notify.core.channels import CHANNELS
+from notify.core.status import INTENDED_REASONS
 from notify.errors import NotFound
 from notify.recipients import digest
 
@@ -72,7 +73,8 @@ class Filter:
     An empty string selects letters without a value. ``recipient`` matches any spelling. A letter
     must have all ``labels``. ``text`` is a case-insensitive substring of subject, body, data or
     detail; it has no index, so every letter that matches the rest is read. ``up_to`` is a letter's
-    number, and leaves out those archived after it.
+    number, and leaves out those archived after it. ``needs_attention`` selects the open letters
+    except cancelled and suppressed ones.
 
     The remaining fields are for paging: ``limit`` with either ``offset`` or ``after``, the number
     of the previous page's last letter. The newest letters come first unless ``oldest`` is set.
@@ -93,6 +95,7 @@ class Filter:
     since: datetime | None = None
     until: datetime | None = None
     up_to: int | None = None
+    needs_attention: bool | None = None
     limit: int | None = 50
     offset: int = 0
     after: int | None = None
@@ -106,6 +109,8 @@ class Search:
     """
 
     def __init__(self, connection: Connection, wanted: Filter) -> None:
+        if wanted.needs_attention and wanted.state is None:
+            wanted = replace(wanted, state=OPEN)
         self._filter = wanted
         self._labels = wanted.labels
         self.index, common = self._choose_index(connection)
@@ -195,6 +200,10 @@ class Search:
                 other = LABELS.alias()
                 same = (other.c.dead_seq == letters.seq, other.c.dead_at == letters.dead_at)
                 found.append(exists().where(*_is_label(other, label), *same))
+        if wanted.needs_attention:
+            # Like this, they fit no index, and so cannot replace the chosen one.
+            found.append(letters.state + "" == OPEN)
+            found.append((letters.reason + "").not_in([*map(str, INTENDED_REASONS)]))
         if wanted.up_to is not None:
             found.append(letters.seq + 0 <= wanted.up_to)
         if wanted.text:
@@ -211,8 +220,9 @@ class Search:
             for name, fields in INDEXES.items()
             if any(getattr(wanted, field) for field in fields)
         ]
-        empty = [name for name in _EXACT_FIELDS if getattr(wanted, name) == ""]
-        if "id" in found or not found or len([*found, *empty, *wanted.labels[1:]]) < 2:
+        unindexed = [name for name in _EXACT_FIELDS if getattr(wanted, name) == ""]
+        unindexed += ["needs_attention"] if wanted.needs_attention else []
+        if "id" in found or not found or len([*found, *unindexed, *wanted.labels[1:]]) < 2:
             return next(iter(found), ""), False
 
         def size(query: Select[Any]) -> int:

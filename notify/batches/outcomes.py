@@ -1,26 +1,27 @@
 """What became of the rows of a batch after they were published.
 
-The ledger is asked for the rows' ids, hundreds at a time, and the archive for those that the ledger
-does not have as sent. That takes a second per 100,000 rows, and only when somebody asks.
+The ledger and the archive are asked for the rows' ids, hundreds at a time, and only when somebody
+wants to know.
 Counters updated by each delivery would slow every message and still be wrong: a row may be a copy
 of another, or die, be replayed and arrive. The ids are known without the file: most consist of the
 batch's name and the row's number, and the others are stored.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Final, TypeVar
 
+from notify.archive.ids import latest_states
 from notify.batches.batch import FINISHED, PUBLISHED, Batch, Row
 from notify.batches.preview import prepare_row
 from notify.batches.store import SENT as LETTER_SENT
 from notify.batches.store import BatchStore
-from notify.config import Settings
-from notify.core.outcomes import Reason
-from notify.ledger import Ledger
+from notify.core.record import State
+from notify.core.status import PENDING_STATES, SENT_STATES, Ending, StatusEvidence, derive_state
+from notify.stores import Stores
 
 SENT: Final = "sent"
 WAITING: Final = "waiting"
@@ -35,6 +36,16 @@ REJECTED: Final = "rejected"
 NOT_PUBLISHED: Final = "not published"
 NOT_YET: Final = "not yet published"
 NOT_FOUND: Final = "not found"
+OUTCOMES: Final[Mapping[State | None, str]] = {
+    None: NOT_FOUND,
+    **dict.fromkeys(PENDING_STATES, WAITING),
+    State.SENDING: SENDING,
+    **dict.fromkeys(SENT_STATES, SENT),
+    State.FAILED: DEAD,
+    State.UNKNOWN: UNKNOWN,
+    State.CANCELLED: CANCELLED,
+}
+"""The name under which each state is counted. Receipts are counted separately."""
 _PAGE: Final = 500
 _MAX_MISSING: Final = 20
 _T = TypeVar("_T")
@@ -51,6 +62,16 @@ class RowOutcome:
 
 
 @dataclass(kw_only=True, slots=True)
+class OutcomeCounts:
+    """``rows`` has each published row once, by outcome. A row with a receipt is also counted as
+    ``delivered`` or ``undelivered``."""
+
+    rows: Counter[str] = field(default_factory=Counter)
+    delivered: int = 0
+    undelivered: int = 0
+
+
+@dataclass(kw_only=True, slots=True)
 class Reconciliation:
     """``counts`` has the rows by outcome. ``missing`` lists the first published rows that neither
     ledger nor archive knows: they are still in a queue, or their retention has passed."""
@@ -60,14 +81,16 @@ class Reconciliation:
     missing: list[RowOutcome] = field(default_factory=list)
 
 
-def count_outcomes(
-    batch: Batch, batches: BatchStore, ledger: Ledger, settings: Settings
-) -> Counter[str]:
+def count_outcomes(batch: Batch, stores: Stores) -> OutcomeCounts:
     """Counts the published rows by outcome, and marks the batch ``finished`` if none of them waits
     in a queue or for a retry. Raises ``Unavailable``."""
+    batches, settings = BatchStore(stores.database), stores.settings
     counts: Counter[str] = Counter()
+    states: Counter[State | None] = Counter()
     for page in _pages(_published_ids(batch, batches)):
-        counts.update(outcome for outcome, _ in _look_up(page, batches, ledger))
+        for state, outcome, _ in _look_up(page, batch, stores):
+            states[state] += 1
+            counts[outcome] += 1
     del counts[NOT_FOUND], counts[WAITING]
     waiting = batch.sent - counts.total()
     if waiting > 0:
@@ -77,25 +100,22 @@ def count_outcomes(
         counts[FORGOTTEN if forgotten else WAITING] = waiting
     if not counts[WAITING] + counts[SENDING] and batch.state == PUBLISHED and not batch.failed:
         batches.set_state(batch.name, FINISHED, (PUBLISHED,))
-    return counts
+    delivered, undelivered = states[State.DELIVERED], states[State.UNDELIVERED]
+    return OutcomeCounts(rows=counts, delivered=delivered, undelivered=undelivered)
 
 
 def reconcile(
-    batch: Batch,
-    rows: Iterable[Row],
-    batches: BatchStore,
-    ledger: Ledger,
-    settings: Settings,
-    on_outcome: Callable[[RowOutcome], None],
+    batch: Batch, rows: Iterable[Row], stores: Stores, on_outcome: Callable[[RowOutcome], None]
 ) -> Reconciliation:
     """Calls ``on_outcome`` for every row of the source, without keeping the rows in memory. Raises
     ``Unavailable``."""
+    batches, settings = BatchStore(stores.database), stores.settings
     begun = batch.created_at or datetime.now(UTC)
     failures = {row.number: row.error or "" for row in batches.stored_rows(batch.name, failed=True)}
     summary = Reconciliation()
     for page in _pages(rows):
         ids = [(row.notification.id, 1) if row.notification else ("", 1) for row in page]
-        for row, (outcome, detail) in zip(page, _look_up(ids, batches, ledger), strict=True):
+        for row, (_, outcome, detail) in zip(page, _look_up(ids, batch, stores), strict=True):
             id = row.notification.id if row.notification else ""
             if outcome == NOT_FOUND:
                 row = prepare_row(row, settings, begun)
@@ -140,25 +160,30 @@ def _published_ids(batch: Batch, batches: BatchStore) -> Iterator[tuple[str, int
 
 
 def _look_up(
-    ids: Iterable[tuple[str, int]], batches: BatchStore, ledger: Ledger
-) -> Iterator[tuple[str, str]]:
-    """Yields the outcome of each id since the given generation, and the reason if it died."""
-    ids = [*ids]
-    records, _ = ledger.summaries([id for id, _ in ids])
-    unsent = {id for id, _ in ids if id not in records or records[id].state != SENT}
-    deaths = batches.last_deaths(unsent)
-    for id, since in ids:
-        record, (generation, reason) = records.get(id), deaths.get(id, (0, ""))
-        if record is not None and record.state == SENT:
-            yield SENT, ""
-        elif generation >= max(since, record.generation if record else 0):
-            unknown = record is not None and record.state == "unknown"
-            cancelled = reason == Reason.CANCELLED
-            yield UNKNOWN if unknown else CANCELLED if cancelled else DEAD, reason
-        elif record is None:
-            yield NOT_FOUND, ""
-        else:
-            yield record.state, ""  # waiting, sending, dead or unknown
+    rows: Sequence[tuple[str, int]], batch: Batch, stores: Stores
+) -> Iterator[tuple[State | None, str, str]]:
+    """Yields the state of each id since the given generation, its outcome, and the reason of its
+    dead letter."""
+    ids = [id for id, _ in rows]
+    progress = stores.ledger.progress_of(stores.ledger.summaries(ids)[0])
+    records = latest_states(stores.database, ids)
+    unsent = {id for id in ids if id not in progress or progress[id].state is not State.SENT}
+    deaths = BatchStore(stores.database).last_deaths(unsent)
+    for id, since in rows:
+        ledger, record = progress.get(id), records.get(id)
+        generation, reason = deaths.get(id, (0, ""))
+        current = max(since, ledger.generation if ledger else 0)
+        letter = Ending(generation=generation, reason=reason) if generation >= current else None
+        # Without the ledger, a record from before the batch may be of an earlier use of the id.
+        earlier = (
+            record and not ledger and batch.created_at and record.changed_at < batch.created_at
+        )
+        if record and (record.generation < current or (earlier and not letter)):
+            record = None
+        state = derive_state(StatusEvidence(ledger=ledger, record=record, letter=letter))
+        # A receipt has denied an attempt without a response, so its dead letter is still open.
+        outcome = DEAD if state is State.UNDELIVERED and letter else OUTCOMES[state]
+        yield state, outcome, reason if letter and outcome in (DEAD, UNKNOWN, CANCELLED) else ""
 
 
 def _pages(items: Iterable[_T]) -> Iterator[list[_T]]:

@@ -26,6 +26,7 @@ from secrets import token_hex
 from typing import Any, Final, Self
 
 from notify.archive import ArchivedLetter, Filter, RecordStore, Store
+from notify.archive.ids import latest_states
 from notify.batches.batch import PAUSED, Batch, Row, RowResult, check_name, labelled
 from notify.batches.engine import TEMPORARY, Options, run
 from notify.batches.preview import ChannelLoad, DuplicateDetector, estimate
@@ -292,6 +293,7 @@ class Replays:
         now, settings = datetime.now(UTC), self.settings
         ids = sorted({row.letter.id for row in rows if row.letter.id is not None})
         records, now_ms = self.ledger.summaries(ids)
+        progress, states = self.ledger.progress_of(records), latest_states(self.records, ids)
         latest, generations = self.batches.last_deaths(ids), self.batches.generations(ids)
         receipts = self.records.receipts(ids)
         facts = [read_letter(row, request, settings, now) for row in rows]
@@ -312,6 +314,8 @@ class Replays:
                 each,
                 known=records.get(id),
                 now_ms=now_ms,
+                progress=progress.get(id),
+                record=states.get(id),
                 latest=latest.get(id, (0, ""))[0],
                 generations=generations.get(id, ()),
                 receipts=receipts.get(id, ()),

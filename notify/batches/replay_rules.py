@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -18,7 +18,8 @@ from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
-from notify.core.receipts import AppliedReceipt, ReceiptState
+from notify.core.receipts import AppliedReceipt
+from notify.core.status import Progress, Recorded, StatusEvidence, may_have_arrived
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
@@ -29,8 +30,6 @@ from notify.recipients import mask, read_recipient
 OWN: Final = "own"
 """In place of a priority: each letter keeps the one that it had."""
 _MAX_EXPIRES_IN: Final = 366 * 86_400.0
-# The worker died during the send, or the provider's answer never came.
-_MAY_HAVE_ARRIVED: Final = (Reason.UNKNOWN_OUTCOME, Reason.POISON)
 _CLOCK_TOLERANCE: Final = timedelta(seconds=5)
 # These fields of a filter select a page, not letters.
 _PAGING_FIELDS: Final = ("index", "limit", "offset", "after", "oldest")
@@ -144,6 +143,12 @@ class ReplayEdits:
         return shown
 
 
+def describe_change(name: str, change: Mapping[str, Any]) -> str:
+    """Formats an entry of ``ReplayEdits.describe``. Two recipients can have the same mask."""
+    old, new = change.get("old"), change.get("new")
+    return f"both are masked as {old}" if name == "recipient" and old == new else f"{old} -> {new}"
+
+
 def _length(value: Any) -> str:
     if value is None:
         return "none"
@@ -201,9 +206,10 @@ class ReplayRequest:
         if isinstance(self.wanted, Filter):
             # Stored fingerprints include this former field of the filter.
             values["wanted"]["begin"] = None
-            # They lack this later one.
-            if self.wanted.up_to is None:
-                del values["wanted"]["up_to"]
+            # They lack these later ones.
+            for name in ("up_to", "needs_attention"):
+                if values["wanted"][name] is None:
+                    del values["wanted"][name]
         text = json.dumps(values, sort_keys=True, default=str)
         return hashlib.sha256(text.encode()).hexdigest()
 
@@ -279,6 +285,9 @@ class LetterFacts:
     known: RecordSummary | None = None
     """The ledger's record, at the ledger's time ``now_ms``."""
     now_ms: int = 0
+    progress: Progress | None = None
+    record: Recorded | None = None
+    """These two are what the ledger and the archive contribute to its status."""
     latest: int = 0
     """The highest generation of the id in the archive."""
     generations: Sequence[ReplayLetter] = ()
@@ -308,26 +317,15 @@ class LetterFacts:
 
     @property
     def doubtful(self) -> bool:
-        """Whether it may have arrived. A receipt can prove that it has not."""
-        letter = self.row.letter
-        if any(each.receipt.state is ReceiptState.DELIVERED for each in self.receipts):
-            return True
-        denials = {
-            (each.generation, each.receipt.provider)
-            for each in self.receipts
-            if each.receipt.state is ReceiptState.UNDELIVERED
-        }
-        unanswered = {
-            (self.generation, str(attempt.get("provider")))
-            for attempt in letter.attempts
-            if (attempt.get("generation"), attempt.get("outcome")) == (self.generation, "unknown")
-        }
-        if unanswered and unanswered <= denials:
-            return False
-        unknown = self.known is not None and self.known.state == "unknown"
-        if letter.reason == Reason.CANCELLED:
-            unknown = any(attempt.get("outcome") == "unknown" for attempt in letter.attempts)
-        return unknown or self.lease_expired or letter.reason in _MAY_HAVE_ARRIVED
+        """Whether it may have arrived."""
+        return may_have_arrived(
+            StatusEvidence(
+                ledger=self.progress,
+                record=self.record,
+                letter=self.row.ending,
+                receipts=self.receipts,
+            )
+        )
 
     @property
     def forgotten(self) -> bool:

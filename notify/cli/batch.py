@@ -125,14 +125,18 @@ def show_batch(
 ) -> None:
     """Show how many rows are sent, waiting or dead.
 
+    "delivered" and "undelivered" count the providers' receipts; those rows are counted under "sent"
+    or "dead" too.
+
     A batch is finished when no row waits any more. With --outcomes, the exit code is 5 if nothing
     is known of some published rows.
     """
     batches = BatchStore(context.stores.database)
     batch = batches.get(name)
-    counts = {"sent": 0, "waiting": 0, "dead": 0}
     try:
-        counts |= count_outcomes(batch, batches, context.stores.ledger, context.settings)
+        counted = count_outcomes(batch, context.stores)
+        counts = {"sent": 0, "delivered": counted.delivered, "undelivered": counted.undelivered}
+        counts |= {"waiting": 0, "dead": 0, **counted.rows}
     except LedgerUnavailable as error:
         echo(f"what became of its rows is not known: {error}", err=True)
         counts = {}
@@ -143,9 +147,7 @@ def show_batch(
             _reopen_rows(context, batch, path) as rows,
             _outcomes_writer(context.caller, outcomes) as write,
         ):
-            reconciled = reconcile(
-                batch, rows, batches, context.stores.ledger, context.settings, write
-            )
+            reconciled = reconcile(batch, rows, context.stores, write)
         unaccounted = [{"row": each.number, "id": each.id} for each in reconciled.missing]
         complete = reconciled.rows == batch.total and not unaccounted
         facts |= {"outcomes": dict(reconciled.counts.most_common()), "unaccounted": unaccounted}

@@ -20,10 +20,12 @@ from notify.cli.context import (
 )
 from notify.cli.tables import show_rows
 from notify.core.times import utc
-from notify.errors import UsageError
+from notify.errors import Unavailable, UsageError
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE, Cancellation
 from notify.operations import cancel as cancelling
 from notify.operations.cancel import CancelReport, CancelRequest
+from notify.operations.short_ids import look_up_prefixed
+from notify.schedules.store import Schedules
 
 _REACHED: Final = {
     "waiting": "waiting in a queue or for a retry",
@@ -127,10 +129,22 @@ def cancel(
         facts, lines = {"lifted": asdict(lifted), "done": yes}, [*_lifted_lines(lifted, yes)]
     else:
         report = cancelling.cancel(context.settings, request, dry_run=not yes)
+        if kind == ID and not report.counts:
+            report.notes += _prefix_notes(context, value)
         facts, lines = asdict(report) | {"counts": dict(report.counts)}, [*_report_lines(report)]
     if not yes:
         lines.append("This was a dry run; --yes does it.")
     show(facts, "\n".join(lines), as_json=as_json)
+
+
+def _prefix_notes(context: Context, id: str) -> list[str]:
+    """Names the notifications that may have been meant. A cancellation never guesses its id."""
+    try:
+        with Schedules(context.settings) as schedules:
+            others = look_up_prefixed(id, context.stores, schedules)
+    except Unavailable:
+        return []
+    return [f"This does not affect {each.id}; for that: notify cancel {each.id}" for each in others]
 
 
 def _report_lines(report: CancelReport) -> Iterator[str]:

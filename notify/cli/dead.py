@@ -27,10 +27,12 @@ from notify.cli.context import (
     show,
     yes_option,
 )
+from notify.cli.dead_dismiss import dismiss
 from notify.cli.dead_filter import filter_options, find_letters, has_filter, to_filter
 from notify.cli.progress import progress
 from notify.cli.replay import replay, replays
 from notify.cli.tables import print_table, show_rows
+from notify.compat.operations import letter_json
 from notify.config import archive_url
 from notify.core.times import utc
 from notify.errors import ConfigError, UsageError
@@ -64,7 +66,7 @@ reveal_option = click.option(
 )
 
 
-@click.group(commands=[replay, replays])
+@click.group(commands=[dismiss, replay, replays])
 def dead() -> None:
     """Find and replay notifications that were not delivered."""
 
@@ -165,11 +167,11 @@ def count(context: Context, /, field: str, as_json: bool, **filters: Any) -> Non
 def show_(context: Context, key: str, reveal: bool, as_json: bool) -> None:
     """Show a dead letter's attempts, and what to do about it."""
     stores = context.stores
-    rows = find_letters(stores.dead_letters, key)
+    rows = find_letters(stores, key, any_prefix=True)
     if reveal:
         _note_reveal(stores.dead_letters, context.by, "dead show", rows)
     facts = [letter_history(row, stores, reveal) for row in rows]
-    show(facts, "\n\n".join(map(format_history, facts)), as_json=as_json)
+    show([*map(letter_json, facts)], "\n\n".join(map(format_history, facts)), as_json=as_json)
 
 
 @dead.command()

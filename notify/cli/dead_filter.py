@@ -1,12 +1,14 @@
 """How the commands of ``notify dead`` select dead letters: by options, id or number."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final
 
 import click
 
-from notify.archive import ArchivedLetter, Filter, Store
+from notify.archive import ArchivedLetter, Filter
+from notify.archive.letters import LETTER_STATES
 from notify.cli.context import (
     Context,
     options,
@@ -16,7 +18,9 @@ from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, NotFound, UsageError
 from notify.operations.dead_letters import past_instant
+from notify.operations.short_ids import archived_with_prefix
 from notify.recipients import channel_of, read_recipient
+from notify.stores import Stores
 
 # The key in click's ``meta`` for --since and --until as they were typed.
 TYPED_TIMES: Final = "notify.times"
@@ -70,8 +74,13 @@ filter_options = options(
     ),
     click.option(
         "--state",
-        type=click.Choice(["open", "replayed", "delivered", "erased"]),
+        type=click.Choice(LETTER_STATES),
         help="Select by state.",
+    ),
+    click.option(
+        "--needs-attention",
+        is_flag=True,
+        help="Select open dead letters, except cancelled and suppressed ones.",
     ),
     click.option("--text", help="Search subject, body, data and detail; slow in a large archive."),
 )
@@ -80,7 +89,15 @@ filter_options = options(
 
 def has_filter(filters: dict[str, Any]) -> bool:
     """Whether any filter option was given."""
-    return any(value not in (None, ()) for value in filters.values())
+    return any(value not in (None, (), False) for value in filters.values())
+
+
+def check_selection(keys: Sequence[str], filters: dict[str, Any], everything: bool) -> None:
+    """Raises ``UsageError`` unless dead letters are selected in exactly one way."""
+    if bool(keys) + has_filter(filters) + everything != 1:
+        raise UsageError(
+            "say which dead letters: ids or numbers, or a filter such as --reason, or --all"
+        )
 
 
 def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filter:
@@ -90,6 +107,7 @@ def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filte
         raise UsageError("--text: must not be empty")
     labels = tuple(pair for each in filters["label"] for pair in pairs([each], "--label").items())
     given = {name: value for name, value in filters.items() if name != "label"}
+    given["needs_attention"] = filters["needs_attention"] or None
     # An invalid recipient is kept as typed: the archive has those, too.
     with suppress(InvalidNotification):
         if written := given["recipient"]:
@@ -99,11 +117,19 @@ def to_filter(context: Context, filters: dict[str, Any], **others: Any) -> Filte
     return Filter(labels=labels, **given, **others)
 
 
-def find_letters(archive: Store, key: str) -> list[ArchivedLetter]:
-    """Looks up dead letters by number or by id. Raises ``NotFound``."""
+def find_letters(stores: Stores, key: str, *, any_prefix: bool = False) -> list[ArchivedLetter]:
+    """Looks up dead letters by number or by id. Raises ``NotFound``.
+
+    With ``any_prefix``, the id may lack its application's name. A command that changes something
+    does not guess that: its error names the full ids.
+    """
+    archive = stores.dead_letters
     # An id may consist of digits too. More than 18 cannot be a letter's number.
     is_number = key.isdecimal() and len(key) <= 18
-    rows = (archive.get(int(key)) if is_number else []) or archive.get(key)
-    if not rows:
-        raise NotFound(f"there is no dead letter {key!r}")
-    return rows
+    if rows := (archive.get(int(key)) if is_number else []) or archive.get(key):
+        return rows
+    rows = [row for id in archived_with_prefix(key, stores) for row in archive.get(id)]
+    if rows and any_prefix:
+        return rows
+    ids = " or ".join(dict.fromkeys(row.letter.id or "" for row in rows))
+    raise NotFound(f"there is no dead letter {key!r}{f'; did you mean {ids}?' if ids else ''}")

@@ -1,13 +1,15 @@
 """``notify find``: what was sent to somebody, or under a label."""
 
-from typing import Final
+from typing import Any, Final
 
 import click
 
 from notify.archive.records import STATES
-from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json
+from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
 from notify.operations import find as finding
+from notify.operations.status_report import summary_facts
+from notify.schedules.store import Schedules
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")
 _RECEIPT: Final = ("receipt_at", "receipt_says")
@@ -39,13 +41,18 @@ def find(
 ) -> None:
     """Find notifications, sent and dead alike, newest first.
 
-    Give a phone number in any spelling, an address, a URL, an id, a provider's id, or a label as
-    NAME=VALUE. Recipients are masked. The exit code is 1 if nothing is found.
+    Give a phone number in any format, an address, a URL, an id with or without its application's
+    prefix, a provider's id, or a label as NAME=VALUE. Recipients are masked. The exit code is 1 if
+    nothing is found.
     """
     settings, text = context.settings, " ".join(words)
-    records = context.stores.records
-    page = finding.find(text, records, settings, state=state, limit=limit, cursor=cursor)
-    receipts = records.receipts([record.id for record in page.records])
+    with Schedules(settings) as schedules:
+        narrowed: dict[str, Any] = {"state": state, "limit": limit, "cursor": cursor}
+        found = finding.search(text, context.stores, schedules, **narrowed)
+    if found.without_redis:
+        warn("Redis is down, so scheduled and queued notifications are not found")
+    page, unrecorded = found.page, [*map(summary_facts, found.unrecorded)]
+    receipts = context.stores.records.receipts([record.id for record in page.records])
     rows = []
     for record in page.records:
         # The receipt that has decided the state, if one has.
@@ -57,14 +64,17 @@ def find(
         rows.append(finding.record_facts(record) | next(deciding, dict.fromkeys(_RECEIPT)))
     if as_json:
         kept = settings.archive.keep_sent
-        print_json({"notifications": rows, "next": page.next, "keep_sent_seconds": kept})
+        facts = {"notifications": rows, "next": page.next, "keep_sent_seconds": kept}
+        print_json(facts | {"unrecorded": unrecorded})
     else:
-        if rows:
-            show_rows(rows, _COLUMNS + (_RECEIPT if receipts else ()), as_json=False)
-            echo("Times are UTC. notify status ID tells the whole story of one.")
+        if rows or unrecorded:
+            blank = dict.fromkeys(_COLUMNS + _RECEIPT)
+            shown = [*(blank | each for each in unrecorded), *rows]
+            show_rows(shown, _COLUMNS + (_RECEIPT if receipts else ()), as_json=False)
+            echo("Times are UTC. notify status ID shows the history of one.")
         else:
-            echo("Nothing was found. A notification is recorded after its first attempt.")
+            echo("Nothing was found. Before its first attempt, a notification is found by id only.")
         if page.next:
             echo(f"There are more: repeat with --cursor {page.next}")
         echo(finding.how_long_kept(settings))
-    command.exit(0 if rows else FAILED)
+    command.exit(0 if rows or unrecorded else FAILED)

@@ -11,7 +11,13 @@ import click
 from notify.archive import Filter
 from notify.batches.batch import CANCELLED
 from notify.batches.replay import ReplayPlan, ReplayProgress, Replays
-from notify.batches.replay_rules import OWN, LeftOutReason, ReplayEdits, ReplayRequest
+from notify.batches.replay_rules import (
+    OWN,
+    LeftOutReason,
+    ReplayEdits,
+    ReplayRequest,
+    describe_change,
+)
 from notify.batches.store import FAILED, SENT, ReplayLetter
 from notify.cli.context import (
     PARTLY,
@@ -28,12 +34,18 @@ from notify.cli.context import (
     show,
     yes_option,
 )
-from notify.cli.dead_filter import TYPED_TIMES, filter_options, find_letters, has_filter, to_filter
+from notify.cli.dead_filter import (
+    TYPED_TIMES,
+    check_selection,
+    filter_options,
+    find_letters,
+    to_filter,
+)
 from notify.cli.progress import run_watched
 from notify.cli.tables import show_fields, show_rows
 from notify.core.notification import PRIORITIES
 from notify.core.times import duration, utc
-from notify.errors import NotFound, UsageError
+from notify.errors import NotFound
 
 _MAX_LINES: Final = 50
 
@@ -143,10 +155,7 @@ def replay(
 
     To continue an interrupted replay, repeat the command or run "notify batch resume NAME".
     """
-    if bool(keys) + has_filter(filters) + everything != 1:
-        raise UsageError(
-            "say which dead letters: ids or numbers, or a filter such as --reason, or --all"
-        )
+    check_selection(keys, filters, everything)
     changes = edits.read(context)
     letters: Filter | tuple[int, ...] = to_filter(context, filters, limit=None)
     replays = Replays.using(context.stores)
@@ -154,7 +163,7 @@ def replay(
         # An id stands for its latest letter.
         found = [
             max(
-                find_letters(replays.archive, key),
+                find_letters(context.stores, key),
                 key=lambda row: (row.letter.generation, row.seq),
             )
             for key in keys
@@ -228,7 +237,7 @@ def _plan_lines(plan: ReplayPlan, request: ReplayRequest) -> Iterator[str]:
         yield f"  {plan.renewed} get a new expires_at"
     for name, change in plan.edits.items():
         if isinstance(change, Mapping):
-            change = f"{change['old']} -> {change['new']}"
+            change = describe_change(name, change)
         yield f"  changed: {name} {change}"
     for other, number in plan.others.most_common():
         yield f"  {number} wait for their turn in {other}: whichever comes first sends them"

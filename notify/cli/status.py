@@ -3,7 +3,9 @@
 import click
 
 from notify.cli.context import FAILED, Context, json_option, pass_context, show
-from notify.operations.status import format_status, look_up, status_facts
+from notify.operations.short_ids import look_up_prefixed
+from notify.operations.status import look_up
+from notify.operations.status_report import format_status, possible_queues, status_facts
 from notify.schedules.store import Schedules
 
 
@@ -15,9 +17,15 @@ from notify.schedules.store import Schedules
 def status(command: click.Context, context: Context, id: str, as_json: bool) -> None:
     """Show what happened to a notification, or when it will be sent.
 
-    If nothing is recorded yet, show the queues in which it may wait; the exit code is then 1.
+    The id may lack its application's prefix. If several applications use it, list them; if nothing
+    is recorded yet, show the queues in which it may wait. The exit code is then 1.
     """
+    stores = context.stores
     with Schedules(context.settings) as schedules:
-        facts = status_facts(look_up(id, context.stores, schedules), context.settings)
-    show(facts, format_status(facts), as_json=as_json)
-    command.exit(FAILED if facts["state"] == "not found" else 0)
+        story, others = look_up(id, stores, schedules), look_up_prefixed(id, stores, schedules)
+    if story.state is None and len(others) == 1:
+        story = others.pop()
+    queues = possible_queues(story, context.settings)
+    facts, text = status_facts(story, queues, others), format_status(story, queues, others)
+    show(facts, text, as_json=as_json)
+    command.exit(0 if story.state else FAILED)

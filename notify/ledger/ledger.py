@@ -7,16 +7,18 @@ the next claim returns the step instead of the right to send. ``scripts`` has th
 
 import json
 from base64 import b64encode
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from hashlib import blake2b
 from typing import Any, Final, cast
 
 from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Receipt
-from notify.core.record import NotificationRecord
+from notify.core.record import NotificationRecord, State
+from notify.core.status import Progress
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
 from notify.ledger.admissions import Admission, admission_keys, read_admission
@@ -217,6 +219,7 @@ class Ledger:
             terms.first_delay,
             _tags(own),
             notification.request_hash,
+            _details(envelope),
         )
         keys = self._key(id), self._marker, *admission_keys(self._prefix, id)
         script: Command[list[Any]] = scripts.CLAIM.command(keys, arguments)
@@ -408,6 +411,26 @@ class Ledger:
         """Returns the record of a notification, or None if there is none."""
         return read_record(id, self._run(scripts.READ, id))
 
+    def records(self, ids: Collection[str]) -> dict[str, Record]:
+        """Returns the records that exist, by id, in one round trip."""
+        reads: dict[str, Command[Record | None]] = {
+            id: scripts.READ.command([self._key(id)], (), partial(read_record, id), read_only=True)
+            for id in ids
+        }
+        if reads:
+            self._redis.execute(*reads.values())
+        return {id: read.reply for id, read in reads.items() if read.reply}
+
+    def progress_of(self, summaries: Mapping[str, RecordSummary]) -> dict[str, Progress]:
+        """Completes summaries for a status. Only the records that are not sent have to be read."""
+        sent = {
+            id: Progress(state=State.SENT, generation=each.generation)
+            for id, each in summaries.items()
+            if each.state == "sent"
+        }
+        others = self.records(summaries.keys() - sent.keys())
+        return sent | {id: record.progress for id, record in others.items()}
+
     def admission(self, id: str) -> Admission | None:
         """Returns the HTTP API's note of a notification that no worker has claimed yet."""
         keys = admission_keys(self._prefix, id)
@@ -477,6 +500,7 @@ class Ledger:
                 envelope.first_queued.isoformat(),
                 replay.archived,
                 replay.digest,
+                _details(envelope),
             )
             key = self._key(envelope.notification.id)
             commands.append(scripts.REPLAY.command([key], arguments, parse))
@@ -689,6 +713,13 @@ def tag(selector: str) -> str:
 def _tags(own: Sequence[str]) -> str:
     """Returns the tags for a notification's selectors."""
     return "".join(tag(each) for each in own if each.startswith((LABEL, TEMPLATE)))
+
+
+def _details(envelope: Envelope) -> str:
+    """Returns what a lookup shows of a notification before the archive has its record."""
+    notification = envelope.notification
+    recipient, labels = mask(notification.recipient), dict(notification.labels)
+    return _encode({"recipient": recipient, "template": notification.template, "labels": labels})
 
 
 def _provider_parts(provider: str, provider_id: str) -> str:

@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from datetime import UTC, datetime
 from typing import Any, Literal, Self
 
 from notify.compat.ledger import renamed_step
 from notify.core.outcomes import Reason
+from notify.core.record import State
+from notify.core.status import Progress
 from notify.ledger.connection import online_replicas
 from notify.ledger.scripts import MarkerField, RecordField
 
@@ -85,6 +87,26 @@ class Record:
     attempts: tuple[dict[str, Any], ...] = ()
     tags: str = ""
     """Of a notification that has not been sent, see ``ledger.tag``."""
+    details: Mapping[str, Any] = field(default_factory=dict)
+    """Until it is sent: its masked ``recipient``, its ``template`` and its ``labels``."""
+
+    @property
+    def progress(self) -> Progress:
+        """The record in the terms from which a status is derived."""
+        reason = self.step.reason if self.step and self.step.do == "dead" else ""
+        if self.state in ("dead", "unknown"):
+            state = State.FAILED
+        elif self.state == "waiting" and self.step is None:  # a replay has opened the generation
+            state = State.QUEUED
+        else:
+            state = State(self.state)
+        return Progress(
+            state=state,
+            generation=self.generation,
+            first_queued=datetime.fromisoformat(self.first_queued) if self.first_queued else None,
+            reason=reason,
+            attempts=self.attempts,
+        )
 
 
 def read_attempt(stored: dict[str, Any]) -> dict[str, Any]:
@@ -132,6 +154,7 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
         provider=stored.get(RecordField.PROVIDER, ""),
         attempts=tuple(map(read_attempt, history)),
         tags=stored.get(RecordField.TAGS, ""),
+        details=json.loads(stored.get(RecordField.DETAILS, "{}")),
     )
 
 

@@ -49,6 +49,7 @@ class RecordField(StrEnum):
     QUEUE = "k"  # channel.priority
     FIRST_QUEUED = "q"  # ISO 8601
     TAGS = "y"  # hashes of the template and the labels, see ``ledger.tag``
+    DETAILS = "m"  # JSON: the masked recipient, the template and the labels, for lookups
     CREATED_AT = "c"
     CHANGED_AT = "t"
     HISTORY = "h"  # h1, h2, … hold the attempts as JSON
@@ -136,7 +137,7 @@ def _script(body: str) -> Script:
 CLAIM: Final = _script("""
 local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
   steps_seen, redelivered, first_queued_ms, provider, first_delay, tags,
-  request_hash = unpack(ARGV)
+  request_hash, details = unpack(ARGV)
 generation, attempt, lease = tonumber(generation), tonumber(attempt), tonumber(lease)
 local now = now_ms()
 local steps = count_step(steps_seen)
@@ -144,7 +145,7 @@ local steps = count_step(steps_seen)
 local function grant(its_generation, its_attempt, is_new)
   redis.call('HSET', key, $state, 'sending', $generation, its_generation, $attempt, its_attempt,
     $digest, digest, $owner, owner, $lease_until, now + lease, $queue, queue,
-    $first_queued, first_queued, $provider, provider, $changed_at, now,
+    $first_queued, first_queued, $provider, provider, $details, details, $changed_at, now,
     is_new and $created_at or $changed_at, now)
   if tags ~= '' then redis.call('HSET', key, $tags, tags) end
   if not is_new then
@@ -173,7 +174,7 @@ local function record_unknown(its_generation, its_attempt, its_provider, reason,
   end
   redis.call('HSET', key, $state, retry and 'waiting' or 'unknown', $generation, its_generation,
     $attempt, its_attempt, $digest, digest, $queue, queue, $first_queued, first_queued,
-    $unpublished, '1', $next_step, step, $changed_at, now)
+    $details, details, $unpublished, '1', $next_step, step, $changed_at, now)
   redis.call('HSETNX', key, $created_at, now)
   redis.call('HDEL', key, $owner, $lease_until)
   redis.call('PEXPIRE', key, retention)
@@ -359,7 +360,7 @@ return 'ok'
 # Opens a new generation for a dead letter. KEYS: the record
 REPLAY: Final = _script("""
 local generation, digest, retention, queue, first_queued, archived_attempt,
-  archived_digest = unpack(ARGV)
+  archived_digest, details = unpack(ARGV)
 generation = tonumber(generation)
 local now = now_ms()
 local form = type_of(key)
@@ -391,7 +392,7 @@ end
 if contains(earlier, digest) then earlier = string.gsub(earlier, digest .. ',', '') end
 
 redis.call('HSET', key, $state, 'waiting', $generation, generation, $attempt, 0, $digest, digest,
-  $queue, queue, $first_queued, first_queued, $changed_at, now)
+  $queue, queue, $first_queued, first_queued, $details, details, $changed_at, now)
 redis.call('HSETNX', key, $created_at, now)
 redis.call('HDEL', key, $unpublished, $next_step, $owner, $lease_until, $worker_deaths, $released,
   $earlier_digests)
@@ -413,8 +414,8 @@ redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
 return 1
 """)
 
-# Removes what could identify the recipient: the providers' answers and ids, and the tags. State,
-# generation and digest stay until the record expires, to keep a stray copy from being sent.
+# Removes what could identify the recipient: the providers' answers and ids, the tags and the
+# details. State, generation and digest stay until the record expires, so no stray copy is sent.
 # KEYS: the record and the note's two keys
 ERASE: Final = _script("""
 delete_note(KEYS[2], KEYS[3])
@@ -427,7 +428,7 @@ if form == 'string' then
   return 1
 end
 for n = 1, tonumber(get($history_length) or 0) do redis.call('HDEL', key, $history .. n) end
-redis.call('HDEL', key, $history_length, $tags)
+redis.call('HDEL', key, $history_length, $tags, $details)
 return 1
 """)
 

@@ -22,6 +22,9 @@ from notify.ledger.scripts import STREAM, MarkerField
 
 # Reading so many blocks the server for a few milliseconds.
 BATCH_SIZE: Final = 1000
+# An entry's id is the time of its result or a moment later, so it is among the first from then on.
+_SEARCHED_MS: Final = (-2, 1000)
+_SEARCHED_ENTRIES: Final = 250
 
 
 class RecordStream:
@@ -41,6 +44,15 @@ class RecordStream:
         with translated(self._client):
             entries = self._client.xrange(self._key, f"({after}", count=BATCH_SIZE)
         return {id: _decode(id, fields) for id, fields in entries}
+
+    def find(self, id: str, at: datetime) -> NotificationRecord | None:
+        """Returns the record of a result that the ledger wrote ``at`` a time, if it still waits."""
+        first, last = (round(at.timestamp() * 1000) + each for each in _SEARCHED_MS)
+        with translated(self._client):
+            entries = self._client.xrange(self._key, first, last, count=_SEARCHED_ENTRIES)
+        start = f"[{json.dumps(id)},"
+        own = [each for each in entries if each[1].get("r", "").startswith(start)]
+        return _decode(*own[-1]) if own else None
 
     def __iter__(self) -> Iterator[NotificationRecord]:
         """Yields all records, oldest first."""

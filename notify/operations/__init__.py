@@ -1,6 +1,8 @@
 """What operators ask about a running system, and the exporter that tells Prometheus.
 
-- ``status``, ``dead_letters``: what happened to one notification, as data and as text
+- ``status``: looks up the ``story`` of one notification; ``short_ids`` and ``find`` find it
+- ``timeline``, ``advice``: its history and what to do, for the command line and the console
+- ``status_report``, ``dead_letters``: a notification and a dead letter, as JSON and as text
 - ``queues``: depth and age of each queue, and why a worker has paused
 - ``cancel``, ``retry``: stopping what has not left yet, and ending the wait for a retry
 - ``doctor``: checks of the configuration, the servers and this machine

@@ -19,7 +19,8 @@ from notify.batches.store import BatchStore
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
-from notify.core.outcomes import Reason
+from notify.core.record import State
+from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.errors import NotFound, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
@@ -170,8 +171,8 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         record = ledger.record(id)
     if record is None:
         return True
-    stopped = record.state == "waiting" or (record.step and record.step.reason == Reason.CANCELLED)
-    return bool(stopped) and all(each["outcome"] != "unknown" for each in record.attempts)
+    evidence = StatusEvidence(ledger=record.progress, cancelled=True)
+    return derive_state(evidence) is State.CANCELLED and not may_have_arrived(evidence)
 
 
 def _seconds_kept(settings: Settings) -> float:
@@ -223,7 +224,7 @@ def _cancel_batch(settings: Settings, report: CancelReport) -> None:
         if report.done and (running := cancel_batch(stores, report.cancellation)):
             report.notes.append(f"It still runs {running}: repeat this in a minute.")
         batch = batches.get(name)
-        report.counts = outcomes.count_outcomes(batch, batches, stores.ledger, settings)
+        report.counts = outcomes.count_outcomes(batch, stores).rows
     if batch.total is None:
         report.notes.append("It is not known how many rows it has not published yet.")
     else:
@@ -285,20 +286,19 @@ def _count_records(ledger: Ledger, report: CancelReport) -> None:
     by_id = cancellation.kind == ID
     pages = [[ledger.record(cancellation.value)]] if by_id else ledger.search(cancellation.selector)
     deadline, hour_ago = time.monotonic() + _SEARCH_TIMEOUT, datetime.now(UTC) - timedelta(hours=1)
-    seen, report.sent_last_hour = set(), 0
+    seen: set[str] = set()
+    report.sent_last_hour = 0
     for page in pages:
-        for record in page:
-            if record is None or record.id in seen:
-                continue
-            seen.add(record.id)
-            state, at = record.state, record.changed_at
-            if state == "sent":
-                state = outcomes.SENT
+        records = {each.id: each for each in page if each and each.id not in seen}
+        seen.update(records)
+        # A search omits the attempts, which tell a failure from an unknown outcome.
+        records |= ledger.records([id for id, each in records.items() if each.state == "dead"])
+        for record in records.values():
+            state, at = derive_state(StatusEvidence(ledger=record.progress)), record.changed_at
+            if state is State.SENT:
                 report.sent_last_hour += at > hour_ago
                 report.last_sent = max(at, report.last_sent or at)
-            elif record.step and record.step.reason == Reason.CANCELLED:
-                state = outcomes.CANCELLED
-            report.counts[state] += 1
+            report.counts[outcomes.OUTCOMES[state]] += 1
         if time.monotonic() > deadline:
             report.notes.append(
                 f"Counting stopped after {_SEARCH_TIMEOUT:g} s, so the true numbers may be higher."

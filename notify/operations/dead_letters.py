@@ -6,38 +6,33 @@ publisher, so each of its fields may be missing or malformed.
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
+from notify.archive.ids import latest_states
 from notify.batches.batch import Batch
+from notify.batches.replay_rules import describe_change
 from notify.batches.store import FAILED, SENT, BatchStore
 from notify.config import Settings
 from notify.config.types import parse_duration
-from notify.core.record import State
+from notify.core.outcomes import Reason
+from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
+from notify.ledger import Record
+from notify.operations.advice import Advice, advise_letter
 from notify.operations.spreadsheets import csv_cell
+from notify.operations.timeline import join_lines, letter_timeline, timeline_lines
 from notify.providers.explanations import enhanced_code, enhanced_meaning, explain, meaning
 from notify.recipients import mask
 from notify.stores import Stores
 
-_OUTCOME_TEXTS: Final = {
-    "sent": "was accepted",
-    "temporary": "failed for the moment",
-    "permanent": "was refused",
-    "unknown": "ended without an answer, so that nobody knows whether it arrived",
-}
 _REPLAY_STATES: Final = {SENT: "published", FAILED: "failed"}
-_REPLAY_TEXTS: Final = {
-    "publishing": "was begun and not finished: replay it again",
-    "published": "was sent again",
-    "failed": "was not sent",
-    "waiting": "waits for its turn",
-    "left out": "left it out",
-}
+_SUPPRESSIONS: Final = (Reason.SUPPRESSED, Reason.ENDPOINT_DISABLED)
 CSV_COLUMNS: Final = (
     *("seq", "id", "generation", "channel", "priority", "recipient", "provider", "reason"),
     *("code", "detail", "template", "batch", "schedule", "first_queued", "dead_at"),
@@ -105,21 +100,22 @@ def csv_row(row: ArchivedLetter, reveal: bool) -> list[str]:
 
 
 def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[str, Any]:
-    """Everything known about a letter: its attempts, its replays, and what to do about it."""
+    """Everything known about a letter: its attempts, its replays, and what to do about it.
+
+    It needs only the archive; Redis adds what has happened to the notification since.
+    """
     letter, explained = row.letter, explain(row.letter.reason)
-    content, todo = letter.notification or {}, explained.todo
-    records = stores.records.get(letter.id or "")
-    results = [(each.generation, each.state) for each in records if each.sent_at is None]
-    if row.state == "erased":
-        todo = "nothing: whom it was for has been erased, and this is what stays for statistics"
-    elif row.state == "delivered":
-        todo = "nothing: the provider's receipt says that it arrived after all"
-    elif row.state == "open" and (letter.generation, State.UNDELIVERED) in results:
-        todo = (
-            f"a receipt says that it did not arrive; notify dead replay {letter.id} sends it again"
-        )
-    elif row.state == "replayed":
-        todo = f"nothing: it was sent again; notify status {letter.id} tells what became of it"
+    content, ledger, unsuppressed = letter.notification or {}, None, False
+    try:
+        ledger = stores.ledger.record(letter.id) if letter.id else None
+        if letter.reason in _SUPPRESSIONS and letter.channel and letter.recipient:
+            unsuppressed = stores.suppressions.get(letter.channel, letter.recipient) is None
+        became = _later_outcome(row, ledger)
+    except LedgerUnavailable:
+        became = "not known: Redis does not answer"
+    evidence = _evidence(row, ledger, stores)
+    state, arrived = derive_state(evidence), may_have_arrived(evidence)
+    advice = advise_letter(row, state, may_have_arrived=arrived, unsuppressed=unsuppressed)
     facts = list_facts(row, reveal) | {
         "labels": dict(letter.labels),
         "created_at": content.get("created_at"),
@@ -131,11 +127,27 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
         ],
         "broker": _broker_deaths(letter.headers),
         "means": explained.means,
-        "todo": todo,
+        "notification_state": state,
+        "may_have_arrived": arrived,
+        "became": became,
+        "advice": asdict(advice),
         "runbook": explained.runbook,
         "trace": letter.trace,
     }
     return _printable(_replay_history(row, stores) | facts | (_content_of(row) if reveal else {}))
+
+
+def _evidence(row: ArchivedLetter, ledger: Record | None, stores: Stores) -> StatusEvidence:
+    """What is known of a letter's notification. The id of a conflict is another notification's."""
+    id = row.letter.id
+    if id is None or row.letter.reason == Reason.CONFLICT:
+        return StatusEvidence(letter=row.ending)
+    return StatusEvidence(
+        ledger=ledger.progress if ledger else None,
+        record=latest_states(stores.database, [id]).get(id),
+        letter=row.ending,
+        receipts=stores.records.receipts([id]).get(id, ()),
+    )
 
 
 def format_history(facts: Mapping[str, Any]) -> str:
@@ -144,8 +156,10 @@ def format_history(facts: Mapping[str, Any]) -> str:
     generation = f", generation {facts['generation']}" if facts["generation"] > 1 else ""
     lines = [
         f"Dead letter {facts['seq']}, {facts['state']}: {channel} to {recipient},"
-        f" id {facts['id'] or 'unknown'}{generation} (times are UTC)"
+        f" id {facts['id'] or 'unknown'}{generation}"
     ]
+    if facts["priority"]:
+        lines.append(f"  priority {facts['priority']}")
     if facts["made_by"]:
         lines.append(f"  sent again by {facts['made_by']}")
     lines += [f"  {key} {facts[key]}" for key in ("template", "batch", "schedule") if facts[key]]
@@ -158,54 +172,10 @@ def format_history(facts: Mapping[str, Any]) -> str:
     if facts.get("raw"):
         lines.append(f"  as it came: {facts['raw']!r}")
 
-    if facts["first_queued"]:
-        lines.append(f"  {facts['first_queued']}  queued, priority {facts['priority']}")
-    for attempt in facts["attempts"]:
-        lines += attempt_lines(attempt)
-    if not facts["attempts"]:
-        lines.append("  no attempt is known")
-
-    detail = f" ({facts['detail']})" if facts["detail"] else ""
-    lines.append(f"  {facts['dead_at']}  given up as {facts['reason']}{detail}: {facts['means']}")
-    for death in facts["broker"]:
-        times = f" {death['count']} times" if (death["count"] or 1) > 1 else ""
-        lines.append(f"      in RabbitMQ: left queue {death['queue']}{times}, {death['reason']}")
-    times = f", seen {facts['count']} times" if facts["count"] > 1 else ""
-    lines.append(f"  {facts['archived_at']}  archived{times}")
-
-    for replay in facts["replays"]:
-        actor, state = replay["actor"] or "somebody", _REPLAY_TEXTS[replay["state"]]
-        lines.append(f"  {replay['at']}  replay by {actor} {state}: {replay['note']}")
+    lines += timeline_lines(letter_timeline(facts))
     if facts["became"]:
         lines.append(f"  since then: {facts['became']}")
-    lines += [f"What to do: {facts['todo']}", f"More: the runbook {facts['runbook']}"]
-    # Line breaks are indented, so that no content can pass for a line of the history.
-    return "\n".join(line.replace("\n", "\n      ") for line in lines)
-
-
-def attempt_lines(attempt: Mapping[str, Any]) -> Iterator[str]:
-    """The result of ``explain_attempt`` as indented lines."""
-    try:
-        at = utc(datetime.fromisoformat(attempt["at"]))
-    except (TypeError, ValueError, OverflowError):
-        at = attempt["at"]
-    result = _OUTCOME_TEXTS.get(str(attempt["outcome"]), attempt["outcome"])
-    via = f" through {attempt['provider']}" if attempt["provider"] else ""
-    detail = f" ({attempt['detail']})" if attempt["detail"] else ""
-    outcome = f"{attempt['outcome']}, {attempt['reason']}" if attempt["reason"] else ""
-    yield (
-        f"  {at}  attempt {attempt['attempt']}{via} {result}"
-        f" after {attempt['ms']} ms: {outcome or attempt['outcome']}{detail}"
-    )
-    if attempt["code"]:
-        means = f", {attempt['code_means']}" if attempt["code_means"] else ""
-        yield f"      its code: {attempt['code']}{means}"
-    if attempt["enhanced_means"]:
-        yield f"      in detail: {attempt['enhanced']}, {attempt['enhanced_means']}"
-    if attempt["answer"]:
-        yield f"      it said: {attempt['answer']}"
-    if attempt["means"]:
-        yield f"      that is: {attempt['means']}"
+    return join_lines([*lines, *Advice(**facts["advice"]).lines()])
 
 
 def explain_attempt(
@@ -239,8 +209,8 @@ def _broker_deaths(headers: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def _replay_history(row: ArchivedLetter, stores: Stores) -> dict[str, Any]:
-    """The ``replays`` of the letter, oldest first; the replay that its own generation was
-    ``made_by``; and what ``became`` of the notification since."""
+    """The ``replays`` of the letter, oldest first, and the replay that its own generation was
+    ``made_by``."""
     replayed = []
     batches = BatchStore(stores.database)
     for each, batch in batches.of_letter(row.seq):
@@ -264,16 +234,12 @@ def _replay_history(row: ArchivedLetter, stores: Stores) -> dict[str, Any]:
             batch = batches.get(each.batch)
             replay = f"{batch.name} by {batch.actor or 'somebody'}{_format_edits(batch)}"
             made_by = f"{replay}, of dead letter {each.dead_seq}"
-    return {"replays": replayed, "made_by": made_by, "became": _later_outcome(row, stores)}
+    return {"replays": replayed, "made_by": made_by}
 
 
-def _later_outcome(row: ArchivedLetter, stores: Stores) -> str:
+def _later_outcome(row: ArchivedLetter, record: Record | None) -> str:
     """What the ledger has recorded since the letter died, in words; empty if nothing."""
     letter = row.letter
-    try:
-        record = stores.ledger.record(letter.id) if letter.id else None
-    except LedgerUnavailable:
-        return "not known: Redis does not answer"
     if record is None or (record.generation <= letter.generation and record.state != SENT):
         return ""
     at, generation = utc(record.changed_at), f"generation {record.generation}"
@@ -289,7 +255,7 @@ def _format_edits(batch: Batch) -> str:
     changes = []
     for name, change in batch.source["replay"]["edits"].items():
         if isinstance(change, Mapping):
-            changes.append(f"{name} ({change.get('old')} -> {change.get('new')})")
+            changes.append(f"{name} ({describe_change(name, change)})")
         elif name == "provider":
             changes.append(f"provider ({change})")
         else:

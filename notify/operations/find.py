@@ -1,7 +1,8 @@
 """``notify find``: from whatever a person has typed to the records that it means."""
 
 import re
-from dataclasses import asdict, replace
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 
 from notify.archive import RecordFilter, RecordPage, RecordStore
@@ -9,11 +10,72 @@ from notify.config import Settings
 from notify.core.notification import ID_PATTERN
 from notify.core.record import NotificationRecord
 from notify.core.times import in_words
-from notify.errors import InvalidInput, InvalidNotification
+from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
+from notify.operations.short_ids import archived_with_prefix, look_up_prefixed
+from notify.operations.status import look_up
+from notify.operations.story import Story
 from notify.recipients import channel_of, normalise_phone, read_recipient
+from notify.schedules.store import Schedules
+from notify.stores import Stores
 
 _LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
 _NUMBER: Final = re.compile(r"[+(0][\d\s()./-]+")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Found:
+    """The result of ``search``."""
+
+    page: RecordPage
+    ids: Sequence[str] = ()
+    """The notifications that have the text as their id, with or without an application's prefix."""
+    unrecorded: Sequence[Story] = ()
+    """Those of them that have no record yet, such as scheduled and queued ones."""
+    without_redis: bool = False
+    """Whether Redis was down, so that only recorded notifications could be found."""
+
+
+def search(
+    text: str,
+    stores: Stores,
+    schedules: Schedules,
+    *,
+    limit: int,
+    state: str | None = None,
+    cursor: str | None = None,
+) -> Found:
+    """Like ``find``, but its first page also has the id under every application, in any state."""
+    text, without_redis = text.strip(), False
+    ids: list[str] = []
+    stories: list[Story] = []
+    if cursor is None and ID_PATTERN.fullmatch(text):
+        try:
+            stories = [look_up(text, stores, schedules), *look_up_prefixed(text, stores, schedules)]
+            ids = [story.id for story in stories if story.state]
+        except LedgerUnavailable:
+            ids, without_redis = archived_with_prefix(text, stores), True
+
+    latest = [record for id in ids if id != text for record in stores.records.get(id)[-1:]]
+    prefixed = [record for record in latest if state in (None, record.state)][:limit]
+    narrowed = {"state": state, "limit": max(1, limit - len(prefixed)), "cursor": cursor}
+    try:
+        page = find(text, stores.records, stores.settings, **narrowed)
+    except InvalidInput:
+        if not ids:
+            raise
+        page = RecordPage()  # The id only looks like a phone number.
+    records = [*(record for record in prefixed if record not in page.records), *page.records]
+    listed = {record.id for record in (*latest, *records)}
+    return Found(
+        page=replace(page, records=records),
+        ids=ids,
+        unrecorded=[
+            each
+            for each in stories
+            if each.state and state in (None, each.state) and each.id not in listed
+        ],
+        without_redis=without_redis,
+    )
 
 
 def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -> RecordPage:

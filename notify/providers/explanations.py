@@ -91,73 +91,73 @@ def enhanced_meaning(code: str) -> str:
 _UNKNOWN: Final = Explanation(
     "a reason that this version of Notify does not know", "update Notify, then look again"
 )
-_REPLAY_LATER: Final = "replay it when the provider works again (notify providers)"
+_REPLAY_LATER: Final = "replay it when the provider works again"
+_FIX_CERTIFICATE: Final = "have the server's certificate fixed, then replay it"
+_ASK_FIRST: Final = (
+    "it may have arrived: ask the provider or the recipient, and replay it only if it did not"
+)
 _PROVIDER_DOWN: Final = "provider-down"
 _NOT_DELIVERED: Final = "not-delivered"
 _UNKNOWN_OUTCOMES: Final = "unknown-outcomes"
 _UNEXPECTED: Final = "unexpected-letters"
-_FIX_CERTIFICATE: Final = "let the certificate of the other side be mended, then replay it"
 
 EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.CONNECTION_FAILED: Explanation(
         "the provider could not be reached", _REPLAY_LATER, _PROVIDER_DOWN
     ),
     Reason.PROVIDER_BUSY: Explanation(
-        "the provider had too much to do, or we sent too fast",
-        "replay it later; if it happens often, lower the provider's rate",
+        "the provider was overloaded, or we exceeded its rate limit",
+        "replay it later; if this happens often, lower the provider's rate",
         _PROVIDER_DOWN,
     ),
     Reason.PROVIDER_ERROR: Explanation(
-        "the provider had a fault of its own", _REPLAY_LATER, _PROVIDER_DOWN
+        "the provider had an internal error", _REPLAY_LATER, _PROVIDER_DOWN
     ),
     Reason.PROVIDER_DENIED: Explanation(
-        "the provider refused our account or server, not the recipient: login, token, credit,"
-        " sender's address, blocklist",
-        "mend the account, check it with notify providers test, then replay it",
+        "the provider rejected our account or server: login, token, credit, sender or blocklist",
+        "fix the account, check it with notify providers test, then replay it",
         _PROVIDER_DOWN,
     ),
     Reason.GREYLISTED: Explanation(
-        "the mail server wanted to be asked again later, and went on wanting it",
-        "replay it",
-        _NOT_DELIVERED,
+        "the mail server asked us to try again later (greylisting)", "replay it", _NOT_DELIVERED
     ),
     Reason.TLS_FAILED: Explanation(
-        "no secure connection to the other side was possible", _FIX_CERTIFICATE, _NOT_DELIVERED
+        "a TLS connection to the server could not be established", _FIX_CERTIFICATE, _NOT_DELIVERED
     ),
     Reason.TLS_EXPIRED: Explanation(
-        "the certificate of the other side has expired", _FIX_CERTIFICATE, _NOT_DELIVERED
+        "the server's certificate has expired", _FIX_CERTIFICATE, _NOT_DELIVERED
     ),
     Reason.TLS_WRONG_HOST: Explanation(
-        "the certificate of the other side is for another name", _FIX_CERTIFICATE, _NOT_DELIVERED
+        "the server's certificate is for another host name", _FIX_CERTIFICATE, _NOT_DELIVERED
     ),
     Reason.TLS_UNTRUSTED: Explanation(
-        "nobody whom we trust has signed the certificate of the other side",
-        "let it be mended or, if it is your own, set ca_file; then replay it",
+        "the server's certificate is not signed by a trusted authority",
+        "have the certificate fixed or, if the authority is your own, set ca_file; then replay it",
         _NOT_DELIVERED,
     ),
     Reason.RECIPIENT_UNAVAILABLE: Explanation(
-        "the recipient could not be reached: mailbox full, phone off, endpoint failing",
+        "the recipient could not be reached: mailbox full, phone off or endpoint failing",
         "replay it when the recipient can be reached again",
         _NOT_DELIVERED,
     ),
     Reason.REFUSED: Explanation(
-        "the provider refused the message itself: its content, its form or its sender",
-        "read the provider's answer, correct the cause and send it anew",
+        "the provider refused the message because of its content, format or sender",
+        "read the provider's response, fix the cause, and send it again",
         _NOT_DELIVERED,
     ),
     Reason.RECIPIENT_REFUSED: Explanation(
-        "the provider says that this recipient does not exist or takes nothing",
-        "correct the recipient where it is kept and send it anew",
+        "the provider says that this recipient does not exist or accepts no messages",
+        "correct the recipient and send it again; have it corrected in the application too",
         _NOT_DELIVERED,
     ),
     Reason.ENDPOINT_GONE: Explanation(
-        "the endpoint answered that it is gone for good",
-        "ask its owner for the new URL; notify suppression remove webhook URL, if it is back",
+        "the endpoint responded that it has been removed permanently",
+        "ask its owner for the new URL; if the endpoint is back, remove its suppression",
         _NOT_DELIVERED,
     ),
     Reason.REDIRECTED: Explanation(
-        "the endpoint wanted to send us to another address, where we do not go",
-        "register the new URL and send it anew",
+        "the endpoint responded with a redirect, which Notify does not follow",
+        "register the new URL in the application, and send it again",
         _NOT_DELIVERED,
     ),
     Reason.ADDRESS_FORBIDDEN: Explanation(
@@ -166,88 +166,86 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _NOT_DELIVERED,
     ),
     Reason.CONNECTION_LOST: Explanation(
-        "the connection broke after the message had left: it may have arrived",
-        "ask the provider; replay it only if it did not arrive",
+        "the connection broke after the message was sent, so it may have arrived",
+        _ASK_FIRST,
         _UNKNOWN_OUTCOMES,
     ),
     Reason.DEADLINE_PASSED: Explanation(
-        "the provider did not answer in time: it may have arrived",
-        "ask the provider; replay it only if it did not arrive",
+        "the provider did not respond in time, so it may have arrived",
+        _ASK_FIRST,
         _UNKNOWN_OUTCOMES,
     ),
     Reason.WORKER_DIED: Explanation(
-        "our worker died while it was sending: it may have arrived",
-        "ask the provider; replay it only if it did not arrive",
+        "our worker stopped while it was sending, so it may have arrived",
+        _ASK_FIRST,
         _UNKNOWN_OUTCOMES,
     ),
     Reason.LEDGER_LOST: Explanation(
-        "our own record of it was lost: it may have arrived",
-        "ask the provider; replay it only if it did not arrive",
-        _UNKNOWN_OUTCOMES,
+        "our record of it was lost, so it may have arrived", _ASK_FIRST, _UNKNOWN_OUTCOMES
     ),
     Reason.RETRIES_EXHAUSTED: Explanation(
-        "it was tried until its time was up, and failed each time",
-        "see the last attempt for the cause, mend that, then replay it",
+        "every attempt failed, and no retries were left",
+        "fix the cause of the last attempt's failure, then replay it",
         _PROVIDER_DOWN,
     ),
     Reason.EXPIRED: Explanation(
-        "the time after which it must not be sent had passed",
-        "nothing: it is too late. If it is still wanted, send it anew",
+        "it expired before it could be sent",
+        "nothing: it is too late. If it is still wanted, send it again with a later expiry",
         _NOT_DELIVERED,
     ),
     Reason.CANCELLED: Explanation(
-        "somebody cancelled it while it waited, so nothing was sent",
-        "nothing; if that was a mistake, notify dead replay ID sends it",
+        "somebody cancelled it while it was waiting",
+        "nothing. If that was a mistake, replay it",
         _NOT_DELIVERED,
     ),
     Reason.CONFLICT: Explanation(
         "its id had been used before with other content, so it was not sent",
-        "let the sender use one id for each message, and send it anew with a new id",
+        "send it again with a new id; the application must use each id only once",
         _UNEXPECTED,
     ),
     Reason.UNKNOWN_OUTCOME: Explanation(
-        "nobody knows whether it arrived, and this channel does not send twice",
-        "ask the provider or the recipient; replay it only if it did not arrive",
+        "it may have arrived, and this channel does not risk a second copy",
+        _ASK_FIRST,
         _UNKNOWN_OUTCOMES,
     ),
     Reason.INTERNAL_ERROR: Explanation(
-        "a fault in Notify or in a provider's code",
-        "see the worker's log at that time and report it; replay it when it is mended",
+        "there was an error in Notify or in a provider's code",
+        "report it with the worker's log of that time, and replay it once the error is fixed",
         _UNEXPECTED,
     ),
     Reason.SUPPRESSED: Explanation(
-        "the recipient opted out, or was found not to exist, so nothing was sent",
-        "nothing, or notify suppression remove if that was a mistake; then replay it",
+        "the recipient has opted out or does not exist, so nothing was sent",
+        "nothing. If the suppression no longer applies, remove it and then replay it",
         _NOT_DELIVERED,
     ),
     Reason.ENDPOINT_DISABLED: Explanation(
-        "the endpoint has been given up because it only failed, so nothing was sent",
-        "when it works again: notify suppression remove webhook URL, then replay it",
+        "the endpoint was disabled because it kept failing, so nothing was sent",
+        "when the endpoint works again, remove its suppression and then replay it",
         _NOT_DELIVERED,
     ),
     Reason.INVALID: Explanation(
         "it is not a valid notification; the detail names the field",
-        "correct the program that published it, and send it anew",
+        "fix the program that published it, and send it again from there",
         _UNEXPECTED,
     ),
     Reason.UNPARSEABLE: Explanation(
-        "somebody published what is no notification; it is kept as it came",
+        "the message is not a notification; it is kept as it was received",
         "find out who publishes to these exchanges",
         _UNEXPECTED,
     ),
     Reason.UNROUTABLE: Explanation(
-        "its queue was not there any more when it came back for a retry",
-        "notify queues diff, declare what is missing, then replay it",
+        "its queue no longer existed when it came back for a retry",
+        "declare the queues that notify queues diff lists as missing, then replay it",
         _UNEXPECTED,
     ),
     Reason.DELIVERY_LIMIT: Explanation(
-        "workers took it and handed it back too many times",
-        "look for workers that die in the log; then replay it",
+        "workers received and requeued it too many times",
+        "look for crashed workers in the log, then replay it",
         _UNEXPECTED,
     ),
     Reason.POISON: Explanation(
-        "its worker died of it more than once",
-        "report it together with the worker's log; do not replay it before that is mended",
+        "workers crashed more than once while handling it",
+        "report it with the worker's log, and do not replay it until the cause is fixed",
         _UNEXPECTED,
     ),
 }

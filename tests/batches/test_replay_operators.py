@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -215,7 +216,7 @@ def test_what_is_shown(deployment: Deployment, shell: Callable[..., Ran]) -> Non
     ]
     outcomes = shell("batch", "show", "one", "--outcomes")
     assert (outcomes.code, "notify dead replays show one" in outcomes.err) == (2, True)
-    assert "was sent again: one" in shell("dead", "show", "n-1").out
+    assert re.search(r"sent again by .*\n +one", shell("dead", "show", "n-1").out)
     assert "since then: on its way, generation 2" in shell("dead", "show", "n-1").out
 
 

@@ -37,10 +37,11 @@ def test_a_refused_notification_is_found_understood_and_sent_again(
     assert "refused" in listed.out
     shown = shell("dead", "show", "4711")
     assert "+49***67" in shown.out
-    assert "permanent" in shown.out
+    assert "was refused" in shown.out
     status = shell("status", "4711")
     assert "not delivered; it is in the dead-letter archive" in status.out
-    assert status.out.partition("\n")[2] == shown.out
+    # Below their headings, both print the same timeline and advice.
+    assert status.out.splitlines()[2:] == shown.out.splitlines()[2:]
     for ran in (listed, shown, status, shell("dead", "show", "1", "--json")):
         assert ran.code == 0
         assert PHONE not in ran.out

@@ -124,15 +124,16 @@ def test_a_story_for_people(store: Store, offline: Shell) -> None:
         "Dead letter 2, open: email to a***@example.com, id mail",
         "template welcome",
         "labels team=shop",
-        "queued, priority normal",
-        "attempt 1 through acme was refused after 12 ms: permanent, recipient_refused",
-        "its code: 550, the mailbox does not exist",
-        "attempt 2 through mails failed for the moment",
-        "its code: 421, the mail server is closing or too busy",
-        "it said: try later",
-        "that is: the provider had too much to do",
-        "given up as recipient_refused (550 no such user): the provider says that",
-        "in RabbitMQ: left queue notify.email.normal 2 times, rejected",
+        "priority normal",
+        "attempt 1 through acme was refused after 12 ms",
+        "code 550 means: the mailbox does not exist",
+        "attempt 2 through mails failed temporarily",
+        "code 421 means: the mail server is closing or too busy",
+        "response: try later",
+        "the provider was overloaded, or we exceeded its rate limit (provider_busy)",
+        "given up (recipient_refused)\n      the provider says that",
+        "550 no such user",
+        "RabbitMQ dead-lettered it from notify.email.normal 2 times (rejected)",
         "What to do: correct the recipient",
     ):
         assert part in history
@@ -142,10 +143,18 @@ def test_a_story_for_people(store: Store, offline: Shell) -> None:
     assert [each.what for each in store.reveals(9)] == ["dead show 2"]
 
 
+def test_json_keeps_its_released_sentences(store: Store, offline: Shell) -> None:
+    (facts,) = json.loads(offline("dead", "show", "mail", "--json").out)
+    assert facts["means"] == "the provider says that this recipient does not exist or takes nothing"
+    assert facts["todo"] == "correct the recipient where it is kept and send it anew"
+    assert facts["attempts"][1]["means"] == "the provider had too much to do, or we sent too fast"
+    assert facts["advice"]["command"] == "notify dead replay mail"
+
+
 def test_a_story_with_replays(store: Store, offline: Shell) -> None:
     history = offline("dead", "show", "1").out
-    assert "replay by ann was sent again" in history
-    assert "What to do: nothing: it was sent again; notify status file-2f:17" in history
+    assert "sent again by ann" in history
+    assert "What to do: nothing: it was sent again\nCommand: notify status file-2f:17" in history
     (facts,) = json.loads(offline("dead", "show", "1", "--json").out)
     assert (facts["batch"], facts["replays"][0]["new_generation"]) == ("file-2f", 2)
     assert facts["attempts"][0]["means"]

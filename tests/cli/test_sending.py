@@ -34,7 +34,7 @@ def test_one_notification_from_the_shell_to_the_gateway(deployment: Deployment) 
     assert [item.body for item in deployment.sandbox.wait_for(1, 20)] == ["您好 👋"]
     status = eventually(lambda: _status(deployment, id), "delivered")
     assert f"{id}: sent\n" in status
-    assert "texts took it" in status
+    assert "sent through texts" in status
     facts = json.loads(deployment.cli("status", id, "--json").stdout)
     assert facts["state"] == facts["ledger"]["state"] == "sent"
     assert facts["archive"] == []

@@ -128,14 +128,28 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     assert sent_to(site, right) == 0
     press(page, "Yes, send it")
     expect(page.locator("blockquote")).to_contain_text("as our provider has confirmed")
-    says(page, "Text to +49***10", "Sent again by ann", "Receipt: delivered", "Callback to shop")
-    events = ["Accepted", "refused", "Given up", "Callback", "Sent again", "Taken", "Receipt"]
+    says(
+        page,
+        "Text to +49***10",
+        "Sent again by ann",
+        "Receipt from texts: delivered",
+        "Callback to shop",
+    )
+    events = [
+        "Accepted",
+        "refused",
+        "Given up",
+        "Callback",
+        "Sent again",
+        "Sent through",
+        "Receipt",
+    ]
     expect(page.locator(".timeline b")).to_contain_text(events)
     check_page(page, "delivered")
     assert sent_to(site, right) == 1
 
     page.goto("/actions?actor=ann&subject=parcel-4711")
-    says(page, "dead replay", "parcel-4711, to +49***10 instead of +49***01")
+    says(page, "dead replay", "parcel-4711, recipient (+49***01 -> +49***10)")
     expect(page.locator("tbody tr")).to_have_count(1)
     check_page(page, "actions")
     for trace in (*urls, site.processes[0].text()):

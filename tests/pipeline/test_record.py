@@ -65,8 +65,8 @@ def test_what_was_sent_refused_or_held_up_is_found(
         assert server.delete(f"{deployment.settings.redis.prefix}:n:ada")
     status = deployment.cli("status", "ada").stdout
     assert status.startswith("ada: sent\n")
-    assert "attempt 1 through texts failed for the moment" in status
-    assert f"texts took it (its id: {provider_id})" in status
+    assert "attempt 1 through texts failed temporarily" in status
+    assert f"sent through texts\n      the provider's id for it is {provider_id}" in status
     for private in (ADA, "Psst"):
         assert private not in table + status + str(facts(deployment, "status", "ada"))
 

@@ -120,7 +120,7 @@ def test_the_story_of_a_stub(filled: Deployment, shell: Shell) -> None:
     shell("privacy", "erase", PHONE, "--yes")
     history = shell("dead", "show", "1").out
     assert "Dead letter 1, erased: sms to nobody known, id unknown" in history
-    assert "What to do: nothing: whom it was for has been erased" in history
+    assert "What to do: nothing: the recipient's data has been erased" in history
     replayed = shell("dead", "replay", "1", "--yes")
     assert replayed.code != 0
     assert filled.ready() == 0

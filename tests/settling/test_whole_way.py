@@ -128,7 +128,7 @@ def test_an_unknown_that_has_arrived_is_never_replayed(site: Deployment) -> None
     site.send(sms(recipient="+491701230002", id="arrived", callback="shop"))
     assert [each["state"] for each in events(site, "arrived", 2)] == ["unknown", "delivered"]
     assert site.until_sent("arrived").provider == "texts"
-    assert "took it" not in site.cli("status", "arrived").stdout
+    assert "UTC  sent through" not in site.cli("status", "arrived").stdout
     assert [row.state for row in site.store.get("arrived")] == ["delivered"]
     refused = site.cli("dead", "replay", "arrived", "--unknown", "--yes")
     assert "delivered since" in refused.stdout + refused.stderr

@@ -4,8 +4,8 @@
 converts between records and rows.
 """
 
-from notify.archive.records.rows import DEAD_STATES, STATES
+from notify.archive.records.rows import STATES
 from notify.archive.records.search import RecordFilter, RecordPage
 from notify.archive.records.store import ActivityCount, RecordStore
 
-__all__ = ["DEAD_STATES", "STATES", "ActivityCount", "RecordFilter", "RecordPage", "RecordStore"]
+__all__ = ["STATES", "ActivityCount", "RecordFilter", "RecordPage", "RecordStore"]

@@ -1,7 +1,6 @@
 """Converts records to rows and back, and derives the record of a dead letter."""
 
 import json
-from collections.abc import Iterable, Mapping
 from hashlib import blake2b
 from typing import Any, Final
 
@@ -17,9 +16,9 @@ from notify.core.channels import CHANNELS
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
+from notify.core.status import DEAD_STATES, Ending, dead_state
 from notify.recipients import digest, mask
 
-DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
 # The states that a record can have. It only ever moves to the right: a mail can bounce after it was
 # delivered, and a copy that died says nothing against the one that was sent.
 STATES: Final = (State.WAITING, *DEAD_STATES, State.SENT, State.DELIVERED, State.UNDELIVERED)
@@ -70,14 +69,6 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
     )
 
 
-def dead_state(reason: str, attempts: Iterable[Mapping[str, Any]]) -> State:
-    """Return the state of a generation that was given up after these attempts."""
-    if reason == Reason.CANCELLED:
-        return State.CANCELLED
-    unanswered = any(attempt.get("outcome") == "unknown" for attempt in attempts)
-    return State.UNKNOWN if unanswered or reason == Reason.UNKNOWN_OUTCOME else State.FAILED
-
-
 def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     """Return the record of a dead letter.
 
@@ -92,10 +83,11 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
     texts = {name: content.get(name) for name in ("template", "callback")}
     texts |= {name: last.get(name) for name in ("provider", "code")}
     valid: dict[str, Any] = {k: v for k, v in texts.items() if v and isinstance(v, str)}
+    ending = Ending(generation=letter.generation, reason=letter.reason, attempts=attempts)
     return NotificationRecord(
         id=letter.id,
         generation=letter.generation,
-        state=dead_state(letter.reason, attempts),
+        state=dead_state(ending),
         channel=letter.channel,
         priority=letter.priority or "",
         recipient=mask(letter.recipient or ""),

@@ -23,7 +23,7 @@ from notify.archive.receipts import (
     match_receipts,
     receipt_from_row,
 )
-from notify.archive.records.rows import DEAD_STATES, QUARTER_HOUR, STATES, record_from_row
+from notify.archive.records.rows import QUARTER_HOUR, STATES, record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.archive.records.writing import delete_records, lock_records, save_records
 from notify.archive.schema import (
@@ -38,6 +38,7 @@ from notify.core.channels import CHANNELS
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import contradicts
+from notify.core.status import DEAD_STATES
 
 _IDS_PER_QUERY: Final = 2000
 # The sums name nobody and are small, so they stay that much longer than the records.

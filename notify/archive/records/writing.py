@@ -34,7 +34,6 @@ from notify.archive.receipts import (
 )
 from notify.archive.records.rows import (
     CHANGES,
-    DEAD_STATES,
     MAX_TEXT,
     QUARTER_HOUR,
     STATES,
@@ -52,6 +51,7 @@ from notify.archive.schema import (
     RECEIPTS,
 )
 from notify.core.record import NotificationRecord, State
+from notify.core.status import DEAD_STATES
 
 _MAX_CLOCK_SKEW: Final = timedelta(days=1)
 

@@ -11,10 +11,12 @@ from notify.archive.records import RecordFilter
 from notify.config.api_keys import ApiKey
 from notify.core.notification import MAX_LABELS
 from notify.core.record import State
+from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.operations.cancel import cancel_one
-from notify.operations.status import Story, look_up
+from notify.operations.status import look_up
+from notify.operations.story import Story
 from notify.providers.explanations import explain
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
@@ -171,16 +173,10 @@ def _status(story: Story) -> NotificationStatus:
     record, ledger, note = story.record, story.ledger, story.admission
     facts = asdict(record) if record else {}
     if note:
-        facts = asdict(note) | {"created_at": note.at, "changed_at": note.at}
-    elif ledger and (facts.get("state"), facts.get("generation")) != (
-        story.state,
-        ledger.generation,
-    ):
-        if ledger.queue:
-            channel, _, priority = ledger.queue.partition(".")
-            facts |= {"channel": channel, "priority": priority, "created_at": ledger.first_queued}
+        facts = {"created_at": note.at, "changed_at": note.at, "send_at": note.send_at}
+    elif ledger and facts.get("state") != story.state:
         facts |= {
-            "generation": ledger.generation,
+            "created_at": ledger.first_queued or facts.get("created_at"),
             "provider": ledger.provider or None,
             "provider_id": ledger.provider_id or None,
             "reason": (ledger.step and ledger.step.reason) or None,
@@ -188,6 +184,11 @@ def _status(story: Story) -> NotificationStatus:
             "sent_at": ledger.changed_at if ledger.state == "sent" else None,
             "changed_at": ledger.changed_at,
         }
+        if record and record.state in DEAD_STATES and story.state in DEAD_STATES:
+            facts["reason"] = record.reason
+    elif story.scheduled and not ledger:
+        facts = {"send_at": story.scheduled["at"]}
+    facts |= {"generation": story.generation, **asdict(story.details)}
 
     attempts = [{name: value for name, value in each.items() if value} for each in story.attempts]
     if sent_at := facts.get("sent_at"):

@@ -46,9 +46,7 @@ def show_batch(
             left_out = services.replays.result(name).left_out
             values["left_out"] = {explanations[reason]: n for reason, n in left_out.items()}
         try:
-            values["outcomes"] = count_outcomes(
-                batch, batches, services.stores.ledger, services.settings
-            )
+            values["outcomes"] = count_outcomes(batch, services.stores)
         except LedgerUnavailable as error:
             values["not_counted"] = str(error)
         # Counting may have found that it is finished.

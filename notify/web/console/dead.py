@@ -15,9 +15,10 @@ from pydantic import BaseModel, Field, model_validator
 
 from notify.archive import Filter, Store
 from notify.archive.browsing import browse
+from notify.archive.letters import LETTER_STATES
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
-from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout
+from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout, UsageError
 from notify.operations.dead_letters import (
     CSV_COLUMNS,
     csv_row,
@@ -71,6 +72,7 @@ class LetterQuery(BaseModel):
     since: str = ""
     until: str = ""
     text: str = ""
+    needs_attention: bool = False
 
     @model_validator(mode="before")
     @classmethod
@@ -105,7 +107,9 @@ class LetterQuery(BaseModel):
             if not found or not found[0].letter.recipient:
                 raise InvalidInput("recipient: that of this link is gone; type it again")
             values["recipient"] = found[0].letter.recipient
-        return Filter(text=self.text or None, **values)
+        return Filter(
+            text=self.text or None, needs_attention=self.needs_attention or None, **values
+        )
 
     def options(self) -> str:
         """The same filters as options of a command."""
@@ -114,8 +118,40 @@ class LetterQuery(BaseModel):
             if name == "recipient_of":
                 name, value = "recipient", "RECIPIENT"
             for each in value if isinstance(value, list) else [value]:
-                words += [f"--{name}", "" if each == _NONE else each]
+                words.append(f"--{name.replace('_', '-')}")
+                words += [] if each is True else ["" if each == _NONE else each]
         return shlex.join(words)
+
+
+class LetterSelection(LetterQuery):
+    """What an action applies to: each ``letter`` by its number, or ``all`` that match the filters.
+
+    ``up_to`` is the number of the last letter that the user can have seen.
+    """
+
+    letter: list[LetterNumber] = Field(default=[], max_length=PAGE_SIZE)
+    all: bool = False
+    up_to: LetterNumber | None = None
+
+    def to_selection(self, archive: Store, user: User) -> Filter | tuple[int, ...]:
+        """Raises ``UsageError``."""
+        if not (self.letter or self.all or self.filters):
+            raise UsageError("select some dead letters first, or all that match a filter")
+        return tuple(self.letter) or replace(self.to_filter(archive, user), up_to=self.up_to)
+
+    def pinned(self, wanted: Filter | tuple[int, ...], **changes: Any) -> list[tuple[str, Any]]:
+        """The fields for the next page's form, with the bounds that ``wanted`` has now."""
+        # What the user has typed into the last form is asked for again.
+        values = self.model_dump(exclude={"why", "number", "name"}, exclude_defaults=True) | changes
+        if isinstance(wanted, Filter):
+            values["since"] = wanted.since and wanted.since.isoformat()
+            values["until"] = wanted.until and wanted.until.isoformat()
+            values["up_to"] = wanted.up_to
+        return [
+            (name, each)
+            for name, value in values.items()
+            for each in (value if isinstance(value, list) else [value])
+        ]
 
 
 class _Listing(LetterQuery):
@@ -149,6 +185,7 @@ def list_letters(
 
 def _list_page(request: Request, query: _Listing, **values: Any) -> Response:
     values |= {"reasons": sorted(Reason), "channels": CHANNELS, "no_value": _NONE}
+    values["states"] = LETTER_STATES
     return render(request, "dead.html", query=query, max_counted=MAX_COUNTED, **values)
 
 

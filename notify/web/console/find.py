@@ -12,10 +12,9 @@ from urllib.parse import quote, unquote
 from fastapi import APIRouter, Form, Request, Response
 
 from notify.archive import RecordFilter, RecordPage
-from notify.core.notification import ID_PATTERN
 from notify.errors import InvalidInput, LedgerUnavailable
-from notify.operations.find import find, how_long_kept, recipients_meant
-from notify.operations.status import look_up
+from notify.operations import find as finding
+from notify.operations.find import Found, how_long_kept, recipients_meant
 from notify.recipients import channel_of
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
@@ -31,7 +30,8 @@ _LATEST: Final = 10
 @router.get("/")
 def start(request: Request, services: ServicesDep, user: Viewer) -> Response:
     latest = services.stores.records.find(RecordFilter(limit=_LATEST))
-    return render(request, "find.html", text="", page=latest, kept=how_long_kept(services.settings))
+    kept = how_long_kept(services.settings)
+    return render(request, "find.html", text="", page=latest, unrecorded=(), kept=kept)
 
 
 @router.post("/")
@@ -55,15 +55,14 @@ def results(
     text = unquote(request.cookies.get(_COOKIE, ""))
     if not text:
         return redirect("/", "A search is kept for an hour, in one browser only. Search again.")
-    page, errors = RecordPage(), {}
+    found, errors = Found(page=RecordPage()), {}
     try:
-        page = find(text, stores.records, settings, limit=PAGE_SIZE, cursor=after)
+        found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
         errors["text"] = str(error).replace("recipient:", "This")
+    if len(found.ids) == 1 and all(each.id in found.ids for each in found.page.records):
+        return redirect(url("/notifications", *found.ids))
     try:
-        # What is scheduled or in a queue has no record yet.
-        if ID_PATTERN.fullmatch(text) and look_up(text, stores, services.schedules).state:
-            return redirect(url("/notifications", text))
         meant = [(channel_of(each), each) for each in recipients_meant(text, settings)[0]]
         suppressions = [each for each in stores.suppressions.get_many(meant) if each]
     except LedgerUnavailable:
@@ -74,7 +73,8 @@ def results(
         status=400 if errors else 200,
         errors=errors,
         text=text,
-        page=page,
-        suppressions=suppressions,
+        page=found.page,
+        unrecorded=found.unrecorded,
+        suppressions=None if found.without_redis else suppressions,
         kept=how_long_kept(settings),
     )

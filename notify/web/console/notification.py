@@ -2,6 +2,7 @@
 
 import threading
 from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
 from fastapi import APIRouter, Form, Request, Response
@@ -9,13 +10,18 @@ from pydantic import BaseModel
 
 from notify.archive import ArchivedLetter
 from notify.archive.actions import REPLAY_ACTION
-from notify.archive.records import DEAD_STATES
 from notify.batches.batch import RUNNING
 from notify.batches.engine import Options
-from notify.batches.replay_rules import OWN, LeftOutReason, ReplayEdits, ReplayRequest
+from notify.batches.replay_rules import (
+    OWN,
+    LeftOutReason,
+    ReplayEdits,
+    ReplayRequest,
+    describe_change,
+)
 from notify.core.notification import ID_PATTERN
-from notify.core.outcomes import Reason
 from notify.core.record import State
+from notify.core.status import PENDING_STATES
 from notify.errors import (
     BrokerUnavailable,
     InvalidNotification,
@@ -24,9 +30,13 @@ from notify.errors import (
     UsageError,
 )
 from notify.ledger.cancellations import ID
+from notify.operations.advice import advise
 from notify.operations.cancel import CancelRequest, cancel
 from notify.operations.find import how_long_kept
-from notify.operations.status import Story, look_up
+from notify.operations.short_ids import look_up_prefixed
+from notify.operations.status import look_up
+from notify.operations.story import Story
+from notify.operations.timeline import timeline
 from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url
@@ -34,7 +44,6 @@ from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/notifications/{id}")
 
-_CANCELLABLE: Final = (State.SCHEDULED, State.QUEUED, State.WAITING)
 # For what the form can overcome: its field, and the problem in the form's words.
 _PROBLEMS: Final = {
     LeftOutReason.UNKNOWN: ("twice", "It may have arrived. Tick the box to send it anyway."),
@@ -67,25 +76,25 @@ class SendAgainForm(BaseModel):
 
 @router.get("")
 def notification(request: Request, services: ServicesDep, user: Viewer, id: str) -> Response:
-    story = _story(services, id)
-    record, ledger, stored = story.record, story.ledger, services.stores.suppressions
-    generations = {each.generation for each in (*story.records, ledger) if each}
-    generations |= {each["generation"] for each in story.letters}
-    # The letter that stands for the notification now, as opposed to earlier ones and conflicts.
-    letters = [
-        each
-        for each in story.letters
-        if each["generation"] == max(generations) and each["reason"] != Reason.CONFLICT
-    ]
+    try:
+        story = _story(services, id)
+    except NotFound:
+        ids = [each.id for each in look_up_prefixed(id, services.stores, services.schedules)]
+        if len(ids) > 1:
+            raise NotFound(f"Several applications use this id: {', '.join(ids)}") from None
+        if not ids:
+            raise
+        return redirect(url("/notifications", *ids))
+    record, stored = story.record, services.stores.suppressions
     return render(
         request,
         "notification.html",
         story=story,
-        generations=sorted(generations),
-        letter=letters[-1] if letters and story.state in DEAD_STATES else None,
+        events=timeline(story),
+        advice=advise(story, datetime.now(UTC)),
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),
         interrupted=_interrupted_replay(services, story),
-        cancellable=story.state in _CANCELLABLE,
+        cancellable=story.state in PENDING_STATES,
     )
 
 
@@ -149,7 +158,7 @@ def send_again(
             return redirect(url("/notifications", id), f"No further copy was sent: {note}.")
         name = services.replays.begin(replay)
         corrected = plan.edits.get("recipient")
-        detail = f"{id}, to {corrected['new']} instead of {corrected['old']}" if corrected else id
+        detail = f"{id}, recipient ({describe_change('recipient', corrected)})" if corrected else id
         record_action(request, REPLAY_ACTION, name, detail)
         return _publish(services, id, name)
 
@@ -172,7 +181,7 @@ def ask_to_cancel(request: Request, services: ServicesDep, user: Support, id: st
 @router.post("/cancel")
 def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
     story = _story(services, id)
-    if story.state in _CANCELLABLE:
+    if story.state in PENDING_STATES:
         record_action(request, "cancel", id)
         cancel(services.settings, CancelRequest(kind=ID, value=id, by=user.name), dry_run=False)
         story = _story(services, id)

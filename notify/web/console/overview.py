@@ -80,7 +80,7 @@ def _read_archive(services: Services) -> dict[str, Any]:
         "failed": _last_day(failed),
         "latency": _last_day({at: seconds[at] / number for at, number in sent.items()}),
         "mean_latency": sum(seconds.values()) / sent.total() if sent else None,
-        "open": services.stores.dead_letters.count(Filter(state="open"), MAX_COUNTED + 1),
+        "open": services.stores.dead_letters.count(Filter(needs_attention=True), MAX_COUNTED + 1),
         "unknown": services.stores.dead_letters.count(
             Filter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1
         ),

@@ -14,6 +14,7 @@ from notify.archive.columns import micros
 from notify.core.times import utc
 from notify.providers.explanations import explain
 from notify.recipients import mask
+from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
 
 PAGE_SIZE: Final = 50
@@ -68,14 +69,16 @@ def record_action(request: Request, action: str, subject: str, detail: str = "")
     Call it before the change: it raises ``StoreUnavailable``, and so nothing is done off the
     record. ``subject`` and ``detail`` must hold no personal data.
     """
-    archive = request.app.state.services.stores.database
-    note_action(archive, request.state.user.name, action, subject, detail)
+    name = request.state.user.name
+    note_action(request.app.state.services.stores.database, name, action, subject, detail)
+    log_action(user=name, by=name, command=f"console: {action} {subject}")
 
 
 def record_reveal(request: Request, subject: str, count: int = 1) -> None:
     """Records that the user is about to see personal data, as ``--reveal`` does for a command."""
-    archive = request.app.state.services.stores.database
-    archive.note_reveal(request.state.user.name, f"console: {subject}", count)
+    name, archive = request.state.user.name, request.app.state.services.stores.dead_letters
+    archive.note_reveal(name, f"console: {subject}", count)
+    log_action(user=name, by=name, command=f"console: reveal {subject}")
 
 
 def url(path: str, /, *segments: object, **query: Any) -> str:
@@ -107,15 +110,6 @@ def ago(time: datetime) -> str:
     return f"{duration(seconds)} ago" if seconds > 0 else f"in {duration(-seconds)}"
 
 
-def instant(value: object) -> datetime | None:
-    """Reads a stored time, which is in UTC unless it says otherwise; None if it is malformed."""
-    try:
-        time = datetime.fromisoformat(str(value))
-        return time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
-        return None
-
-
 def sentence(text: object) -> str:
     """Makes a sentence of a message that was written for the command line."""
     words = str(text).strip()
@@ -135,7 +129,6 @@ _TEMPLATES.globals.update(explain=explain, url=url, with_query=with_query)
 _TEMPLATES.filters.update(
     ago=ago,
     day_and_time=lambda time: f"{time.astimezone(UTC):%-d %B %Y at %H:%M} UTC",
-    instant=instant,
     micros=micros,
     duration=duration,
     mask=mask,

@@ -16,9 +16,8 @@ from notify.archive import Filter, Store
 from notify.archive.browsing import freeze, last_number
 from notify.batches.replay import new_replay_name
 from notify.batches.replay_rules import ReplayEdits, ReplayRequest
-from notify.errors import UsageError
 from notify.web.console.access import Operator, User
-from notify.web.console.dead import MAX_COUNTED, LetterNumber, LetterQuery
+from notify.web.console.dead import MAX_COUNTED, LetterSelection
 from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
 from notify.web.services import Services, ServicesDep
 
@@ -33,12 +32,9 @@ _MANY: Final = 1000
 _beginning: Final = threading.Lock()
 
 
-class _Order(LetterQuery):
-    """What to replay: each ``letter`` by its number, or ``all`` that match the filters."""
+class _Order(LetterSelection):
+    """What to replay, and how."""
 
-    letter: list[LetterNumber] = Field(default=[], max_length=PAGE_SIZE)
-    all: bool = False
-    up_to: LetterNumber | None = None
     at_most: int = Field(default=_MAX_LETTERS, ge=1, le=_MAX_LETTERS)
     rate: float = Field(default=0, ge=0, le=100_000)
     with_provider: str = ""
@@ -47,29 +43,14 @@ class _Order(LetterQuery):
 
     def to_request(self, archive: Store, user: User) -> ReplayRequest:
         """Raises ``UsageError``."""
-        if not (self.letter or self.filters or self.all):
-            raise UsageError("select some dead letters first, or replay all that match a filter")
         return ReplayRequest(
-            wanted=tuple(self.letter) or replace(self.to_filter(archive, user), up_to=self.up_to),
+            wanted=self.to_selection(archive, user),
             actor=user.name,
             edits=ReplayEdits(provider=self.with_provider),
             unknown=self.unknown,
             rate=self.rate,
             at_most=self.at_most,
         )
-
-    def pinned(self, wanted: Filter | tuple[int, ...], **changes: Any) -> list[tuple[str, Any]]:
-        """The fields for the next page's form, with the bounds that ``wanted`` has now."""
-        values = self.model_dump(include={*_Order.model_fields}, exclude_defaults=True) | changes
-        if isinstance(wanted, Filter):
-            values["since"] = wanted.since and wanted.since.isoformat()
-            values["until"] = wanted.until and wanted.until.isoformat()
-            values["up_to"] = wanted.up_to
-        return [
-            (name, each)
-            for name, value in values.items()
-            for each in (value if isinstance(value, list) else [value])
-        ]
 
 
 class _Answer(_Order):

@@ -1,0 +1,34 @@
+"""Finds ``shop:order-7`` by ``order-7``: the HTTP API prefixes ids with the application's name."""
+
+from notify.archive.ids import prefixed_ids
+from notify.core.notification import ID_PATTERN
+from notify.operations.status import look_up
+from notify.operations.story import Story
+from notify.schedules.store import Schedules
+from notify.stores import Stores
+
+
+def look_up_prefixed(id: str, stores: Stores, schedules: Schedules) -> list[Story]:
+    """Returns the notifications that have this id behind an application's name, in any state.
+
+    Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
+    """
+    if not ID_PATTERN.fullmatch(id):
+        return []
+    candidates = [f"{name}:{id}" for name in _applications(stores)]
+    # In the order in which a notification passes the stores, as in ``look_up``.
+    found = {entry.name for entry in schedules.read(candidates) if entry.schedule}
+    found |= {each for each in candidates if stores.ledger.admission(each)}
+    found |= stores.ledger.summaries(candidates)[0].keys()
+    found.update(archived_with_prefix(id, stores))
+    stories = (look_up(each, stores, schedules) for each in sorted(found))
+    return [story for story in stories if story.state]
+
+
+def archived_with_prefix(id: str, stores: Stores) -> list[str]:
+    """Returns those full ids that the archive has, without Redis. Raises ``StoreUnavailable``."""
+    return sorted(prefixed_ids(stores.database, id, _applications(stores)))
+
+
+def _applications(stores: Stores) -> set[str]:
+    return {key.name for key in stores.settings.api_keys.values()}

@@ -1,0 +1,123 @@
+"""``notify status``: a notification's story as JSON and as text."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from notify.broker.topology import ARCHIVER_QUEUES
+from notify.compat.operations import attempt_json, letter_json
+from notify.config import Settings
+from notify.errors import Unavailable
+from notify.operations.advice import advise
+from notify.operations.find import record_facts
+from notify.operations.queues import delay_queues, read_queues
+from notify.operations.story import Details, Story
+from notify.operations.timeline import join_lines, timeline, timeline_lines
+
+Queues = Sequence[Mapping[str, Any]] | None
+
+_INTERNAL: Final = ("digest", "tags", "details")
+
+
+def possible_queues(story: Story, settings: Settings) -> Queues:
+    """Lists the queues in which an unknown notification may wait; None if RabbitMQ is down."""
+    if story.state is not None:
+        return []
+    try:
+        return [
+            asdict(each) | {"messages": each.messages, "delay": each.name in delay_queues(settings)}
+            for each in read_queues(settings).queues
+            if each.messages and each.name not in ARCHIVER_QUEUES
+        ]
+    except Unavailable:
+        return None
+
+
+def summary_facts(story: Story) -> dict[str, Any]:
+    """The id, the state and the details of a notification, for a row of a list."""
+    return {"id": story.id, "state": story.state or "not found", **asdict(story.details)}
+
+
+def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[str, Any]:
+    """The story as ``notify status --json`` prints it.
+
+    ``others`` have the id that was asked for behind the name of an application.
+    """
+    ledger, cancellation = story.ledger, story.cancellation
+    attempts = [*map(attempt_json, story.attempts)]
+    status = summary_facts(story) | {
+        "headline": story.headline,
+        "may_have_arrived": story.may_have_arrived,
+        "timeline": [asdict(each) for each in timeline(story)],
+        "advice": asdict(advise(story, datetime.now(UTC))) if story.state else None,
+        "records": [record_facts(record) for record in story.records],
+        "attempts": attempts,
+        "receipts": [asdict(each.receipt) | {"conflict": each.conflict} for each in story.receipts],
+        "callbacks": [asdict(each) for each in story.callbacks],
+        "ledger": None,
+        "archive": [*map(letter_json, story.letters)],
+        "scheduled": story.scheduled,
+        "cancellation": None,
+        "accepted_at": story.admission and story.admission.at,
+        "queues": queues,
+        "same_id": [*map(summary_facts, others)],
+    }
+    if ledger:
+        status["ledger"] = {k: v for k, v in asdict(ledger).items() if k not in _INTERNAL}
+        status["ledger"]["attempts"] = attempts
+    if cancellation:
+        status["cancellation"] = {"reason": str(cancellation), "before": cancellation.before}
+    return status
+
+
+def format_status(story: Story, queues: Queues, others: Sequence[Story]) -> str:
+    """The same as text."""
+    lines = [f"{story.id}: {story.headline}"]
+    if story.state is not None:
+        lines += filter(None, [_describe(story.details)])
+        lines += timeline_lines(timeline(story))
+        lines += advise(story, datetime.now(UTC)).lines()
+        if others:
+            lines.append("Applications use this id too:")
+    elif others:
+        lines = [f"{story.id}: several applications use this id; repeat with one of these:"]
+    else:
+        lines += _queue_lines(queues)
+        if story.cancellation:
+            lines.append(f"  {story.cancellation}, so it will not be sent if it is in a queue")
+    lines += [f"  {each.id}  {each.state}{_describe(each.details)}" for each in others]
+    return join_lines(lines)
+
+
+def _describe(details: Details) -> str:
+    to = f" to {details.recipient}" if details.recipient else ""
+    parts = [
+        details.channel and f"{details.channel}{to}",
+        details.priority and f"priority {details.priority}",
+        details.template and f"template {details.template}",
+        *(f"{name}={value}" for name, value in (details.labels or {}).items()),
+    ]
+    return f"  {', '.join(filter(None, parts))}".rstrip()
+
+
+def _queue_lines(queues: Queues) -> Iterator[str]:
+    """Says where a notification can be that no worker has recorded."""
+    unknown = "  it was not published, is forgotten after its retention, or"
+    if queues is None:
+        yield f"{unknown} waits in RabbitMQ, which does not answer"
+        return
+    yield f"{unknown} is" if queues else f"{unknown} has only just reached a worker"
+    for queue in queues:
+        count = queue["messages"]
+        which = "the one that waits" if count == 1 else f"one of {count} that wait"
+        parts = [f"{which} in {queue['name']}"]
+        if not queue["delay"]:
+            if queue["oldest_at_most"] is not None:
+                parts.append(f"the oldest for at most {queue['oldest_at_most']:.0f} s")
+            workers = queue["consumers"]
+            if workers or not queue["paused"]:
+                parts.append(f"with {workers or 'no'} worker{'s' if workers > 1 else ''}")
+            if queue["paused"]:
+                parts.append(f"paused ({queue['paused']})")
+        yield f"    {', '.join(parts)}"

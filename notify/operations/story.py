@@ -1,0 +1,70 @@
+"""``Story``: everything that is known of one notification. ``status.look_up`` collects it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from notify.core.callbacks import CallbackEvent
+from notify.core.receipts import AppliedReceipt
+from notify.core.record import NotificationRecord, State
+from notify.core.status import DEAD_STATES
+from notify.ledger import Cancellation, Record
+from notify.ledger.admissions import Admission
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Details:
+    """What a notification was accepted with, apart from its content. None is not known."""
+
+    channel: str | None = None
+    priority: str | None = None
+    recipient: str | None = None
+    """Masked."""
+    template: str | None = None
+    labels: Mapping[str, str] | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Story:
+    """All that is known of one notification, without content and with its recipient masked."""
+
+    id: str
+    state: State | None = None
+    """None if nothing is known. Publishers write to RabbitMQ only, so it may be in a queue."""
+    headline: str = ""
+    """The state in words, such as "sent, no receipt for 3 days"."""
+    may_have_arrived: bool = False
+    generation: int = 1
+    details: Details = Details()
+    """Those of the current generation."""
+    records: tuple[NotificationRecord, ...] = ()
+    """Its generations in the archive, oldest first. They lag a moment behind the ledger."""
+    record: NotificationRecord | None = None
+    """That of the current generation, even if it still waits for the archiver."""
+    ledger: Record | None = None
+    admission: Admission | None = None
+    """The note that it was accepted, until a worker has claimed it."""
+    attempts: tuple[dict[str, Any], ...] = ()
+    """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
+    receipts: tuple[AppliedReceipt, ...] = ()
+    """What providers have reported of all generations, oldest first."""
+    callbacks: tuple[CallbackEvent, ...] = ()
+    """What its application is told, oldest first."""
+    letters: tuple[dict[str, Any], ...] = ()
+    """The dead letters with this id, oldest first, as ``letter_history`` gives them."""
+    letter: dict[str, Any] | None = None
+    """The one of them that a replay would send, if the notification has ended as a dead letter."""
+    scheduled: Mapping[str, Any] | None = None
+    """What ``Schedules.scheduled`` says of it."""
+    cancellation: Cancellation | None = None
+    """One that will keep it from being sent."""
+
+    @property
+    def awaits_letter(self) -> bool:
+        """Whether it has ended as a dead letter that the archive does not have (yet).
+
+        A ``send_at`` that is cancelled before any attempt leaves none.
+        """
+        if self.state not in DEAD_STATES or self.letter or not self.ledger or self.cancellation:
+            return False
+        return self.state is not State.CANCELLED or bool(self.ledger.attempts)

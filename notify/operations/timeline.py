@@ -1,0 +1,282 @@
+"""The history of a notification as a list of events, for the command line and the console. Pure.
+
+Attempts and dead letters may come from any publisher, so their fields may be malformed.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Final, Literal
+
+from notify.core.outcomes import Reason
+from notify.core.receipts import ReceiptState
+from notify.core.record import State
+from notify.core.status import DEAD_STATES
+from notify.core.times import read_time, utc
+from notify.operations.story import Story
+from notify.providers.explanations import explain
+
+Tone = Literal["", "info", "good", "warn", "bad"]
+
+_OUTCOMES: Final = {
+    "sent": "was accepted",
+    "temporary": "failed temporarily",
+    "permanent": "was refused",
+    "unknown": "got no response",
+}
+_REPLAYS: Final = {
+    "published": "sent again by {}",
+    "publishing": "replay by {} has not finished",
+    "failed": "replay by {} failed",
+    "waiting": "replay by {} has not reached it yet",
+    "left out": "replay by {} skipped it",
+}
+_RECEIPT_TONES: Final[Mapping[ReceiptState, Tone]] = {
+    ReceiptState.DELIVERED: "good",
+    ReceiptState.UNDELIVERED: "bad",
+}
+_TIME_WIDTH: Final = len("2027-03-01 08:00:00 UTC")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Event:
+    """One entry of a timeline. The texts start in lower case and have no full stop."""
+
+    at: datetime | None
+    title: str
+    details: tuple[str, ...] = ()
+    tone: Tone = ""
+    response: str = ""
+    """The start of the provider's response."""
+    letter: int | None = None
+    """The number of the dead letter that it refers to."""
+    callback: str | None = None
+    """The id of the callback that it refers to, which is a notification of its own."""
+
+
+def timeline(story: Story) -> list[Event]:
+    """Lists the events generation by generation. Clocks differ, so they are not sorted by time."""
+    if story.state is None:
+        return []
+    generations = {story.generation, *(each.generation for each in story.records)}
+    generations |= {each["generation"] for each in story.letters}
+    events = [_beginning(story)]
+    for generation in sorted(generations):
+        events += _generation(story, generation)
+    return [*events, *_present(story)]
+
+
+def letter_timeline(letter: Mapping[str, Any]) -> list[Event]:
+    """Lists the events that a result of ``letter_history`` has. It needs no id and no ledger."""
+    accepted = Event(at=read_time(letter["first_queued"]), title="accepted")
+    attempts = [*map(_attempt, letter["attempts"])]
+    return [
+        *([accepted] if accepted.at else []),
+        *(attempts or [Event(at=None, title="no attempt is known")]),
+        *_ending(letter),
+        *_aftermath(letter),
+    ]
+
+
+def timeline_lines(events: Iterable[Event]) -> Iterator[str]:
+    """Formats events as indented lines of text."""
+    for event in events:
+        at = f"{utc(event.at)} UTC" if event.at else ""
+        link = f" (notify status {event.callback})" if event.callback else ""
+        yield f"  {at:{_TIME_WIDTH}}  {event.title}{link}"
+        yield from (f"      {detail}" for detail in event.details)
+        if event.response:
+            yield f"      response: {event.response}"
+
+
+def join_lines(lines: Iterable[str]) -> str:
+    """Indents line breaks within the lines, so that no foreign text can pass for a line of ours."""
+    return "\n".join(line.replace("\n", "\n        ") for line in lines)
+
+
+def next_attempt_at(story: Story) -> datetime | None:
+    """Returns when the retry of a waiting notification is due."""
+    ledger = story.ledger
+    if story.state is not State.WAITING or ledger is None or ledger.step is None:
+        return None
+    return ledger.changed_at + timedelta(seconds=ledger.step.seconds)
+
+
+def _beginning(story: Story) -> Event:
+    if story.scheduled and not story.ledger:
+        details = _texts(story.scheduled["problem"])
+        return Event(at=story.scheduled["at"], title="scheduled time", details=details)
+    times = (
+        story.admission and story.admission.at,
+        story.records and story.records[0].created_at,
+        story.record and story.record.created_at,
+        story.ledger and story.ledger.first_queued,
+        story.letters and story.letters[0]["first_queued"],
+    )
+    return Event(at=read_time(next(filter(None, times), None)), title="accepted")
+
+
+def _generation(story: Story, generation: int) -> Iterator[Event]:
+    letters = [each for each in story.letters if each["generation"] == generation]
+    own = [each for each in letters if each["reason"] != Reason.CONFLICT]
+    # A letter without a record is the only source of its attempts.
+    attempts = story.attempts or (own[-1]["attempts"] if own else ())
+    yield from (_attempt(each) for each in attempts if each["generation"] == generation)
+
+    for letter in own:
+        yield from _ending(letter)
+    if not own and generation == story.generation:
+        yield from _ending_without_letter(story)
+    yield from _callbacks(story, generation, *DEAD_STATES)
+
+    yield from _acceptance(story, generation)
+    yield from _callbacks(story, generation, State.SENT)
+    yield from _receipts(story, generation)
+    yield from _callbacks(story, generation, State.DELIVERED, State.UNDELIVERED)
+
+    for letter in letters:
+        if letter not in own:
+            title = "another notification with this id and other content was refused"
+            at, number = read_time(letter["dead_at"]), letter["seq"]
+            yield Event(at=at, title=f"{title}: dead letter {number}", tone="warn", letter=number)
+        yield from _aftermath(letter)
+
+
+def _attempt(attempt: Mapping[str, Any]) -> Event:
+    outcome, provider = str(attempt["outcome"]), attempt["provider"]
+    if outcome == "permanent" and not provider:  # cancelled, suppressed or expired
+        title = f"attempt {attempt['attempt']} was not made"
+    else:
+        via = f" through {provider}" if provider else ""
+        took = f" after {attempt['ms']} ms" if attempt["ms"] else ""
+        title = f"attempt {attempt['attempt']}{via} {_OUTCOMES.get(outcome, 'failed')}{took}"
+    details = _texts(
+        attempt["means"] and f"{attempt['means']} ({attempt['reason']})",
+        _code(attempt["code"], attempt["code_means"]),
+        _code(attempt["enhanced"], attempt["enhanced_means"]),
+        attempt["detail"] != attempt["code_means"] and attempt["detail"],
+    )
+    return Event(
+        at=read_time(attempt["at"]),
+        title=title,
+        details=details,
+        tone="bad" if outcome == "permanent" else "warn",
+        response=str(attempt["answer"] or ""),
+    )
+
+
+def _ending(letter: Mapping[str, Any]) -> Iterator[Event]:
+    attempts, reason = letter["attempts"], letter["reason"]
+    # What the last attempt has said is not repeated.
+    said = attempts[-1] if attempts else {}
+    details = _texts(
+        said.get("reason") != reason and letter["means"],
+        said.get("detail") != letter["detail"] and letter["detail"],
+        *map(_broker_death, letter["broker"]),
+    )
+    yield _given_up(read_time(letter["dead_at"]), reason, letter["detail"], details)
+    times = f", seen {letter['count']} times" if letter["count"] > 1 else ""
+    title = f"archived as dead letter {letter['seq']}{times}"
+    yield Event(at=read_time(letter["archived_at"]), title=title, letter=letter["seq"])
+
+
+def _ending_without_letter(story: Story) -> Iterator[Event]:
+    """The letter is on its way to the archive, or the notification ended before any queue."""
+    ledger, record = story.ledger, story.record
+    if story.state not in DEAD_STATES or story.cancellation:
+        return
+    if ledger and ledger.step and ledger.step.do == "dead":
+        step = ledger.step
+        yield _given_up(ledger.changed_at, step.reason, step.detail, _texts(step.detail))
+    elif record and record.reason and record.state in DEAD_STATES:
+        yield _given_up(record.changed_at, record.reason, "", (explain(record.reason).means,))
+
+
+def _given_up(at: datetime | None, reason: str, cause: str, details: tuple[str, ...]) -> Event:
+    if reason == Reason.CANCELLED:
+        # ``cause`` is a ``Cancellation`` as text.
+        by = cause.partition(" was cancelled by ")[2]
+        return Event(
+            at=at, title=f"cancelled by {by}" if by else "cancelled", details=details, tone="warn"
+        )
+    return Event(at=at, title=f"given up ({reason})", details=details, tone="bad")
+
+
+def _broker_death(death: Mapping[str, Any]) -> str:
+    times = f" {death['count']} times" if (death["count"] or 1) > 1 else ""
+    return f"RabbitMQ dead-lettered it from {death['queue']}{times} ({death['reason']})"
+
+
+def _aftermath(letter: Mapping[str, Any]) -> Iterator[Event]:
+    """What operators have done with a dead letter."""
+    for replay in letter["replays"]:
+        title = _REPLAYS[replay["state"]].format(replay["actor"] or "somebody")
+        yield Event(at=read_time(replay["at"]), title=title, details=(replay["note"],), tone="info")
+    if letter["state"] == "dismissed":
+        yield Event(at=None, title="dismissed by an operator", tone="info")
+
+
+def _acceptance(story: Story, generation: int) -> Iterator[Event]:
+    """Where only a receipt has shown that it arrived, no provider was seen to accept it."""
+    ledger, records = story.ledger, (*story.records, story.record)
+    sent = [each for each in records if each and each.generation == generation and each.sent_at]
+    if sent:
+        at, provider, provider_id = sent[-1].sent_at, sent[-1].provider, sent[-1].provider_id
+    elif ledger and ledger.generation == generation and story.state is State.SENT:
+        at, provider, provider_id = ledger.changed_at, ledger.provider, ledger.provider_id
+    else:
+        return
+    details = _texts(provider_id and f"the provider's id for it is {provider_id}")
+    yield Event(at=at, title=f"sent through {provider}", details=details, tone="info")
+
+
+def _receipts(story: Story, generation: int) -> Iterator[Event]:
+    for each in story.receipts:
+        if each.generation == generation:
+            receipt = each.receipt
+            details = _texts(
+                _code(receipt.code, receipt.detail) or receipt.detail,
+                each.conflict and "this contradicts what else is known, and does not count",
+            )
+            yield Event(
+                at=receipt.at,
+                title=f"receipt from {receipt.provider}: {receipt.state.replace('_', ' ')}",
+                details=details,
+                tone=_RECEIPT_TONES.get(receipt.state, "warn"),
+            )
+
+
+def _callbacks(story: Story, generation: int, *states: State) -> Iterator[Event]:
+    for each in story.callbacks:
+        if each.generation == generation and each.state in states:
+            yield Event(
+                at=each.published_at or each.at,
+                title=f"callback to {each.name}: {each.state}",
+                details=() if each.published_at else ("it has not been published yet",),
+                callback=each.id if each.published_at else None,
+            )
+
+
+def _present(story: Story) -> Iterator[Event]:
+    """What is happening now, or happens next."""
+    ledger, cancellation = story.ledger, story.cancellation
+    if cancellation:
+        title = f"cancelled by {cancellation.by or 'somebody'}"
+        scope = f"{cancellation}, for everything accepted before this time"
+        details = () if cancellation.value == story.id else (scope,)
+        yield Event(at=cancellation.before, title=title, details=details, tone="warn")
+    elif ledger and story.state is State.SENDING:
+        via = f" through {ledger.provider}" if ledger.provider else ""
+        yield Event(at=ledger.changed_at, title=f"attempt {ledger.attempt}{via} began", tone="info")
+    elif ledger and (due := next_attempt_at(story)):
+        yield Event(at=due, title=f"attempt {ledger.attempt + 1} is due")
+    if ledger and ledger.unpublished:
+        yield Event(at=None, title="RabbitMQ has not confirmed the next step yet", tone="warn")
+
+
+def _code(code: str, means: str) -> str:
+    return code and (f"code {code} means: {means}" if means else f"code {code}")
+
+
+def _texts(*values: object) -> tuple[str, ...]:
+    return tuple(str(value) for value in values if value)

@@ -32,7 +32,7 @@ from notify.cli.dead_filter import filter_options, find_letters, has_filter, to_
 from notify.cli.progress import progress
 from notify.cli.replay import replay, replays
 from notify.cli.tables import print_table, show_rows
-from notify.compat.operations import letter_json
+from notify.compat.operations.wording import letter_json
 from notify.config import archive_url
 from notify.core.times import utc
 from notify.errors import ConfigError, UsageError

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from notify.broker.topology import ARCHIVER_QUEUES
-from notify.compat.operations import attempt_json, letter_json
+from notify.compat.operations.wording import attempt_json, letter_json
 from notify.config import Settings
 from notify.errors import Unavailable
 from notify.operations.advice import advise

@@ -1,20 +1,20 @@
-"""The ledger's transitions as Lua scripts. Each is one atomic step and one round trip.
+"""The ledger's state transitions as Lua scripts. Each is atomic, and takes one round trip.
 
     (no record) ─CLAIM─► sending ─RECORD─► sent
                           ▲   └───RECORD─► waiting, dead or unknown, with an unpublished next step
                           └─CLAIM─ waiting ◄─REPLAY─ dead or unknown ─CONFIRM_DELIVERY─► sent
 
-A record is a hash with the fields of ``RecordField`` as long as anything may happen to it. When the
-notification is sent, the record shrinks to one string (without the last parts if they are empty):
+Until its notification is sent, a record is a hash with the fields of ``RecordField``. After that
+it shrinks to one string, from which empty trailing parts may be omitted:
 
     v1|generation|attempt|digest|time|provider|provider's id|earlier digests|tags
 
-The marker is a hash that shows whether keys were lost (flushed, or not replicated before a
-failover). Every step increments its counter, and every process remembers the highest count it has
-seen and passes it in: a lower count in Redis means that steps were lost.
+The marker is a hash that detects lost keys, as after a flush or a failover to a replica that
+lagged. Every step increments its counter. Each process passes in the highest count that it has
+seen, so a lower count in Redis means that steps were lost.
 
-Unless a script says otherwise, its keys are the record and the marker. Times are milliseconds of
-the Redis server's clock.
+Unless a comment lists other keys, a script's keys are the record and the marker. Times are in
+milliseconds, by the Redis server's clock.
 """
 
 from enum import StrEnum
@@ -24,26 +24,26 @@ from typing import Final
 from notify.ledger.connection import Script
 
 STREAM: Final = "records"
-"""The key of the stream to the archiver, after the prefix."""
+"""The key, without the prefix, of the stream that the archiver reads."""
 
 
 class RecordField(StrEnum):
-    """The names of the fields. A script writes ``$state`` for ``STATE``.
+    """The fields of a record. In a script, ``$state`` stands for ``STATE``.
 
     The letters must not change: old and new workers share the records during an upgrade.
     """
 
     STATE = "s"  # sending, waiting, dead or unknown
     GENERATION = "g"
-    ATTEMPT = "a"  # the number of the attempt that began last
+    ATTEMPT = "a"  # the number of the latest attempt
     DIGEST = "d"
-    # Other hashes by which a copy is recognised, each followed by a comma: the request hash, and
-    # the digests of content that replays have edited since.
+    # Other hashes that identify a duplicate, each followed by a comma: the request hash, and the
+    # digests that the content had before a replay edited it.
     EARLIER_DIGESTS = "e"
-    OWNER = "o"  # of the latest claim
+    OWNER = "o"  # the owner of the latest claim
     LEASE_UNTIL = "l"
-    RELEASED = "x"  # "1" if the claim was given back before anything was sent
-    PROVIDER = "p"  # the one that got the notification last
+    RELEASED = "x"  # "1" if the claim was released before anything was sent
+    PROVIDER = "p"  # the provider of the latest attempt
     NEXT_STEP = "n"  # JSON
     UNPUBLISHED = "u"  # "1" until the next step is known to be published
     QUEUE = "k"  # channel.priority
@@ -54,15 +54,15 @@ class RecordField(StrEnum):
     CHANGED_AT = "t"
     HISTORY = "h"  # h1, h2, … hold the attempts as JSON
     HISTORY_LENGTH = "hn"
-    WORKER_DEATHS = "wd"  # how many attempts ended with the death of the worker
-    REPORTED = "r"  # the generation that the stream was told to be waiting
+    WORKER_DEATHS = "wd"  # the number of attempts during which a worker died
+    REPORTED = "r"  # the last generation that was added to the stream as waiting
 
 
 class MarkerField(StrEnum):
-    """The same for the marker."""
+    """The fields of the marker."""
 
     STEPS = "n"  # how many steps were written
-    INTACT_SINCE = "born"  # no key was lost since then
+    INTACT_SINCE = "born"  # the time since which no key has been lost
     AT_RISK = "risk"  # how many claims may have repeated a delivery whose record was lost
     DROPPED = "dropped"  # how many entries of the stream never reached the archive
 
@@ -102,12 +102,12 @@ end
 local function contains(digests, digest)
   return digests and string.find(digests, digest .. ',', 1, true) ~= nil
 end
--- Whether a copy's digest or request hash, either of which may be empty, is in such a list.
+-- Whether the list has a message's digest or request hash. Either of them may be empty.
 local function is_known(digests, digest, request_hash)
   return digest ~= '' and contains(digests, digest)
     or request_hash ~= '' and contains(digests, request_hash)
 end
--- Returns the state of a hash if its latest claim is this one, and false if not.
+-- Returns the record's state if this is its latest claim, and false otherwise.
 local function state_under_claim(owner, generation, attempt)
   local state, its_owner, its_generation, its_attempt = get($state, $owner, $generation, $attempt)
   return its_owner == owner and its_generation == generation and its_attempt == attempt and state
@@ -133,7 +133,8 @@ def _script(body: str) -> Script:
     return Script(Template(_PRELUDE + NOTE_FUNCTIONS + body).substitute(letters))
 
 
-# KEYS[3] and KEYS[4]: the note
+# Grants the exclusive right to send for the duration of a lease, or says why it is refused.
+# KEYS[3] and KEYS[4]: the API's note
 CLAIM: Final = _script("""
 local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
   steps_seen, redelivered, first_queued_ms, provider, first_delay, tags,
@@ -156,8 +157,8 @@ local function grant(its_generation, its_attempt, is_new)
   return {'claimed', its_generation, its_attempt}
 end
 
--- Nobody knows the outcome of that attempt. The next step is a retry with the same provider, which
--- can recognise the repeat, or the archive, where a person decides.
+-- Records an attempt whose outcome is unknown. The next step is either a retry with the same
+-- provider, which can recognise a duplicate, or a dead letter, about which an operator decides.
 local function record_unknown(its_generation, its_attempt, its_provider, reason, detail, at)
   add_to_history(string.format(
     '{"generation":%d,"attempt":%d,"at":"","provider":"%s","outcome":"unknown",' ..
@@ -203,7 +204,7 @@ local function claim()
     return {same and 'duplicate' or 'conflict'}
   end
 
-  -- "its_" marks what the record has, as opposed to the message.
+  -- The prefix "its_" marks values from the record, as opposed to those from the message.
   local state, its_generation, its_attempt, its_digest, earlier_digests, its_owner, lease_until,
     released, its_provider, unpublished, next_step = get(
     $state, $generation, $attempt, $digest, $earlier_digests, $owner, $lease_until,
@@ -218,7 +219,7 @@ local function claim()
   end
   if state == 'sending' then
     if its_owner == owner then
-      -- The caller repeats its claim, because the reply was lost.
+      -- The caller is retrying its own claim, because the reply was lost.
       redis.call('HSET', key, $lease_until, now + lease)
       return {'claimed', its_generation, its_attempt}
     end
@@ -228,7 +229,7 @@ local function claim()
     return record_unknown(its_generation, its_attempt, its_provider or '', 'worker_died',
       'no outcome was written before the lease ended', lease_until)
   end
-  -- If this is the message of the next step, that step was published, whatever the flag says.
+  -- Receiving the next step's message proves that it was published, even if the flag is still set.
   local is_next = generation > its_generation
     or (state == 'waiting' and generation == its_generation and attempt > its_attempt)
   if is_next then return grant(generation, attempt) end
@@ -248,7 +249,7 @@ local steps = count_step(steps_seen)
 
 local form = type_of(key)
 if form == 'string' then
-  -- Only the caller can have recorded this very attempt as sent.
+  -- If this same attempt is recorded as sent, the caller is retrying its own write.
   local sent = get_sent()
   local repeated = new_state == 'sent' and sent[GENERATION] == generation
     and sent[ATTEMPT] == attempt
@@ -257,7 +258,7 @@ end
 local state = form == 'hash' and state_under_claim(owner, generation, attempt)
 if state ~= 'sending' then return {steps, state == new_state and 'ok' or 'lost'} end
 
--- Whatever goes wrong with the stream is counted, and does not fail the delivery.
+-- An error in the stream is counted, and does not fail the delivery.
 local function add_to_stream()
   if entry == '' then return end
   local history = {}
@@ -289,8 +290,9 @@ end
 return {steps, 'ok'}
 """)
 
-# Ends a notification that never reached its queue, unless a worker has had it. With an entry for
-# the stream, that is all. Otherwise it returns 1 until its dead letter is marked as published.
+# Marks a notification that never reached its queue as dead, unless a worker has claimed it.
+# With a stream entry it gets no dead letter. Without one, this returns 1 until its dead letter is
+# marked as published.
 # KEYS: the record and the stream
 END_UNQUEUED: Final = _script("""
 local digest, request_hash, queue, first_queued, tags, next_step, entry, kept = unpack(ARGV)
@@ -323,9 +325,10 @@ if not owner and next_step and cjson.decode(next_step).reason == 'cancelled' the
 end
 """)
 
+# Notes that RabbitMQ has confirmed the next step.
 MARK_PUBLISHED: Final = _script("""
 local generation, attempt = unpack(ARGV)
--- The message of the next attempt may have overtaken this call, and even be sent already.
+-- The message of the next attempt may have been claimed, or even sent, before this call.
 if type_of(key) ~= 'hash' then return 'ok' end
 local state, its_generation, its_attempt = get($state, $generation, $attempt)
 if its_generation == generation and its_attempt == attempt and state ~= 'sending' then
@@ -334,6 +337,7 @@ end
 return 'ok'
 """)
 
+# Records a failed attempt, moves the claim to another provider, and renews the lease.
 FAIL_OVER: Final = _script("""
 local owner, generation, attempt, failed_json, provider, lease, retention, steps_seen = unpack(ARGV)
 local now = now_ms()
@@ -341,13 +345,14 @@ local steps = count_step(steps_seen)
 if type_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
   return {steps, 'lost'}
 end
--- With the same provider, this is a repeat after a lost reply, and the history has the failure.
+-- An unchanged provider means a retry after a lost reply: the failure is already in the history.
 if get($provider) ~= provider then add_to_history(failed_json) end
 redis.call('HSET', key, $provider, provider, $lease_until, now + tonumber(lease), $changed_at, now)
 redis.call('PEXPIRE', key, retention)
 return {steps, 'ok'}
 """)
 
+# Gives up a claim under which nothing was sent.
 RELEASE: Final = _script("""
 local owner, generation, attempt = unpack(ARGV)
 if type_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
@@ -401,7 +406,7 @@ redis.call('PEXPIRE', key, retention)
 return {'ok', generation}
 """)
 
-# A receipt says that a generation which ended as a dead letter has arrived after all.
+# Marks a dead generation as sent, because a receipt shows that it arrived.
 CONFIRM_DELIVERY: Final = _script("""
 local generation, provider_and_id = unpack(ARGV)
 if type_of(key) ~= 'hash' then return 0 end
@@ -414,7 +419,7 @@ redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
 return 1
 """)
 
-# Removes what could identify the recipient: the providers' answers and ids, the tags and the
+# Removes what could identify the recipient: provider responses and ids, the tags and the
 # details. State, generation and digest stay until the record expires, so no stray copy is sent.
 # KEYS: the record and the note's two keys
 ERASE: Final = _script("""
@@ -457,7 +462,7 @@ end
 return summaries
 """)
 
-# For each record with the tag, its key and a short form of what READ replies.
+# Returns the key and a short form of READ's reply for each record that has the tag.
 # KEYS: any number of records. ARGV: the tag
 SEARCH: Final = _script("""
 local found = {}
@@ -480,10 +485,10 @@ end
 return found
 """)
 
-# Stores a cancellation, and removes those whose time is over. KEYS: the hash of cancellations
+# Stores a cancellation, and removes expired ones. KEYS: the hash of cancellations
 CANCEL: Final = _script("""
 local selector, json, last = ARGV[1], ARGV[2], tonumber(ARGV[3])
--- Applications may cancel thousands, so only a sample is searched for those that have run out.
+-- Applications may cancel thousands, so only a random sample is checked for expiry.
 local now, stored = now_ms() / 1000, redis.call('HRANDFIELD', key, 20, 'WITHVALUES')
 last = math.max(last, math.floor(now + redis.call('PTTL', key) / 1000 + 0.5))
 redis.call('HSET', key, selector, json)
@@ -497,7 +502,7 @@ return redis.call('EXPIREAT', key, last)
 # ARGV: steps seen
 MARK: Final = _script("return {count_step(ARGV[1])}")
 
-# KEYS: a key that serves nothing else
+# Tests that Redis accepts writes. KEYS: a key used only for this
 PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")
 
 # The HTTP API's scripts; ``admissions`` describes the note.
@@ -506,7 +511,7 @@ PROBE: Final = Script("return redis.call('SET', KEYS[1], 1, 'EX', 60)")
 READ_NOTE: Final = Script(NOTE_FUNCTIONS + "return get_note(KEYS[1], KEYS[2])")
 DELETE_NOTE: Final = Script(NOTE_FUNCTIONS + "delete_note(KEYS[1], KEYS[2])")
 
-# The first three arguments of these scripts say which request they are about.
+# The first three arguments of these scripts identify the request.
 _REQUEST: Final = """
 local digest, request_hash, send_at = unpack(ARGV)
 local note = get_note(KEYS[2], KEYS[3])
@@ -553,8 +558,8 @@ return redis.call('HEXISTS', KEYS[4], selector) == 1 and 'cancelled' or use
 """
 )
 
-# KEYS: the record and the note's two keys. An empty note says that the request has failed. A worker
-# may have been faster than this script: then the record says it all.
+# KEYS: the record and the note's two keys. An empty note means that the request failed. If a worker
+# has already created the record, the note is no longer needed.
 SETTLE_ID: Final = _script(
     _REQUEST
     + """

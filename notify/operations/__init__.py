@@ -9,9 +9,7 @@
 - ``exporter``, ``heartbeat``: the process that measures what belongs to no worker
 - ``privacy``, ``person``: finding, exporting and erasing one person's data
 
-Called by ``cli``.
-
-Touches RabbitMQ, Redis and the archive, through the rooms that own them. The doctor also reads file
+Touches RabbitMQ, Redis and the archive through their packages. The doctor also reads file
 modes and runs ``systemctl show``. Only cancelling, retrying, erasing and heartbeats change
 anything. Imports no third-party package.
 """

@@ -8,6 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 RUNBOOKS = ROOT / "ops" / "runbooks"
+REFERENCE = ROOT / "ops" / "reference"
 INDEX = RUNBOOKS / "README.md"
 ALL = sorted(RUNBOOKS.glob("*.md"))
 MANUAL = ROOT / "ops" / "guides" / "README.md"

@@ -15,7 +15,7 @@ from tests.batches.letters import die
 from tests.cli.conftest import Ran, shell_of
 from tests.deployment import Deployment, sms
 from tests.runbooks.programs import NOTIFY_NOT_RUN
-from tests.runbooks.reading import ALL, GUIDES, MANUAL, ROOT, WITHOUT_COMMANDS, commands
+from tests.runbooks.reading import ALL, GUIDES, MANUAL, REFERENCE, ROOT, WITHOUT_COMMANDS, commands
 
 ANSWERS = (0, 1, 5)  # no, and in part, are answers too
 GATEWAYS = "".join(
@@ -101,7 +101,9 @@ def test_each_part_of_the_configuration_is_valid(page: Path, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize(
-    "page", [*GUIDES, *ALL, *OTHERS], ids=lambda path: str(path.relative_to(ROOT))
+    "page",
+    [*GUIDES, *ALL, *sorted(REFERENCE.glob("*.md")), *OTHERS],
+    ids=lambda path: str(path.relative_to(ROOT)),
 )
 def test_each_link_leads_somewhere(page: Path) -> None:
     text = page.read_text(encoding="utf-8")
@@ -110,7 +112,9 @@ def test_each_link_leads_somewhere(page: Path) -> None:
         assert linked.exists(), target
         if section:
             headings = re.findall(r"^#+ (.*)$", linked.read_text(encoding="utf-8"), flags=re.M)
-            assert section in {each.lower().replace(" ", "-") for each in headings}
+            assert section in {
+                re.sub(r"[^\w -]", "", each.lower()).replace(" ", "-") for each in headings
+            }
 
 
 def test_the_readme_has_at_most_150_lines() -> None:

@@ -1,0 +1,58 @@
+"""The generated reference pages match the code, and leave nothing out."""
+
+import re
+import runpy
+
+import pytest
+
+import notify
+from notify.cli.main import cli
+from notify.config.reference import reference
+from notify.core.outcomes import Reason
+from notify.core.record import State
+from tests.runbooks.reading import MANUAL, REFERENCE
+from tests.runbooks.test_partners import metrics
+
+PAGES = {path.name: path.read_text(encoding="utf-8") for path in REFERENCE.glob("*.md")}
+
+
+def test_the_pages_are_up_to_date() -> None:
+    generated = runpy.run_path(str(REFERENCE / "build.py"))["pages"]()
+    stale = [name for name in {*generated, *PAGES} if generated.get(name) != PAGES.get(name)]
+    assert not stale, f"run .venv/bin/python ops/reference/build.py to update {sorted(stale)}"
+
+
+@pytest.mark.parametrize(
+    ("page", "pattern", "names"),
+    [
+        (
+            "commands.md",
+            "## notify {}\n",
+            [name for name in cli.commands if not cli.commands[name].hidden],
+        ),
+        ("configuration.md", "| `{}` |", [row["key"] for row in reference()]),
+        ("states.md", "| `{}` |", [*State, *Reason]),
+    ],
+    ids=["commands", "keys", "states"],
+)
+def test_a_page_has_an_entry_for_every_name(page: str, pattern: str, names: list[str]) -> None:
+    assert [name for name in names if pattern.format(name) not in PAGES[page]] == []
+
+
+def test_every_public_python_name_is_documented() -> None:
+    documented = re.findall(r"^(?:## |\| `)(\w+)", PAGES["python.md"], flags=re.M)
+    assert set(notify.__all__) <= set(documented)
+
+
+def test_the_metrics_are_listed_under_the_names_that_prometheus_sees() -> None:
+    listed = set(re.findall(r"^\| `(\w+)` \|", PAGES["metrics.md"], flags=re.M))
+    assert listed <= metrics()
+    families = {name.removesuffix("_total") for name in listed}
+    suffix = re.compile(r"_(total|created|bucket|sum|count)$")
+    ours = {suffix.sub("", name) for name in metrics() if name.startswith("notify_")}
+    assert ours == families
+
+
+def test_the_index_links_to_every_page() -> None:
+    index = MANUAL.read_text(encoding="utf-8")
+    assert [name for name in PAGES if f"](../reference/{name})" not in index] == []

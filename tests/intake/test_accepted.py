@@ -295,7 +295,9 @@ def test_a_cancelled_send_at_ends_at_once_without_a_dead_letter(site, shop, sche
 
     listed = json.loads(site.cli("schedule", "list", "--prefix", id, "--json").stdout)
     assert [each["state"] for each in listed] == ([] if way in ("http", "id") else ["cancelled"])
-    assert shop.state(name) == "cancelled"
+    found = shop.get(name).json()
+    assert (found["state"], found["channel"]) == ("cancelled", "sms")
+    assert (found["recipient"], found["labels"]["way"]) == ("+49***21", way)
     assert json.loads(site.cli("status", id, "--json").stdout)["state"] == "cancelled"
     assert until_called_back(site, id) == ("cancelled", "cancelled")
     assert id in [each["id"] for each in shop.page("state=cancelled")["notifications"]]
@@ -313,7 +315,7 @@ def test_a_cancelled_send_at_ends_at_once_without_a_dead_letter(site, shop, sche
 def test_lifting_a_labels_cancellation_schedules_again_what_nothing_else_covers(
     site, shop, schedules
 ):
-    labels = {"back": {}, "deleted": {}, "twice": {"other": "x"}, "over": {}}
+    labels = {"back": {}, "deleted": {}, "both": {"other": "x"}, "over": {}}
     rows = [TEXT | {"id": id, "labels": own | {"oops": "1"}} for id, own in labels.items()]
     assert shop.batch(*(each | {"send_at": LATER} for each in rows)).status_code == 202
     for label in ("oops=1", "other=x"):
@@ -335,7 +337,7 @@ def test_lifting_a_labels_cancellation_schedules_again_what_nothing_else_covers(
     eventually(lambda: "shop:back" in str(shop.page("state=sent")), "its new record")
 
     site.cli("cancel", "--label", "other=x", "--keep-scheduled", "--yes")
-    assert shop.state("twice") == "scheduled"
+    assert shop.state("both") == "scheduled"
 
 
 def test_the_record_of_a_cancelled_send_at_expires_like_others(site, shop):

@@ -68,11 +68,6 @@ def logging_as_before() -> Iterator[None]:
             logger.setLevel(level)
 
 
-@pytest.fixture(scope="session")
-def own_servers() -> None:
-    return None
-
-
 @pytest.fixture(scope="module")
 def _reused_vhost(servers: Servers) -> Iterator[ReusedVhost]:
     with closing(ReusedVhost(servers)) as reused:

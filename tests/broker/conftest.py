@@ -9,7 +9,7 @@ from notify.broker import Publisher
 from notify.config import BrokerSettings
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import Rabbit
-from tests.conftest import Vhost
+from tests.vhosts import Vhost
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from notify.testing.local import PrivateServers, Servers
 from tests.broker.node import alarm
 from tests.broker.proxy import Proxy
 from tests.broker.rabbit import QUEUE, Rabbit
-from tests.conftest import Vhost
+from tests.vhosts import Vhost
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.broker

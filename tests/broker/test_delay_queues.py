@@ -13,8 +13,8 @@ from notify.config import BrokerSettings
 from notify.core.notification import Notification
 from notify.testing.local import Servers
 from tests.broker.rabbit import Rabbit, outgoing
-from tests.conftest import Vhost
 from tests.deployment import sms
+from tests.vhosts import Vhost
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.broker

@@ -16,8 +16,8 @@ from notify.broker.management import Management
 from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.testing.local import Servers
-from tests.conftest import Vhost
 from tests.unit.configs import load, problems
+from tests.vhosts import Vhost
 
 PASSWORDS = ["pässwort", "p@ss#w%rd$/,x:&{y}?", "密码 пароль", "a%41b"]
 

@@ -11,11 +11,11 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
 
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
-from tests.conftest import new_vhost
 from tests.console.browser import DESK
 from tests.deployment import Deployment
+from tests.vhosts import new_vhost
 from tests.waiting import eventually
 
 expect.set_options(timeout=30_000)
@@ -30,12 +30,11 @@ def site_options() -> dict[str, Any]:
 @pytest.fixture(scope="module")
 def site(
     servers: Servers,
-    own_servers: PrivateServers | None,
     tmp_path_factory: pytest.TempPathFactory,
     site_options: dict[str, Any],
 ) -> Iterator[Deployment]:
     """A deployment whose console runs, without a login. It has no worker and no archiver yet."""
-    with new_vhost(servers, own_servers) as vhost, Sandbox() as sandbox:
+    with new_vhost(servers) as vhost, Sandbox() as sandbox:
         deployment = Deployment(
             directory=tmp_path_factory.mktemp("site"),
             sandbox=sandbox,

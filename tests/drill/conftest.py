@@ -5,7 +5,7 @@ import pytest
 from notify.testing import demo
 from notify.testing.drill import site
 from notify.testing.local import Servers
-from tests.conftest import Vhost
+from tests.vhosts import Vhost
 
 
 @pytest.fixture

@@ -28,12 +28,12 @@ from notify.core.record import State
 from notify.errors import BrokerUnavailable, StoreUnavailable
 from notify.providers.standard_webhooks import rejection_reason
 from notify.telemetry.metrics import ArchiverMetrics
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import Servers
 from notify.testing.sandbox import Answer, Sandbox
 from tests.archive.test_records import sent
-from tests.conftest import new_vhost
 from tests.deployment import Deployment, new_archive, sms
 from tests.settling.values import receipt
+from tests.vhosts import new_vhost
 from tests.waiting import eventually
 
 KEY = "k" * 44
@@ -47,13 +47,11 @@ def add_callback(site: Deployment, name: str, more: str = "") -> None:
 
 
 @pytest.fixture(scope="module")
-def site(
-    tmp_path_factory: pytest.TempPathFactory, servers: Servers, own_servers: PrivateServers | None
-) -> Iterator[Deployment]:
+def site(tmp_path_factory: pytest.TempPathFactory, servers: Servers) -> Iterator[Deployment]:
     directory = tmp_path_factory.mktemp("settling")
     with (
         Sandbox() as sandbox,
-        new_vhost(servers, own_servers) as vhost,
+        new_vhost(servers) as vhost,
         closing(Deployment(directory, sandbox, servers, vhost.url, uuid4().hex)) as site,
     ):
         (directory / "key").write_text(KEY)

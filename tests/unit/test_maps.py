@@ -20,7 +20,7 @@ def test_the_rooms_are_those_that_there_are_in_their_order() -> None:
 
 def test_every_folder_of_tests_is_explained() -> None:
     folders = {path.parent.name for path in (ROOT / "tests").glob("*/test_*.py")}
-    assert set(first_column(ROOT / "tests" / "README.md", "What is there")) == folders
+    assert set(first_column(ROOT / "tests" / "README.md", "Folders")) == folders
 
 
 def test_every_file_that_a_map_names_exists() -> None:

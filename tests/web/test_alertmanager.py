@@ -18,13 +18,13 @@ from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import ConfigError
 from notify.stores.provision import declare_all
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
 from notify.web.api.alert_texts import AlertGroup, built_in_content
 from tests.alerts.alertmanager import running_alertmanager
-from tests.conftest import new_vhost
 from tests.deployment import ROOT, Deployment
 from tests.unit.configs import load
+from tests.vhosts import new_vhost
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -58,13 +58,11 @@ KEYS = {
 
 
 @pytest.fixture(scope="module")
-def site(
-    servers: Servers, own_servers: PrivateServers | None, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Deployment]:
+def site(servers: Servers, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
     """Its directory has a file for each of ``KEYS``."""
     directory = tmp_path_factory.mktemp("paging")
     with (
-        new_vhost(servers, own_servers) as vhost,
+        new_vhost(servers) as vhost,
         Sandbox() as sandbox,
         closing(Deployment(directory, sandbox, servers, vhost.url, uuid4().hex)) as site,
     ):

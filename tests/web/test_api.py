@@ -24,12 +24,12 @@ import requests
 from notify.core.callbacks import callback_for
 from notify.operations.api_keys import create_key
 from notify.stores import Stores
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import Servers
 from notify.testing.sandbox import Answer, Sandbox
 from notify.web.api.callback_schema import CallbackBody
 from notify.web.api.problems import PROBLEM_TYPES
-from tests.conftest import new_vhost
 from tests.deployment import ROOT, Deployment
+from tests.vhosts import new_vhost
 from tests.waiting import eventually
 from tests.web.calling import LATER, NEXT_YEAR, NUMBER, TEXT, Application, problem
 
@@ -55,10 +55,8 @@ JSON = {"Content-Type": "application/json"}
 
 
 @pytest.fixture(scope="module")
-def site(
-    servers: Servers, own_servers: PrivateServers | None, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Deployment]:
-    with new_vhost(servers, own_servers) as vhost, Sandbox() as sandbox:
+def site(servers: Servers, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    with new_vhost(servers) as vhost, Sandbox() as sandbox:
         directory, prefix = tmp_path_factory.mktemp("api"), f"t{uuid4().hex[:8]}"
         with closing(Deployment(directory, sandbox, servers, vhost.url, prefix)) as deployment:
             yield deployment

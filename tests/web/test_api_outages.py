@@ -6,8 +6,8 @@ import pytest
 import requests
 
 from tests.broker.proxy import Proxy
-from tests.conftest import Vhost
 from tests.deployment import Deployment
+from tests.vhosts import Vhost
 from tests.waiting import eventually
 from tests.web.calling import LATER, TEXT, Application, problem
 

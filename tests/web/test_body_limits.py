@@ -18,9 +18,9 @@ from notify.core.notification import Notification
 from notify.testing.sandbox import Sandbox
 from notify.web.api.body_limits import limits_for
 from notify.web.api.models import NewNotification
-from tests.conftest import new_vhost
 from tests.deployment import ROOT, Deployment
 from tests.unit.configs import WEBHOOK, load
+from tests.vhosts import new_vhost
 from tests.web.calling import TEXT, Application, problem
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -75,10 +75,10 @@ class Api:
 
 
 @pytest.fixture(scope="module")
-def api(servers, own_servers, tmp_path_factory):
+def api(servers, tmp_path_factory):
     directory = tmp_path_factory.mktemp("limits")
     with (
-        new_vhost(servers, own_servers) as vhost,
+        new_vhost(servers) as vhost,
         Sandbox() as sandbox,
         closing(Deployment(directory, sandbox, servers, vhost.url, uuid4().hex)) as site,
     ):

@@ -22,14 +22,14 @@ from notify.config.receipts import ReceiptScope
 from notify.core.message import Envelope
 from notify.core.receipts import DeliveryReceipt, decode_receipt
 from notify.providers.http_provider import RequestComposer
-from notify.testing.local import PrivateServers, Servers
+from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox, bounce
 from tests.amqpclient import connect, drop
-from tests.conftest import new_vhost
 from tests.deployment import Deployment, sms
 from tests.metrics.scrapes import samples, value
 from tests.ports import first_of, port_of
 from tests.providers.values import mail
+from tests.vhosts import new_vhost
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
@@ -77,11 +77,9 @@ ADDED = {
 
 
 @pytest.fixture(scope="module")
-def site(
-    servers: Servers, own_servers: PrivateServers | None, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Deployment]:
+def site(servers: Servers, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
     """Its API has neither Redis nor an archive, and no archiver empties the queue."""
-    with new_vhost(servers, own_servers) as vhost, Sandbox() as sandbox:
+    with new_vhost(servers) as vhost, Sandbox() as sandbox:
         site = Deployment(
             directory=tmp_path_factory.mktemp("site"),
             sandbox=sandbox,

@@ -13,8 +13,8 @@ from notify.testing.local import PrivateServers, Servers
 from notify.testing.sandbox import Answer
 from tests.amqpclient import connect, drop
 from tests.broker.node import alarm
-from tests.conftest import Vhost
 from tests.deployment import Deployment, sms
+from tests.vhosts import Vhost
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]

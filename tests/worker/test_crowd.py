@@ -16,8 +16,8 @@ from notify.delivery.app import make_app
 from notify.testing.local import PrivateServers
 from notify.testing.sandbox import Answer
 from tests.broker.node import evaluate
-from tests.conftest import Vhost
 from tests.deployment import Deployment, sms
+from tests.vhosts import Vhost
 from tests.waiting import eventually
 from tests.worker.strangers import CASES, changed, publish
 from tests.worker.tools import TO_WORKER, celery

@@ -10,7 +10,7 @@ from notify.delivery.app import make_app
 from notify.delivery.connection import UntrustedServer, VerifiedConnection
 from tests.broker.fronts import Fronts
 from tests.broker.rabbit import Rabbit
-from tests.conftest import Vhost
+from tests.vhosts import Vhost
 
 pytestmark = pytest.mark.broker
 

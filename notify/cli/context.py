@@ -14,6 +14,7 @@ import click
 from click.core import ParameterSource
 
 from notify.cli.caller import Caller
+from notify.compat.cli.keys import with_old_keys
 from notify.config import Settings, load_settings, settings_directory
 from notify.config.shipped import require_config
 from notify.config.types import parse_duration
@@ -239,7 +240,7 @@ def warn(problem: str) -> None:
 
 
 def print_json(value: Any) -> None:
-    echo(json.dumps(value, ensure_ascii=False, indent=2, default=str))
+    echo(json.dumps(with_old_keys(value), ensure_ascii=False, indent=2, default=str))
 
 
 def show(facts: Any, text: str, *, as_json: bool) -> None:

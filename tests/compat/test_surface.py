@@ -1,22 +1,47 @@
 """Everything that a release offered to programs is still offered: additions pass, removals fail."""
 
 import os
+import re
 
 import pytest
 
 from notify.testing.sandbox import Answer
-from tests.compat import surface
+from tests.compat import old_config, surface
 from tests.compat.surface import names, outputs
 
-RELEASES = ["fb34684"]
+RELEASES = ["4202b41", "fb34684"]
 # tests/README.md says how to take the snapshot of a new release.
 NEW_RELEASE = os.environ.get("SNAPSHOT_RELEASE")
 
+# What 4202b41 offered and fb34684 contradicts or removed. ops/guides/upgrading.md explains each.
+# The list is closed: no later change may add to it.
+INCOMPATIBLE = {
+    "4202b41-names": [
+        r"^port of ",
+        r"^metric notify_care_letters$",
+        r"^python notify\.Templates\.get\(\): result has files$",
+    ],
+    "4202b41-outputs": [
+        r"status refused-1 --json: \$\.state = dead$",
+        r"(send --file|batch retry-failed|dead replay).*\.state = finished$",
+        r"batch show .*: \$\.outcomes\.delivered\b",
+        r"(schedule|suppression) list --json: \$",
+        r"schedule (add|show) .*: \$\.remarks is list$",
+        r"schedule show .*: \$\.(misfire|source|(created|changed)_(at|by))\b",
+        r"archive copy .*: \$\.rows\.(batch_failures|care_|occurrences|replay|schedules)",
+        r"dead show .*: \$\[]\.replays\[]\.seq\b",
+        r"care digest --json: ",
+    ],
+}
+
 
 def losses(release, part, today):
+    name = f"{release}-{part}"
     if release == NEW_RELEASE:
-        surface.write(f"{release}-{part}", today)
-    return surface.losses(surface.read(f"{release}-{part}"), today)
+        surface.write(name, today)
+    lost, known = surface.losses(surface.read(name), today), INCOMPATIBLE.get(name, ())
+    assert [each for each in known if not any(re.search(each, line) for line in lost)] == []
+    return [line for line in lost if not any(re.search(each, line) for each in known)]
 
 
 @pytest.fixture(scope="module")
@@ -26,8 +51,12 @@ def todays_names():
 
 @pytest.mark.promise
 @pytest.mark.parametrize("release", RELEASES)
-def test_names_parameters_keys_routes_and_metrics_are_kept(release, todays_names):
+def test_names_parameters_keys_routes_and_metrics_are_kept(release, todays_names, tmp_path):
     lost = losses(release, "names", todays_names)
+    if release == "4202b41":
+        # These keys are in no model, because the loader translates them.
+        assert old_config.load(tmp_path).problems == []
+        lost = sorted(set(lost) - set(old_config.keys()))
     assert not lost, "\n".join(lost)
 
 

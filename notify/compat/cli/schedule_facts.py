@@ -17,7 +17,7 @@ def old_summary(entry: Entry, *, reveal: bool = False) -> dict[str, Any]:
         "when": schedule and schedule.describe(),
         "next": local and local.isoformat(sep=" ", timespec="seconds"),
         "next_at": next_at,
-        "zone": schedule and schedule.zone,
+        "zone": schedule and (schedule.zone or "UTC"),
         "channel": schedule and schedule.channel,
         "recipient": schedule and ((reveal and schedule.recipient) or schedule.audience),
         "origin": schedule and schedule.origin,
@@ -33,7 +33,8 @@ def old_details(entry: Entry, facts: Mapping[str, Any], *, reveal: bool) -> dict
         definition = {"v": 1, "origin": schedule.origin} | schedule.to_dict(reveal=reveal)
         definition["misfire"] = schedule.misfire.model_dump()
         fired = (each.at for each in position.history if each.id and not each.planned.microsecond)
-        old |= {"zone": schedule.zone, "watermark": position.watermark, "definition": definition}
+        old |= {"watermark": position.watermark, "definition": definition}
+        old["zone"] = schedule.zone or "UTC"
         old["last_fired"] = next(fired, None)
     history = [
         row

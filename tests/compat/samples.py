@@ -87,8 +87,9 @@ class Site:
     def queue_messages(self) -> None:
         """Publishes the messages that waited, as if that had been a moment ago.
 
-        Their delays are over, and their webhooks go to this test's sandbox.
+        Their delays are over. Their webhooks, and those of schedules, go to this test's sandbox.
         """
+        self._redirect_schedules()
         for message in self.messages():
             self.publish(self._redirected(message))
 
@@ -121,8 +122,12 @@ class Site:
                 self.redis.hset(key, "d", after.digest)
         return moved
 
-    def redirect_schedules(self) -> None:
-        """Makes the schedules in Redis post to this test's sandbox."""
+    def _redirect_schedules(self) -> None:
+        if "INTO schedules " in self.read("archive.sql").replace("public.", "").replace('"', ""):
+            for (spec,) in self.execute("SELECT spec FROM schedules"):
+                for old in _RECEIVER.findall(spec):
+                    new = self._redirect(old)
+                    self.execute(f"UPDATE schedules SET spec = replace(spec, '{old}', '{new}')")
         for key in self.redis.scan_iter(self.key("beat:[^:]*"), count=1000):
             self.redis.hset(key, "definition", self._redirect(self.redis.hget(key, "definition")))
 

@@ -73,6 +73,10 @@ def test_what_waited_in_queues_and_streams_is_delivered_and_archived_once(site):
     site.run("providers enable email sandbox-mail")
     site.queue_messages()
     site.deployment.archiver()
+    # Its record was in the stream, and its receipt in a queue.
+    site.until_state("in-stream-1", "delivered")
+    eventually(lambda: site.json("dead list --id dead-on-wire")["dead_letters"], "it is archived")
+
     site.start_worker("normal")
     site.start_worker("urgent")
     waiting = ("delayed-hook", "queued-mail", "queued-sms", "shop:order-2")
@@ -80,10 +84,6 @@ def test_what_waited_in_queues_and_streams_is_delivered_and_archived_once(site):
         site.until_state(id, *ARRIVED)
     assert [site.received()[id] for id in waiting] == [1] * len(waiting)
     assert site.json("status delayed-hook")["ledger"]["attempt"] == 2
-
-    # Its record was in the stream, and its receipt in a queue.
-    site.until_state("in-stream-1", "delivered")
-    eventually(lambda: site.json("dead list --id dead-on-wire")["dead_letters"], "it is archived")
 
 
 def test_nothing_that_the_release_sent_is_sent_again_and_its_batch_resumes(site):

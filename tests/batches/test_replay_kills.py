@@ -129,6 +129,7 @@ def test_one_that_was_killed_is_cancelled(deployment: Deployment, replays: Repla
     check_each_once(deployment, ids)
 
 
+@pytest.mark.usefixtures("restartable_redis")
 @pytest.mark.parametrize("ending", ["resumed", "cancelled"])
 def test_what_the_ledger_has_forgotten_is_not_sent_again(
     ending: str, deployment: Deployment, replays: Replays

@@ -119,6 +119,7 @@ def test_two_letters_of_one_id_are_sent_once(deployment: Deployment, replays: Re
     assert (plan.ready, plan.left_out) == (0, {LeftOutReason.ON_ITS_WAY: 4})
 
 
+@pytest.mark.usefixtures("restartable_redis")
 def test_what_was_replayed_and_is_forgotten_needs_consent(
     deployment: Deployment, replays: Replays
 ) -> None:

@@ -222,6 +222,7 @@ def _replay_history(row: ArchivedLetter, stores: Stores) -> dict[str, Any]:
         replayed.append(
             {
                 "at": _time(each.at or batch.created_at),
+                "number": each.number,
                 "actor": batch.actor,
                 "state": state,
                 "new_generation": each.generation,

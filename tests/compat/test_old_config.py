@@ -142,6 +142,14 @@ def test_signing_keys_outside_the_folder_count_as_secrets(tmp_path):
     assert secret_files(tmp_path, {}) == [Path("/keys/new"), Path("/keys/old")]
 
 
+@pytest.mark.parametrize("line", ["allow = '10.0.0.0/8'", "ports = [8443]", "schemes = ['https']"])
+def test_url_rules_on_a_provider_with_a_fixed_url_cause_a_warning(tmp_path, line):
+    settings = old_config.load(tmp_path, files={"channels/sms.toml": SMS + line})
+    assert settings.problems == []
+    warning = f"sms.toml: providers.0.{line.split()[0]}: has no effect, because this provider has a"
+    assert [each for each in settings.deprecations if warning in each]
+
+
 def test_an_own_profile_hides_one_that_was_shipped_later(tmp_path):
     (tmp_path / "providers").mkdir()
     (tmp_path / "providers/vonage.toml").write_text(

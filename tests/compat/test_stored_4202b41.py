@@ -64,8 +64,6 @@ def as_today(command, shown):
         return command, values | {"state": shown["state"]}
     if command.startswith("dead show"):
         for replay in (replay for each in shown for replay in each.get("replays", ())):
-            # These only repeat the letter's own values, and the number of its row in the replay.
-            del replay["seq"], replay["dead_seq"], replay["from_generation"]
             if replay["state"] == "waiting":
                 del replay["new_generation"]
         return command, [without(each, "care", "became") for each in shown]

@@ -29,7 +29,6 @@ INCOMPATIBLE = {
         r"schedule (add|show) .*: \$\.remarks is list$",
         r"schedule show .*: \$\.(misfire|source|(created|changed)_(at|by))\b",
         r"archive copy .*: \$\.rows\.(batch_failures|care_|occurrences|replay|schedules)",
-        r"dead show .*: \$\[]\.replays\[]\.seq\b",
         r"care digest --json: ",
     ],
 }

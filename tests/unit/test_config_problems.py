@@ -169,7 +169,6 @@ BROKEN = [
     (TEXTS, SMS + "ca_file = ''", "channels/sms.toml: providers.0.ca_file: must be the path of a"),
     (TEXTS, SMS + "proxy = 'https://a'", "channels/sms.toml: providers.0.proxy: must be a URL"),
     (TEXTS, SMS + "proxy = 'a:80'", "channels/sms.toml: providers.0.proxy: must be a URL"),
-    (TEXTS, SMS + "allow = ''", "channels/sms.toml: providers.0: allow: applies to recipient URLs"),
     (TEXTS, code("code = 1"), "channels/sms.toml: providers.0.answers.codes.0.outcome: is req"),
     (TEXTS, code("outcome = 'sent'"), "channels/sms.toml: providers.0.answers.codes.0: needs "),
     (TEXTS, code("status = 99\noutcome = 'sent'"),

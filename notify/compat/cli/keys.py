@@ -21,7 +21,8 @@ def _ledger_record(record: Any) -> Any:
 
 def _dead_letter(letter: Any) -> Any:
     own = {"dead_seq": letter["seq"], "from_generation": letter["generation"]}
-    return letter | {"care": "", "replays": [own | each for each in letter["replays"]]}
+    replays = [own | {"seq": each["number"]} | each for each in letter["replays"]]
+    return letter | {"care": "", "replays": replays}
 
 
 def _privacy_show(facts: Any) -> Any:

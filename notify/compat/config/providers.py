@@ -112,8 +112,11 @@ def translate_provider(
         }
         old = [key for key in replacements if _is_old(key, provider)]
         yield from (f"{key}: is deprecated; use {replacements[key]}" for key in old)
+        named = profiles.get(name, shipped(name) if name in shipped_names() else None)
+        if isinstance(named, Profile):
+            yield from _drop_url_rules(provider, named)
         if old:
-            profile = profiles.get(name, shipped(name) if name in shipped_names() else None)
+            profile = named
     if not isinstance(profile, Profile):
         return
     keys = _take(OldHttpKeys, provider)
@@ -122,6 +125,15 @@ def translate_provider(
     if (keys.token_file or keys.headers) and profile.request.to_recipient and not matched:
         key = "token_file" if keys.token_file else "headers"
         yield f"{key}: is sent to every URL that a caller names; restrict that with match"
+
+
+def _drop_url_rules(provider: dict[str, Any], profile: Profile) -> Iterator[str]:
+    """4202b41 accepted the rules for recipient URLs on every provider, and ignored them on some."""
+    if profile.request.to_recipient and "url_file" not in provider:
+        return
+    for key in ("allow", "ports", "schemes"):
+        if provider.pop(key, None) is not None:
+            yield f"{key}: has no effect, because this provider has a fixed URL; remove it"
 
 
 def _is_old(key: str, provider: Mapping[str, Any]) -> bool:

@@ -8,13 +8,13 @@ schedule, from which it restored Redis. ``moving`` brings that into today's entr
 import logging
 import threading
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
 from notify.compat.ledger import BOOKKEEPING
 from notify.config import Settings
-from notify.errors import NotifyError
+from notify.errors import LedgerUnavailable, NotifyError
 from notify.ledger.connection import translated
 from notify.schedules.store import Schedules
 from notify.telemetry.logs import event, safe_traceback
@@ -40,11 +40,12 @@ def take_over_unless_led(schedules: Schedules) -> None:
     Without any schedule in Redis, the archive may have some that Redis has lost. If the archive is
     unavailable, the command goes on with what is in Redis.
     """
-    with translated(schedules.redis):
+    # The command reports an unavailable Redis itself, after it has checked its input.
+    with suppress(LedgerUnavailable), translated(schedules.redis):
         led = schedules.redis.exists(f"{schedules.prefix}:lock")
         stored = schedules.redis.exists(f"{schedules.prefix}:schedule")
-    if not led and (not stored or is_pending(schedules)):
-        _attempt(schedules.settings)
+        if not led and (not stored or is_pending(schedules)):
+            _attempt(schedules.settings)
 
 
 class BeatTakeover:

@@ -305,7 +305,7 @@ def test_a_schedule_shows_its_instants_and_is_paused_and_cancelled(
     click(plain_page, "Cancel it")
     assert "schedule daily" in site.cli("cancel", "--list").stdout
     done = [action for action, _ in actions(site, "daily")]
-    assert done == ["schedule pause", "schedule resume", "cancel"]
+    assert done == ["schedule fire", "schedule pause", "schedule resume", "cancel"]
 
 
 def test_single_notifications_for_later_come_in_pages(site: Deployment, plain_page: Page) -> None:

@@ -322,7 +322,7 @@ def test_by_hand_a_planned_instant_is_fired_once(rig: Rig) -> None:
     assert fire_now(schedules, client, "a", third)[2]
     assert [each.id for each in rig.broker.taken] == [id_of("a", third)]
     for instant, kind, problem in (
-        (planned, NotFound, "is over"),
+        (planned, NotFound, "was already fired or skipped"),
         (third + timedelta(minutes=1), UsageError, "plans nothing then; it plans"),
         (planned + 99 * HOUR, NotFound, "that time is in the future"),
     ):

@@ -344,7 +344,7 @@ def test_the_overview_shows_the_last_day_and_what_waits(site: Deployment, page: 
     expect(page.locator("tr", has_text="email.normal").locator("td").first).to_have_text("1")
     page.click("#refresh button")
     check_page(page, "overview")
-    assert "overview:1" in click(page, "that may have arrived")
+    assert "overview:1" in click(page, "with an unknown outcome")
 
 
 def test_a_replay_outlives_the_web_process(deployment: Deployment) -> None:

@@ -180,6 +180,18 @@ def test_schedules_keep_their_state_and_times_before_and_after_the_takeover(site
     assert sorted(site.redis.hkeys(site.key("beat:standup"))) == ["definition", "meta"]
 
 
+@on_postgresql
+def test_schedules_are_taken_over_when_no_occurrence_waits_in_a_queue(site):
+    forget_running_batches(site)
+    fired = site.execute("SELECT ref FROM occurrences WHERE ref != ''")
+    assert fired
+    for (id,) in fired:
+        site.redis.set(site.key(f"n:{id}"), "v1|1|1|digest|1|texts|", nx=True)
+    site.run("schedule list")
+    assert not site.redis.exists(site.key("beat::names"))
+    assert plans(site) == planned_by_release(site)
+
+
 def test_schedules_that_only_the_database_has_are_restored_once(site):
     forget_running_batches(site)
     site.redis.delete(*site.redis.scan_iter(site.key("beat:*"), count=1000))

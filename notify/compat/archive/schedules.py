@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from sqlalchemy import inspect, text
-from sqlalchemy.sql import bindparam
+from sqlalchemy import BindParameter, String, bindparam, inspect, text
 
 from notify.archive.columns import instant
 from notify.archive.database import Database
@@ -70,7 +69,7 @@ class ScheduleTables(Database):
 
     def schedules(self, names: Sequence[str]) -> dict[str, ScheduleRow]:
         query = text("SELECT * FROM schedules WHERE name IN :names")
-        query = query.bindparams(bindparam("names", names, expanding=True))
+        query = query.bindparams(_list_of(names))
         with self.reading() as connection:
             rows = connection.execute(query).mappings().all()
         return {
@@ -92,7 +91,7 @@ class ScheduleTables(Database):
             " (PARTITION BY schedule ORDER BY planned DESC) AS place"
             " FROM occurrences WHERE schedule IN :names) AS numbered"
             " WHERE place <= :most ORDER BY planned DESC"
-        ).bindparams(bindparam("names", names, expanding=True), most=_HISTORY)
+        ).bindparams(_list_of(names), most=_HISTORY)
         found = defaultdict(list)
         with self.reading() as connection:
             for row in connection.execute(query):
@@ -117,6 +116,11 @@ class ScheduleTables(Database):
         with self.writing() as connection:
             connection.execute(text("DELETE FROM meta WHERE name LIKE 'schedules%'"))
             connection.execute(text("UPDATE schedules SET spec = '{}' WHERE kind = 'at'"))
+
+
+def _list_of(names: Sequence[str]) -> BindParameter[str]:
+    """Without a type, an empty list would be one of integers, which PostgreSQL refuses here."""
+    return bindparam("names", names, String(), expanding=True)
 
 
 def _occurrence(row: Any) -> OccurrenceRow:

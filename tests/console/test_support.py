@@ -329,7 +329,9 @@ def test_what_stands_in_the_way_of_a_change_is_said(site: Deployment, http: http
     site.cli("suppression", "remove", "sms", number)
     site.sandbox.script(number, Answer(status=500))
     http.post(f"{path}/send", data=form)
-    eventually(lambda: "confirmed" in http.get("/notifications/late").text, "its receipt")
+    eventually(
+        lambda: "provider has confirmed" in http.get("/notifications/late").text, "a receipt"
+    )
     assert "It cannot be sent again" in http.post(path, data=form).text
     assert "too late to cancel" in http.post("/notifications/late/cancel").text
 

@@ -104,7 +104,9 @@ def test_a_retry_that_is_ten_minutes_away_is_made_now(host: Host) -> None:
     id = host.send("+491701234581")
     until_printed(host, f"status {id}", "waiting for a retry")
     until_printed(host, "retry --yes", r"notify\.delay\.normal\.(640|1280)s")
-    until_printed(host, f"status {id}", r"(?s): sent.*attempt 2 ")
+    until_printed(
+        host, f"status {id}", r"(?s): sent\n.*attempt 1 .* failed.*  sent through sandbox-sms"
+    )
     assert host.accepted()[id] == 1
 
 

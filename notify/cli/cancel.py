@@ -125,10 +125,12 @@ def cancel(
         keep_scheduled=keep_scheduled,
     )
     if lift:
-        lifted = cancelling.lift(context.settings, request, dry_run=not yes)
+        with Schedules(context.settings) as schedules:
+            lifted = cancelling.lift(context.stores, schedules, request, dry_run=not yes)
         facts, lines = {"lifted": asdict(lifted), "done": yes}, [*_lifted_lines(lifted, yes)]
     else:
-        report = cancelling.cancel(context.settings, request, dry_run=not yes)
+        with Schedules(context.settings) as schedules:
+            report = cancelling.cancel(context.stores, schedules, request, dry_run=not yes)
         if kind == ID and not report.counts:
             report.notes += _prefix_notes(context, value)
         facts, lines = asdict(report) | {"counts": dict(report.counts)}, [*_report_lines(report)]

@@ -48,12 +48,12 @@ def queues(
     optional = () if everything else delay_queues(context.settings)
     show_overview = partial(_show_overview, hidden_if_empty=optional, as_json=as_json)
     if not watch:
-        show_overview(read_queues(context.settings))
+        show_overview(read_queues(context.stores))
         return
     with suppress(KeyboardInterrupt):
         while True:
             try:
-                overview = read_queues(context.settings)
+                overview = read_queues(context.stores)
             except Unavailable as error:
                 click.clear()
                 echo(f"{utc(datetime.now(UTC))} UTC: {error}", err=True)

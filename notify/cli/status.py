@@ -25,7 +25,7 @@ def status(command: click.Context, context: Context, id: str, as_json: bool) -> 
         story, others = look_up(id, stores, schedules), look_up_prefixed(id, stores, schedules)
     if story.state is None and len(others) == 1:
         story = others.pop()
-    queues = possible_queues(story, context.settings)
+    queues = possible_queues(story, context.stores)
     facts, text = status_facts(story, queues, others), format_status(story, queues, others)
     show(facts, text, as_json=as_json)
     command.exit(0 if story.state else FAILED)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from notify.batches import open_batches, outcomes
+from notify.batches import outcomes
 from notify.batches.batch import CANCELLED, PAUSED, PUBLISHED, RUNNING
 from notify.batches.cancelling import cancel_batch
 from notify.batches.store import BatchStore
@@ -92,7 +92,9 @@ class CancelReport:
     """Sentences about what goes on publishing, and what could not be counted."""
 
 
-def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> CancelReport:
+def cancel(
+    stores: Stores, schedules: Schedules, request: CancelRequest, *, dry_run: bool
+) -> CancelReport:
     """Cancels, then counts; a ``dry_run`` only counts. It is safe to repeat after a failure.
 
     A batch stops publishing, a schedule is paused, and what ``send_at`` has stored ends at once.
@@ -100,7 +102,7 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
     archive. RabbitMQ is not needed.
     """
     before = datetime.now(UTC) + timedelta(seconds=request.ahead)
-    kept = _seconds_kept(settings)
+    kept = _seconds_kept(stores.settings)
     cancellation = Cancellation(
         kind=request.kind,
         value=request.value,
@@ -111,35 +113,34 @@ def cancel(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Canc
     )
     report = CancelReport(cancellation=cancellation, done=not dry_run)
     if request.kind == BATCH:
-        _cancel_batch(settings, report)
+        _cancel_batch(stores, report)
         return report
 
-    with Stores(settings) as stores, Schedules(settings) as schedules:
-        ledger = stores.ledger
-        report.earlier = ledger.cancellations().get(cancellation.selector)
-        scheduled: list[Entry] = []
-        if request.kind == SCHEDULE:
-            _pause_schedule(schedules, report)
-        elif scheduled := _find_scheduled(schedules, report):
-            # If this is interrupted before it has ended them, the beat does so at their times.
-            last = max(before, *(e.schedule.at for e in scheduled if e.schedule and e.schedule.at))
-            cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
-        # Looking through the schedules may have taken some seconds.
-        before = datetime.now(UTC) + timedelta(seconds=request.ahead)
-        report.cancellation = replace(cancellation, before=before)
-        if report.done:
-            ledger.cancel(report.cancellation)
-        _count_records(ledger, report)
-        if report.done:
-            end_cancelled(schedules, scheduled, report.cancellation)
-            if request.keep_scheduled and report.earlier:
-                restore_cancelled(schedules, cancellation.selector, ledger.cancellations())
+    ledger = stores.ledger
+    report.earlier = ledger.cancellations().get(cancellation.selector)
+    scheduled: list[Entry] = []
+    if request.kind == SCHEDULE:
+        _pause_schedule(schedules, report)
+    elif scheduled := _find_scheduled(schedules, report):
+        # If this is interrupted before it has ended them, the beat does so at their times.
+        last = max(before, *(e.schedule.at for e in scheduled if e.schedule and e.schedule.at))
+        cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
+    # Looking through the schedules may have taken some seconds.
+    before = datetime.now(UTC) + timedelta(seconds=request.ahead)
+    report.cancellation = replace(cancellation, before=before)
+    if report.done:
+        ledger.cancel(report.cancellation)
+    _count_records(ledger, report)
+    if report.done:
+        end_cancelled(schedules, scheduled, report.cancellation)
+        if request.keep_scheduled and report.earlier:
+            restore_cancelled(schedules, cancellation.selector, ledger.cancellations())
 
     if request.kind != ID:
-        _check_running_batches(settings, report)
+        _check_running_batches(stores, report)
     if request.kind != ID or not report.counts:
         try:
-            queues = read_queues(settings).queues
+            queues = read_queues(stores).queues
         except Unavailable as error:
             report.queued_at_most = None
             report.notes.append(f"The queues could not be counted: {error}")
@@ -179,32 +180,32 @@ def _seconds_kept(settings: Settings) -> float:
     return max([_KEPT, *(channel.send.retention for channel in settings.channels.values())])
 
 
-def lift(settings: Settings, request: CancelRequest, *, dry_run: bool) -> Cancellation:
+def lift(
+    stores: Stores, schedules: Schedules, request: CancelRequest, *, dry_run: bool
+) -> Cancellation:
     """Removes a cancellation, and returns it. What has not been archived yet is sent after all.
 
     A batch with unpublished rows becomes paused, and a schedule stays paused. A ``send_at`` is
     scheduled again, unless it was cancelled by its id. Raises ``NotFound`` and ``Unavailable``.
     """
-    with Stores(settings) as stores:
-        ledger = stores.ledger
-        in_force = ledger.cancellations()
-        found = in_force.get(f"{request.kind} {request.value}")
-        if found is None and request.kind == BATCH:
-            found = in_force.get(f"{REPLAY} {request.value}")
-        if found is None:
-            raise NotFound(f"that {request.kind} is not cancelled; see notify cancel --list")
-        if dry_run:
-            return found
-        if found.kind == BATCH:
-            batches = BatchStore(stores.database)
-            if batch := batches.find(found.value):
-                complete = batch.sent + batch.rejected + batch.failed == batch.total
-                batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
-        if found.kind != ID:
-            others = {selector: each for selector, each in in_force.items() if each != found}
-            with Schedules(settings) as schedules:
-                restore_cancelled(schedules, found.selector, others)
-        ledger.lift(found)
+    ledger = stores.ledger
+    in_force = ledger.cancellations()
+    found = in_force.get(f"{request.kind} {request.value}")
+    if found is None and request.kind == BATCH:
+        found = in_force.get(f"{REPLAY} {request.value}")
+    if found is None:
+        raise NotFound(f"that {request.kind} is not cancelled; see notify cancel --list")
+    if dry_run:
+        return found
+    if found.kind == BATCH:
+        batches = BatchStore(stores.database)
+        if batch := batches.find(found.value):
+            complete = batch.sent + batch.rejected + batch.failed == batch.total
+            batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
+    if found.kind != ID:
+        others = {selector: each for selector, each in in_force.items() if each != found}
+        restore_cancelled(schedules, found.selector, others)
+    ledger.lift(found)
     return found
 
 
@@ -213,18 +214,17 @@ def schedule_selectors(schedule: Schedule) -> list[str]:
     return selectors(schedule.name, schedule.template, schedule.labels | {SCHEDULE: schedule.name})
 
 
-def _cancel_batch(settings: Settings, report: CancelReport) -> None:
+def _cancel_batch(stores: Stores, report: CancelReport) -> None:
     """Cancels a batch or a replay. Its ids are known, so every row can be counted."""
     name = report.cancellation.value
-    with Stores(settings) as stores:
-        batches = BatchStore(stores.database)
-        if batches.get(name).is_replay:
-            report.cancellation = replace(report.cancellation, kind=REPLAY)
-        report.earlier = stores.ledger.cancellations().get(report.cancellation.selector)
-        if report.done and (running := cancel_batch(stores, report.cancellation)):
-            report.notes.append(f"It still runs {running}: repeat this in a minute.")
-        batch = batches.get(name)
-        report.counts = outcomes.count_outcomes(batch, stores).rows
+    batches = BatchStore(stores.database)
+    if batches.get(name).is_replay:
+        report.cancellation = replace(report.cancellation, kind=REPLAY)
+    report.earlier = stores.ledger.cancellations().get(report.cancellation.selector)
+    if report.done and (running := cancel_batch(stores, report.cancellation)):
+        report.notes.append(f"It still runs {running}: repeat this in a minute.")
+    batch = batches.get(name)
+    report.counts = outcomes.count_outcomes(batch, stores).rows
     if batch.total is None:
         report.notes.append("It is not known how many rows it has not published yet.")
     else:
@@ -307,21 +307,21 @@ def _count_records(ledger: Ledger, report: CancelReport) -> None:
             return
 
 
-def _check_running_batches(settings: Settings, report: CancelReport) -> None:
+def _check_running_batches(stores: Stores, report: CancelReport) -> None:
     """Pauses a cancelled schedule's batches, or warns of those that may publish more matches."""
     kind, value = report.cancellation.kind, report.cancellation.value
     try:
-        with open_batches(settings) as batches:
-            for batch in batches.unfinished():
-                if kind != SCHEDULE:
-                    report.notes.append(
-                        f"Batch {batch.name} has more rows to publish. If they are wrong, too:"
-                        f" notify cancel --batch {batch.name}"
-                    )
-                elif batch.source.get(SCHEDULE) == value:
-                    if report.done:
-                        batches.set_state(batch.name, PAUSED, (RUNNING,))
-                    verb = "is" if report.done else "would be"
-                    report.notes.append(f"Its batch {batch.name} {verb} paused.")
+        batches = BatchStore(stores.database)
+        for batch in batches.unfinished():
+            if kind != SCHEDULE:
+                report.notes.append(
+                    f"Batch {batch.name} has more rows to publish. If they are wrong, too:"
+                    f" notify cancel --batch {batch.name}"
+                )
+            elif batch.source.get(SCHEDULE) == value:
+                if report.done:
+                    batches.set_state(batch.name, PAUSED, (RUNNING,))
+                verb = "is" if report.done else "would be"
+                report.notes.append(f"Its batch {batch.name} {verb} paused.")
     except Unavailable as error:
         report.notes.append(f"It is not known whether a batch is still publishing: {error}")

@@ -63,11 +63,12 @@ def backlog(queues: list[QueueReport]) -> int:
     return sum(each.messages for each in queues if each.name not in topology.ARCHIVER_QUEUES)
 
 
-def read_queues(settings: Settings) -> QueueOverview:
+def read_queues(stores: Stores) -> QueueOverview:
     """Looks at all queues. Without Redis it lacks ages and pauses, and has an alarm instead.
 
     Raises ``ManagementUnavailable``.
     """
+    settings = stores.settings
     with closing(Management(settings.broker)) as api:
         statuses, alarms = api.queues(), api.alarms()
     names = [queue.name for queue in provision.wanted(settings).queues if queue.name in statuses]
@@ -80,14 +81,13 @@ def read_queues(settings: Settings) -> QueueOverview:
     for name, count in counts.items():
         statuses[name] = replace(statuses[name], ready=count.ready, consumers=count.consumers)
     try:
-        with Stores(settings) as stores:
-            ledger = stores.ledger
-            paused = paused_queues(settings, ledger)
-            reports = [
-                replace(each, paused=paused.get(each.name, ""))
-                for each in queue_reports(settings, statuses, ledger)
-            ]
-            alarms += ledger_alarms(ledger.health())
+        ledger = stores.ledger
+        paused = paused_queues(settings, ledger)
+        reports = [
+            replace(each, paused=paused.get(each.name, ""))
+            for each in queue_reports(settings, statuses, ledger)
+        ]
+        alarms += ledger_alarms(ledger.health())
     except LedgerUnavailable as error:
         reports = queue_reports(settings, statuses, None)
         alarms.append(f"{error}; workers pause without Redis, and ages are not known")

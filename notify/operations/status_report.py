@@ -7,27 +7,28 @@ from typing import Any, Final
 
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.compat.operations.wording import attempt_json, letter_json
-from notify.config import Settings
 from notify.errors import Unavailable
 from notify.operations.advice import advise
 from notify.operations.find import record_facts
 from notify.operations.queues import delay_queues, read_queues
 from notify.operations.story import Details, Story
 from notify.operations.timeline import join_lines, timeline, timeline_lines
+from notify.stores import Stores
 
 Queues = Sequence[Mapping[str, Any]] | None
 
 _INTERNAL: Final = ("digest", "tags", "details")
 
 
-def possible_queues(story: Story, settings: Settings) -> Queues:
+def possible_queues(story: Story, stores: Stores) -> Queues:
     """Lists the queues in which an unknown notification may wait; None if RabbitMQ is down."""
     if story.state is not None:
         return []
+    delays = delay_queues(stores.settings)
     try:
         return [
-            asdict(each) | {"messages": each.messages, "delay": each.name in delay_queues(settings)}
-            for each in read_queues(settings).queues
+            asdict(each) | {"messages": each.messages, "delay": each.name in delays}
+            for each in read_queues(stores).queues
             if each.messages and each.name not in ARCHIVER_QUEUES
         ]
     except Unavailable:

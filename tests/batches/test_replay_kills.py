@@ -12,6 +12,8 @@ from notify.batches.engine import Options
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import ReplayRequest
 from notify.operations.cancel import CancelRequest, cancel
+from notify.schedules.store import Schedules
+from notify.stores import Stores
 from notify.testing.sandbox import Answer
 from tests.batches import rig
 from tests.batches.killable import KillSwitch, killable
@@ -26,6 +28,11 @@ COUNT = 8
 OPTIONS = Options(window=6)
 STEPS = ("take_letters", "replay", "publish", "confirm", "record_results", "save")
 MOMENTS = [(step, nth) for step in STEPS for nth in (1, 2)]
+
+
+def cancel_batch(settings, name):
+    with Stores(settings) as stores, Schedules(settings) as schedules:
+        return cancel(stores, schedules, CancelRequest(kind="batch", value=name), dry_run=False)
 
 
 @pytest.fixture(autouse=True)
@@ -106,9 +113,7 @@ def test_one_that_was_killed_is_cancelled(deployment: Deployment, replays: Repla
         if replays.archive.count(Filter(state="open")):
             other = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
             assert other.sent + other.others.get(name, 0) == other.batch.total
-        assert not cancel(
-            replays.settings, CancelRequest(kind="batch", value=name), dry_run=False
-        ).notes
+        assert not cancel_batch(replays.settings, name).notes
         assert replays.batches.results(name).get("", 0) == 0
         assert replays.batches.open_letters(name) == []
         if replays.archive.count(Filter(state="open")):
@@ -144,7 +149,7 @@ def test_what_the_ledger_has_forgotten_is_not_sent_again(
         server.flushdb()
     deployment.ledger.mark()
     if ending == "cancelled":
-        cancel(replays.settings, CancelRequest(kind="batch", value="run-1"), dry_run=False)
+        cancel_batch(replays.settings, "run-1")
         assert replays.batches.results("run-1") == {"replayed": held, "cancelled": COUNT - held}
         done = replays.run(ReplayRequest(wanted=Filter(), actor="bob"))
     else:

@@ -12,6 +12,8 @@ from notify.archive import Filter, database
 from notify.broker import Publisher
 from notify.config import Settings, load_settings
 from notify.errors import StoreUnavailable
+from notify.operations.cancel import CancelRequest, cancel
+from notify.operations.queues import read_queues
 from notify.stores import Stores
 from notify.web.api.app import build_api
 from notify.web.console.app import build_console
@@ -65,6 +67,16 @@ def test_the_api_and_the_console_share_their_connections(settings: Settings, ope
     assert opened.count(Engine) == opened.count(Publisher) == 1
     # The second client belongs to the schedules, and decodes invalid UTF-8 differently.
     assert opened.count(redis.Redis) == 2
+
+
+@pytest.mark.broker
+@pytest.mark.redis
+def test_cancelling_and_reading_the_queues_open_no_further_client(deployment, opened) -> None:
+    with open_services(deployment.settings) as services:
+        request = CancelRequest(kind="label", value="order=7", by="ada")
+        assert cancel(services.stores, services.schedules, request, dry_run=False).done
+        assert read_queues(services.stores).alarms == []
+    assert (opened.count(redis.Redis), opened.count(Engine)) == (2, 1)
 
 
 def test_only_what_is_used_is_opened(settings: Settings, opened: list, archive: Path) -> None:

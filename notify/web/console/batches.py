@@ -83,5 +83,5 @@ def ask_to_cancel(request: Request, services: ServicesDep, user: Operator, name:
 def cancel_batch(request: Request, services: ServicesDep, user: Operator, name: _Name) -> Response:
     record_action(request, "cancel", services.batches.get(name).name, "a batch")
     wanted = CancelRequest(kind=BATCH, value=name, by=user.name)
-    report = cancel(services.settings, wanted, dry_run=False)
+    report = cancel(services.stores, services.schedules, wanted, dry_run=False)
     return redirect(url("/batches", name), " ".join(["It is cancelled.", *report.notes]))

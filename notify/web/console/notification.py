@@ -183,7 +183,12 @@ def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) 
     story = _story(services, id)
     if story.state in PENDING_STATES:
         record_action(request, "cancel", id)
-        cancel(services.settings, CancelRequest(kind=ID, value=id, by=user.name), dry_run=False)
+        cancel(
+            services.stores,
+            services.schedules,
+            CancelRequest(kind=ID, value=id, by=user.name),
+            dry_run=False,
+        )
         story = _story(services, id)
     if story.state is not State.CANCELLED:
         raise UsageError(f"it is too late to cancel it: {story.headline}")

@@ -33,7 +33,7 @@ async def _readers(app: FastAPI) -> AsyncIterator[None]:
     app.state.readers = {
         "archive": CachedReader(lambda: _read_archive(services)),
         "redis": CachedReader(lambda: _read_redis(services)),
-        "broker": CachedReader(lambda: read_queues(services.settings), every=4, max_age=15),
+        "broker": CachedReader(lambda: read_queues(services.stores), every=4, max_age=15),
     }
     app.state.doctor = CachedReader(lambda: _read_findings(services), every=60, max_age=300)
     yield

@@ -11,6 +11,7 @@ import re
 import smtplib
 import socket
 import ssl
+import weakref
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
@@ -140,6 +141,8 @@ class SmtpPool:
         self._lock = Lock()
         # The most recently used connection is taken first, so that surplus ones expire.
         self._idle: deque[SmtpConnection] = deque()
+        # In a garbage cycle, a socket could be finalized before the connection that closes it.
+        weakref.finalize(self, _close_all, self._idle).atexit = False
 
     @contextmanager
     def connection(self, seconds: float) -> Iterator["SmtpConnection"]:
@@ -174,7 +177,8 @@ class SmtpPool:
     def _take(self, ends: float) -> "SmtpConnection":
         """Return an idle connection that still responds, or else a new, unopened one."""
         if self._pid != os.getpid():
-            # After a fork, the pooled connections belong to the parent.
+            # After a fork, the pooled connections belong to the parent. Only our copies close.
+            _close_all(self._idle)
             self._reset()
         with self._lock:
             while self._idle and monotonic() - self._idle[0].idle_since > MAX_IDLE:
@@ -462,6 +466,11 @@ class _ReplyReader:
 
     def close(self) -> None:
         """The connection is closed by whoever opened it."""
+
+
+def _close_all(connections: deque[SmtpConnection]) -> None:
+    while connections:
+        connections.pop().close()
 
 
 def _remaining(ends: float) -> float:

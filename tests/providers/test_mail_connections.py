@@ -1,6 +1,7 @@
 """Connections to a mail server: TLS, login, reuse and failures."""
 
 import base64
+import gc
 import hmac
 import os
 import ssl
@@ -300,3 +301,16 @@ def test_a_forked_process_speaks_on_no_connection_of_its_parent(
         monkeypatch.setattr(os, "getpid", lambda: -1)
         provider.send(mail(), deadline=5)
         assert peer.connections == 2
+
+
+def test_a_provider_in_a_garbage_cycle_leaves_no_socket_open(sandbox, recwarn) -> None:
+    provider = build_provider(mail_settings(sandbox.smtp_port))
+    provider.send(mail(), deadline=20)
+    # Surviving one collection puts the socket first in the order of the next.
+    survivor, cycle = provider._pool._idle[0].sock, [provider]
+    cycle.append(cycle)
+    del provider
+    gc.collect()
+    del survivor, cycle
+    gc.collect()
+    assert [str(each.message) for each in recwarn if "unclosed <socket" in str(each.message)] == []

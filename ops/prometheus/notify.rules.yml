@@ -415,11 +415,16 @@ groups:
             beats hold the lock may cause other problems.
           runbook_url: "{{ $externalURL }}/user/notify/two-leaders.md"
 
-      # The window is an hour, so that a beat catching up after a long outage shows as an increase.
+      # A beat catches up as soon as it starts, often before its first scrape, where `increase`
+      # cannot see it. So the next two rules also read the totals of beats started in the last hour.
       - alert: NotifyScheduleLate
         expr: >-
           sum(increase(notify_schedule_lag_seconds_count[1h]))
           - sum(increase(notify_schedule_lag_seconds_bucket{le="60.0"}[1h])) > 0.5
+          or sum(
+            (notify_schedule_lag_seconds_count - ignoring (le) notify_schedule_lag_seconds_bucket{le="60.0"})
+            and on (job, instance) time() - process_start_time_seconds < 3600
+          ) > 0
         labels: {severity: ticket}
         annotations:
           summary: "schedules fire more than a minute late"
@@ -429,7 +434,12 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/schedule-late.md"
 
       - alert: NotifyScheduleMisfired
-        expr: sum by (outcome) (increase(notify_schedule_occurrences_total{outcome=~"missed|failed"}[1h])) > 0
+        expr: >-
+          sum by (outcome) (increase(notify_schedule_occurrences_total{outcome=~"missed|failed"}[1h])) > 0
+          or sum by (outcome) (
+            notify_schedule_occurrences_total{outcome=~"missed|failed"}
+            and on (job, instance) time() - process_start_time_seconds < 3600
+          ) > 0
         labels: {severity: ticket}
         annotations:
           summary: "scheduled occurrences: {{ $labels.outcome }}"

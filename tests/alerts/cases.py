@@ -504,9 +504,29 @@ def _more() -> list[Case]:
     ]
 
 
+def _caught_up_before_the_first_scrape() -> list[Case]:
+    """The counters never change, so only the beat's start time says whether they are news."""
+    beat = 'job="notify",instance="a:9471"'
+    counters = {
+        f"notify_schedule_lag_seconds_count{{{beat}}}": "_x10 1x80",
+        f'notify_schedule_lag_seconds_bucket{{{beat},le="60.0"}}': "_x10 0x80",
+        f'notify_schedule_occurrences_total{{{beat},outcome="missed"}}': "_x10 1x80",
+        f"process_start_time_seconds{{{beat}}}": "_x10 590x80",
+    }
+    alerts = {"NotifyScheduleLate": _ticket(), "NotifyScheduleMisfired": _ticket(outcome="missed")}
+    return [
+        Case(alert=alert, what=what, series=counters, at=at, fires=fires)
+        for alert, labels in alerts.items()
+        for what, at, fires in (
+            ("fires for what a new beat did before its first scrape", "15m", (labels,)),
+            ("is silent an hour after that beat started", "75m", ()),
+        )
+    ]
+
+
 def _cases() -> list[Case]:
     found = [case for alert, pair in _PAIRS.items() for case in _from(alert, pair)]
-    return [*found, *_more()]
+    return [*found, *_more(), *_caught_up_before_the_first_scrape()]
 
 
 CASES = _cases()

@@ -1,7 +1,9 @@
 """The generated reference pages match the code, and leave nothing out."""
 
+import json
 import re
-import runpy
+import subprocess
+import sys
 
 import pytest
 
@@ -17,7 +19,10 @@ PAGES = {path.name: path.read_text(encoding="utf-8") for path in REFERENCE.glob(
 
 
 def test_the_pages_are_up_to_date() -> None:
-    generated = runpy.run_path(str(REFERENCE / "build.py"))["pages"]()
+    # In a new process: click caches a command's help option as its first caller configured it.
+    script = "import json, runpy, sys; print(json.dumps(runpy.run_path(sys.argv[1])['pages']()))"
+    command = [sys.executable, "-c", script, str(REFERENCE / "build.py")]
+    generated = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     stale = [name for name in {*generated, *PAGES} if generated.get(name) != PAGES.get(name)]
     assert not stale, f"run .venv/bin/python ops/reference/build.py to update {sorted(stale)}"
 

@@ -1,17 +1,23 @@
-"""An email's attachment: the path of a file, and its hash at the time of publishing.
+"""An email's attachment: either a file in a configured folder, or content in the message.
 
-The message carries no file content. The worker reads the file again, and sends it only if the hash
-is unchanged.
+For a file, the message carries its path and its hash at the time of publishing. The worker reads
+the file again, and sends it only if the hash is unchanged.
 """
 
+import hashlib
 import re
-import unicodedata
+from base64 import b64decode, b64encode
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, fields
-from typing import Any, Final, Self
+from dataclasses import dataclass, field
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from notify.core.channels import CHANNEL_SPECS
+from notify.core.email_fields import has_unsafe_characters
 from notify.errors import InvalidNotification
+
+if TYPE_CHECKING:
+    import mimetypes
 
 FOLDER: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
 MAX_ATTACHMENTS: Final = 20
@@ -22,20 +28,18 @@ _SHA256: Final = re.compile(r"[0-9a-f]{64}")
 _TYPE: Final = re.compile(r"(?!message/|multipart/)[a-z]{1,20}/[a-z0-9][a-z0-9.+-]{0,99}")
 # These characters need no escaping, neither in a cid: URL nor in a header.
 _INLINE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]*")
-# Control characters, surrogates, line separators, and the characters that reverse the reading
-# direction so that "exe" looks like "pdf".
-_UNSAFE_CATEGORIES: Final = frozenset({"Cc", "Cs", "Zl", "Zp"})
-_BIDI_CONTROLS: Final = frozenset(
-    "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069"
-)
+_COMPRESSED_TYPES: Final = {"gzip": "application/gzip", "bzip2": "application/x-bzip2"}
+_FILE_KEYS: Final = ("folder", "file", "sha256", "size", "type")
+_CONTENT_KEYS: Final = frozenset({"filename", "content", "type", "inline"})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Attachment:
-    """A file in a configured attachment folder. Create one with ``attach``.
+    """An attachment. Create one with ``attach`` for a file, or with ``from_bytes`` for content.
 
-    ``inline`` is true if the HTML refers to it as ``cid:`` followed by ``file``. Invalid values
-    raise ``InvalidNotification``, which names the field but not the file.
+    ``inline`` is true if the HTML refers to it as ``cid:`` followed by ``file``. One with
+    ``content`` has an empty ``folder``. Invalid values raise ``InvalidNotification``, which names
+    the field but not the file.
     """
 
     folder: str
@@ -44,9 +48,13 @@ class Attachment:
     size: int
     type: str
     inline: bool = False
+    content: bytes | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
-        check_path(self.folder, self.file)
+        if self.content is None:
+            check_path(self.folder, self.file)
+        else:
+            self._check_content()
         if not _matches(_SHA256, self.sha256):
             raise _invalid("sha256 must be 64 hexadecimal digits")
         if isinstance(self.size, bool) or not isinstance(self.size, int) or self.size < 0:
@@ -58,25 +66,106 @@ class Attachment:
         if self.inline and not (_matches(_INLINE, self.file) and self.type.startswith("image/")):
             raise _invalid("inline is for images with a name of letters, digits and . _ - only")
 
+    def _check_content(self) -> None:
+        name = self.file
+        if not isinstance(name, str) or not 1 <= len(name) <= _MAX_NAME:
+            raise _invalid(f"filename must have 1 to {_MAX_NAME} characters")
+        if has_unsafe_characters(name) or "/" in name or "\\" in name or name != name.strip():
+            raise _invalid("filename must have no path, control characters or surrounding spaces")
+        if name.startswith("."):
+            raise _invalid("filename must not begin with a full stop")
+        if not isinstance(self.content, bytes) or self.folder != "":
+            raise _invalid("content must be bytes, and cannot be combined with a folder")
+        if (self.size, self.sha256) != (len(self.content), _sha256(self.content)):
+            raise _invalid("size and sha256 must be those of the content")
+
+    @classmethod
+    def from_bytes(
+        cls, filename: str, content: bytes, *, type: str | None = None, inline: bool = False
+    ) -> Self:
+        """Creates an attachment that travels in the notification, so workers need no folder.
+
+        By default, the media ``type`` follows from the file name. Raises ``InvalidNotification``.
+        """
+        if not isinstance(content, bytes | bytearray | memoryview):
+            raise _invalid("content must be bytes")
+        data = bytes(content)
+        return cls(
+            folder="",
+            file=filename,
+            sha256=_sha256(data),
+            size=len(data),
+            type=type.lower() if type and isinstance(type, str) else type or media_type(filename),
+            inline=inline,
+            content=data,
+        )
+
     @property
     def name(self) -> str:
         """The file name that the recipient sees."""
         return self.file.rpartition("/")[2]
 
+    @property
+    def encoded_size(self) -> int:
+        """The number of bytes that its content takes in the JSON form; 0 for a file."""
+        return 0 if self.content is None else 4 * ((self.size + 2) // 3)
+
+    def summary(self) -> dict[str, Any]:
+        """What identifies it in hashes, without the content. This is a stored format."""
+        values = {name: getattr(self, name) for name in _FILE_KEYS}
+        return values | {"inline": True} if self.inline else values
+
     def to_dict(self) -> dict[str, Any]:
-        """The JSON form; ``inline`` is left out where it is false."""
-        values = asdict(self)
-        if not self.inline:
-            del values["inline"]
-        return values
+        """The JSON form, with any content in base64. ``inline`` is left out if it is false."""
+        if self.content is None:
+            return self.summary()
+        content = b64encode(self.content).decode()
+        values: dict[str, Any] = {"filename": self.file, "type": self.type, "content": content}
+        return values | {"inline": True} if self.inline else values
 
     @classmethod
     def from_dict(cls, values: Any) -> Self:
         """Reads the JSON form. Raises ``InvalidNotification``."""
-        known = {item.name for item in fields(cls)}
-        if not isinstance(values, Mapping) or not known - {"inline"} <= values.keys() <= known:
-            raise _invalid("each must be an object with folder, file, sha256, size, type, inline")
+        keys = set(values) if isinstance(values, Mapping) else set()
+        if {"filename", "content"} <= keys <= _CONTENT_KEYS:
+            return cls.from_bytes(**{**values, "content": _decode(values["content"])})
+        if keys - {"inline"} != set(_FILE_KEYS):
+            raise _invalid(
+                "each must be an object with folder, file, sha256, size, type, inline;"
+                " or with filename, content, type, inline"
+            )
         return cls(**values)
+
+
+def media_type(file: str) -> str:
+    """Returns the media type that a file's name suggests."""
+    found, compression = _media_types().guess_type(f"./{file}")
+    if compression is not None:
+        found = _COMPRESSED_TYPES.get(compression)
+    # An attached email is sent as a plain file, not as a nested message.
+    if not found or found.startswith(("message/", "multipart/")):
+        return "application/octet-stream"
+    return found
+
+
+@cache
+def _media_types() -> "mimetypes.MimeTypes":
+    """Python's built-in table only: the machine's would differ from host to host."""
+    import mimetypes
+
+    return mimetypes.MimeTypes()
+
+
+def _decode(text: Any) -> bytes:
+    """Decodes base64, which may be wrapped into lines, as the command ``base64`` writes it."""
+    try:
+        return b64decode(text.replace("\r", "").replace("\n", ""), validate=True)
+    except (AttributeError, TypeError, ValueError):
+        raise _invalid("content must be base64 (RFC 4648, with padding)") from None
+
+
+def _sha256(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
 
 
 def check_path(folder: Any, file: Any) -> None:
@@ -85,9 +174,7 @@ def check_path(folder: Any, file: Any) -> None:
         raise _invalid("folder must be the name of a declared folder")
     if not isinstance(file, str) or not 1 <= len(file) <= _MAX_PATH:
         raise _invalid(f"file must be a path of at most {_MAX_PATH} characters")
-    if any(
-        unicodedata.category(each) in _UNSAFE_CATEGORIES or each in _BIDI_CONTROLS for each in file
-    ):
+    if has_unsafe_characters(file):
         raise _invalid("file has characters that no file name should have")
     parts = file.split("/")
     # A name with a leading full stop is hidden or leads upwards; spaces around a name get lost.

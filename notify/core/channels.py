@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
+from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.recipient_syntax import (
     address_problem,
     phone_digits,
@@ -68,7 +69,7 @@ class ChannelSpec:
     taken, and the limit is 19."""
     provider_types: tuple[str, ...] = ("profile", "python")
     extras: tuple[str, ...] = ()
-    """Which of the fields ``attachments`` and ``unsubscribe`` it uses."""
+    """The optional fields that it uses, such as ``attachments`` and ``unsubscribe``."""
     raw_payload: bool = False
     """Whether ``data`` is the whole payload. A template with data then renders nothing else, and a
     notification needs only some content field, which may be empty."""
@@ -95,7 +96,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("subject",), ("body", "html")),
         metrics_port=7,
         provider_types=("smtp", "profile", "python"),
-        extras=("attachments", "unsubscribe"),
+        extras=("attachments", "unsubscribe", *EMAIL_FIELDS),
     ),
     "webhook": ChannelSpec(
         recipient=URL,

@@ -8,13 +8,16 @@ import hashlib
 import json
 import re
 import uuid
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
+from operator import attrgetter
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
+from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.recipient_syntax import unsubscribe_problem
 from notify.errors import InvalidNotification
 
@@ -64,6 +67,10 @@ class Notification:
     ``body``. An email may have ``attachments`` and an https ``unsubscribe`` URL. Nothing is sent
     after ``expires_at``. ``callback`` names the entry in ``callbacks.toml`` that receives the
     result. An invalid field raises ``InvalidNotification``, which names it.
+
+    An email may also have a ``recipient_name``, a ``sender`` that the configuration allows, a
+    ``reply_to``, copies in ``cc`` and ``bcc``, and ``headers`` whose names begin with ``X-``. Each
+    of these addresses may have a display name: ``Ada Lovelace <ada@example.com>``.
     """
 
     channel: str
@@ -76,6 +83,12 @@ class Notification:
     data: Any = None
     attachments: tuple[Attachment, ...] = ()
     unsubscribe: str | None = None
+    recipient_name: str | None = None
+    sender: str | None = None
+    reply_to: str | None = None
+    cc: Sequence[str] = ()
+    bcc: Sequence[str] = ()
+    headers: Mapping[str, str] = field(default_factory=dict)
     template: str | None = None
     template_version: str | None = None
     expires_at: datetime | None = None
@@ -85,6 +98,7 @@ class Notification:
     _digest: str = field(default="", init=False, repr=False, compare=False)
     _request_hash: str = field(default="", init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
+    _email_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         # An error names the field and never quotes its value, which may be personal data.
@@ -110,6 +124,8 @@ class Notification:
                 raise InvalidNotification("unsubscribe", problem)
         if self.attachments != ():
             check_attachments(self.channel, self.attachments, self.html)
+        if _email_values(self) != _NO_EMAIL_VALUES:
+            self._read_email_fields()
         if self.labels != {}:
             _check_labels(self.labels)
         if self.callback is not None and not CALLBACK_NAME.fullmatch(self.callback):
@@ -118,6 +134,30 @@ class Notification:
             _check_instant("expires_at", self.expires_at)
         _check_instant("created_at", self.created_at)
 
+    def _read_email_fields(self) -> None:
+        """Checks the ``EMAIL_FIELDS``, and replaces each with its stored form."""
+        values = read_email_fields(dict(zip(EMAIL_FIELDS, _email_values(self), strict=True)))
+        for name, value in values.items():
+            if value and name not in CHANNEL_SPECS[self.channel].extras:
+                raise InvalidNotification(name, f"is not used by channel {self.channel}")
+            object.__setattr__(self, name, value)
+        object.__setattr__(self, "_email_fields", tuple(filter(values.get, values)))
+        if self.unsubscribe is not None and self.has_copies:
+            raise InvalidNotification(
+                "cc" if self.cc else "bcc",
+                "cannot be combined with unsubscribe: a copy's reader could unsubscribe the"
+                " recipient",
+            )
+
+    @property
+    def email_fields(self) -> tuple[str, ...]:
+        """The names of those ``EMAIL_FIELDS`` that have a value."""
+        return self._email_fields
+
+    @property
+    def has_copies(self) -> bool:
+        return bool(self.cc or self.bcc)
+
     @property
     def digest(self) -> str:
         """A 128-bit hash of channel, recipient and content. It is computed once."""
@@ -125,9 +165,10 @@ class Notification:
             return self._digest
         content = [self.channel, self.recipient, self.subject, self.body, self.html, self.data]
         # Newer fields are hashed only when set, so digests stored by earlier releases still match.
-        files = [each.to_dict() for each in self.attachments]
-        if files or self.unsubscribe:
-            newer = {"attachments": files, "unsubscribe": self.unsubscribe}
+        files = [each.summary() for each in self.attachments]
+        if files or self.unsubscribe or self._email_fields:
+            newer: dict[str, Any] = {"attachments": files, "unsubscribe": self.unsubscribe}
+            newer |= {name: getattr(self, name) for name in self._email_fields}
             content.append({name: value for name, value in newer.items() if value})
         digest = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
         object.__setattr__(self, "_digest", digest)
@@ -152,10 +193,10 @@ class Notification:
 
     def evolve(self, **changes: Any) -> Self:
         """Returns a copy with some fields changed, validated like a new notification."""
-        copy = replace(self, **changes)
+        changed = replace(self, **changes)
         if self._request_hash and DELIVERY_FIELDS.issuperset(changes):
-            return copy.for_request(self._request_hash)
-        return copy
+            return changed.for_request(self._request_hash)
+        return changed
 
     @property
     def size(self) -> int:
@@ -164,8 +205,8 @@ class Notification:
 
     @property
     def size_at_most(self) -> int:
-        """An upper bound of ``size``, which is cheap to compute unless there are attachments."""
-        if self.attachments:
+        """An upper bound of ``size``, which is cheap to compute for a plain notification."""
+        if self.attachments or self._email_fields:
             return self.size
         texts = [getattr(self, name) or "" for name in _TEXT_FIELDS]
         for label in self.labels.items():
@@ -176,7 +217,7 @@ class Notification:
     def to_dict(self) -> dict[str, Any]:
         """Returns the versioned JSON form, without the fields that have no value."""
         values: dict[str, Any] = {"v": VERSION}
-        for name in _FIELDS:
+        for name in _COMMON_FIELDS:
             value = getattr(self, name)
             if value is not None:
                 values[name] = value
@@ -191,6 +232,9 @@ class Notification:
             values["attachments"] = [each.to_dict() for each in self.attachments]
         else:
             del values["attachments"]
+        for name in self._email_fields:
+            value = getattr(self, name)
+            values[name] = list(value) if isinstance(value, tuple) else copy(value)
         return values
 
     @classmethod
@@ -211,7 +255,11 @@ class Notification:
 
 
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
+_COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in EMAIL_FIELDS)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
+# One comparison tells that a notification has none of the email fields.
+_email_values: Final = attrgetter(*EMAIL_FIELDS)
+_NO_EMAIL_VALUES: Final[tuple[Any, ...]] = (None, None, None, (), (), {})
 # Bytes for keys and punctuation, the id, two timestamps, and the short fields.
 _JSON_OVERHEAD: Final = sum(len(name) + 8 for name in _JSON_KEYS) + 128 + 2 * 48 + 64
 
@@ -241,10 +289,13 @@ def parse_instant(field_name: str, value: Any) -> datetime:
 
 
 def check_size(notification: Notification, limit: int) -> None:
-    """Raises ``InvalidNotification`` when the JSON form has more than ``limit`` bytes."""
+    """Raises ``InvalidNotification`` when the JSON form has more than ``limit`` bytes.
+
+    The content of attachments has a limit of its own, and does not count.
+    """
     if notification.size_at_most <= limit:
         return
-    size = notification.size
+    size = notification.size - sum(each.encoded_size for each in notification.attachments)
     if size > limit:
         raise InvalidNotification(
             "notification", f"has {size} bytes, {notification.channel} takes at most {limit}"

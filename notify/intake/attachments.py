@@ -1,18 +1,12 @@
 """Makes attachments of files, and checks them against the configuration."""
 
 import hashlib
-import mimetypes
 from collections.abc import Sequence
-from typing import Final
 
 from notify.config import Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
-from notify.core.attachments import Attachment, check_path
+from notify.core.attachments import Attachment, check_path, media_type
 from notify.errors import InvalidNotification
-
-# Python's built-in table only: the machine's would differ from host to host.
-_MEDIA_TYPES: Final = mimetypes.MimeTypes()
-_COMPRESSED_TYPES: Final = {"gzip": "application/gzip", "bzip2": "application/x-bzip2"}
 
 
 def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) -> Attachment:
@@ -34,18 +28,12 @@ def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) 
         raise InvalidNotification("attachments", f"the file is {error}") from None
     except FolderUnreadable as error:
         raise InvalidNotification("attachments", f"the folder cannot be read: {error}") from None
-    media_type, compression = _MEDIA_TYPES.guess_type(f"./{file}")
-    if compression is not None:
-        media_type = _COMPRESSED_TYPES.get(compression)
-    # An attached email is sent as a plain file, not as a nested message.
-    if not media_type or media_type.startswith(("message/", "multipart/")):
-        media_type = "application/octet-stream"
     return Attachment(
         folder=folder,
         file=file,
         sha256=hashlib.sha256(content).hexdigest(),
         size=len(content),
-        type=media_type,
+        type=media_type(file),
         inline=inline,
     )
 

@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -38,6 +38,13 @@ class SendRequest:
     data: Any = None
     attachments: tuple[Attachment, ...] = ()
     unsubscribe: str | None = None
+    recipient_name: str | None = None
+    sender: str | None = None
+    reply_to: str | None = None
+    cc: Sequence[str] = ()
+    """A list, or one text in which commas or semicolons separate the addresses."""
+    bcc: Sequence[str] = ()
+    headers: Mapping[str, str] = field(default_factory=dict)
     template: str | None = None
     template_version: str | None = None
     variables: Mapping[str, Any] = field(default_factory=dict)
@@ -106,7 +113,7 @@ _HASHED: Final = tuple(_JSON_KEYS - DELIVERY_FIELDS)
 
 def _json_form(value: object) -> Any:
     if isinstance(value, Attachment):
-        return value.to_dict()
+        return value.summary()
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, date):

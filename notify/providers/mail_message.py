@@ -1,8 +1,12 @@
-"""Writes the mail for a notification: headers, texts, attached files, and a signature."""
+"""Turns a notification into an email: envelope, headers, texts, attachments and a signature.
+
+``MailComposer.prepare`` gives every email provider what it must send. A provider whose API takes
+fields reads them from that ``Email``; one that takes a MIME message passes it to ``write``.
+"""
 
 import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -10,8 +14,9 @@ from email.contentmanager import raw_data_manager
 from email.header import Header
 from email.message import MIMEPart
 from email.policy import Compat32
-from email.utils import format_datetime, formataddr
-from typing import Final
+from email.utils import format_datetime
+from email.utils import quote as quote_string
+from typing import Final, Protocol
 from urllib.parse import quote
 
 import idna
@@ -19,11 +24,13 @@ import idna
 from notify.config import AttachmentSettings
 from notify.config.dkim import DkimSettings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
-from notify.config.providers import SmtpProvider
 from notify.core.attachments import Attachment
+from notify.core.copies import LeftOut
+from notify.core.email_fields import COPY_FIELDS, MAX_NAME, Mailbox
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import ConfigError
+from notify.recipients.copies import copies_of
 
 _MAX_LINE: Final = 998
 # RFC 2045: the longest line that no server or relay will break.
@@ -34,6 +41,7 @@ _MAX_NAME_PIECE: Final = 48
 _PLAIN: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
 _PLAIN_NAME: Final = re.compile(r"(?:[ !#-~](?<![\\%]))+")
 _NOT_IN_ADDRESSES: Final = re.compile(r'[<>,;:"()\\]|=\?')
+_ATOMS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~ -]+")
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 
 # DKIM signs every header that a reader sees or acts on, present or not, so that nobody can add it.
@@ -56,39 +64,81 @@ _SIGNED: Final = (
 _SIGNED_TWICE: Final = (b"from", b"to", b"reply-to", b"subject", b"date", b"content-type")
 
 
+class SenderSettings(Protocol):
+    """What the composer reads of a provider's settings."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def sender(self) -> str: ...
+    @property
+    def sender_name(self) -> str | None: ...
+    @property
+    def reply_to(self) -> str | None: ...
+    @property
+    def unsubscribe_mailto(self) -> str | None: ...
+    @property
+    def dkim(self) -> DkimSettings | None: ...
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Email:
+    """Everything that a provider must send for one notification.
+
+    Domains are in ASCII. Names and header values are plain text, not yet encoded. No address
+    appears twice in ``to``, ``cc`` and ``bcc``.
+    """
+
+    notification: Notification
+    """The source of the subject, the text (``body``) and the ``html``."""
+    sender: Mailbox
+    return_path: str
+    """The envelope sender, to which bounces go: always the provider's configured address."""
+    to: Mailbox
+    cc: tuple[Mailbox, ...]
+    bcc: tuple[Mailbox, ...]
+    reply_to: Mailbox | None
+    message_id: str
+    headers: Mapping[str, str]
+    """All other headers: Notify's own, those for unsubscribing and receipts, and the caller's."""
+    files: Sequence[tuple[Attachment, bytes]]
+    """Each attachment with its content. An inline image's Content-ID is its ``file``."""
+    left_out: tuple[LeftOut, ...]
+    """Copies whose address no server would accept. Pass them on in the ``Receipt``."""
+
+    @property
+    def copies(self) -> tuple[str, ...]:
+        """The addresses that get the email in addition to the recipient."""
+        return tuple(each.address for each in (*self.cc, *self.bcc))
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Mail:
-    """A mail as a server gets it: envelope and content."""
+    """An email as a server gets it: the envelope, and the MIME message, which has no Bcc header."""
 
     sender: str
     recipient: str
     content: bytes
+    copies: tuple[str, ...] = ()
 
 
 class MailComposer:
-    """Writes the mails of one provider. Raises ``ConfigError`` for an unusable sender or key."""
+    """Writes the emails of one provider. Raises ``ConfigError`` for an unusable sender or key."""
 
-    def __init__(self, settings: SmtpProvider, attachments: AttachmentSettings) -> None:
+    def __init__(self, settings: SenderSettings, attachments: AttachmentSettings) -> None:
         self._attachments = attachments
-        self._sender = _configured_address(settings, "sender")
-        self._reply_to = _configured_address(settings, "reply_to")
+        if has_control(name := settings.sender_name or ""):
+            raise ConfigError([f"provider {settings.name}: sender_name must be one line"])
+        self._sender = Mailbox(_configured_address(settings, "sender"), name)
+        reply_to = _configured_address(settings, "reply_to")
+        self._reply_to = Mailbox(reply_to) if reply_to else None
         self._unsubscribe = _configured_address(settings, "unsubscribe_mailto")
-        self._from = self._sender
-        if name := settings.sender_name:
-            if has_control(name):
-                raise ConfigError([f"provider {settings.name}: sender_name must be one line"])
-            encoded = _encode_header("From", name)
-            self._from = (
-                formataddr((name, self._sender))
-                if encoded == name
-                else f"{encoded}\r\n <{self._sender}>"
-            )
         self._dkim = DkimSigner(settings.name, settings.dkim) if settings.dkim else None
 
     @property
     def domain(self) -> str:
-        """The sender's domain, in ASCII."""
-        return self._sender.rpartition("@")[2]
+        """The configured sender's domain, in ASCII."""
+        return self._sender.address.rpartition("@")[2]
 
     def compose(
         self,
@@ -96,51 +146,96 @@ class MailComposer:
         now: datetime,
         *,
         eight_bit: bool = False,
-        extra_headers: dict[str, str] | None = None,
+        extra_headers: Mapping[str, str] | None = None,
     ) -> Mail:
-        """The mail for a notification, with its files as they were when it was published.
+        """``prepare`` and ``write`` in one step."""
+        return self.write(self.prepare(notification, extra_headers), now, eight_bit=eight_bit)
 
-        ``eight_bit`` leaves texts unencoded where their lines allow it, for a server that takes
-        8BITMIME. Raises ``DeliveryFailure`` if the notification cannot become a mail; no detail
-        names a file or an address.
+    def prepare(
+        self, notification: Notification, extra_headers: Mapping[str, str] | None = None
+    ) -> Email:
+        """Applies the provider's defaults to a notification, and reads its attachments.
+
+        Raises ``DeliveryFailure`` if the notification cannot become an email; no detail names a
+        file or an address.
         """
-        recipient = _encode_recipient(notification.recipient)
-        message = MIMEPart(policy=_POLICY)
-        headers = {
-            "From": self._from,
-            "To": recipient,
-            "Reply-To": self._reply_to,
-            "Subject": _encode_header("Subject", notification.subject or ""),
-            "Date": format_datetime(now),
-            # The same for each attempt, so that a receiver can tell a repeat.
-            "Message-ID": f"<{notification.id.replace(':', '=3A')}@{self.domain}>",
-            "X-Notification-Id": notification.id,
-            "Auto-Submitted": "auto-generated",
-            "MIME-Version": "1.0",
-        }
+        to = Mailbox(_encode_recipient(notification.recipient), notification.recipient_name or "")
+        copies: dict[str, list[Mailbox]] = {name: [] for name in COPY_FIELDS}
+        left_out = []
+        for kind, copy in copies_of(notification):
+            try:
+                copies[kind].append(copy._replace(address=_encode_recipient(copy.address)))
+            except PermanentFailure as failure:
+                left_out.append(LeftOut(address=copy.address, reason=failure.reason))
+        return Email(
+            notification=notification,
+            sender=_own_mailbox("sender", notification.sender) or self._sender,
+            return_path=self._sender.address,
+            to=to,
+            cc=tuple(copies["cc"]),
+            bcc=tuple(copies["bcc"]),
+            reply_to=_own_mailbox("reply_to", notification.reply_to) or self._reply_to,
+            # The same for each attempt, so that a receiver can recognise a duplicate.
+            message_id=f"<{notification.id.replace(':', '=3A')}@{self.domain}>",
+            headers=self._other_headers(notification, extra_headers or {}),
+            files=_read_files(notification.attachments, self._attachments),
+            left_out=tuple(left_out),
+        )
+
+    def _other_headers(
+        self, notification: Notification, extra: Mapping[str, str]
+    ) -> dict[str, str]:
+        headers = {"X-Notification-Id": notification.id, "Auto-Submitted": "auto-generated"}
         if notification.unsubscribe:
             # RFC 8058 requires both headers, and an https URL, which ``Notification`` ensures.
             links = [f"<{notification.unsubscribe}>"]
             if self._unsubscribe:
                 links.append(f"<mailto:{quote(self._unsubscribe, safe='@+')}>")
-            headers["List-Unsubscribe"] = ",\r\n ".join(links)
+            headers["List-Unsubscribe"] = ", ".join(links)
             headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
-        headers.update(extra_headers or {})
+        headers |= {name: value for name, value in extra.items() if value}
+        for name in notification.headers:
+            if name.lower() in map(str.lower, extra):
+                detail = f"headers: {name} is reserved for this provider's receipts"
+                raise PermanentFailure(Reason.INVALID, detail)
+        return headers | dict(notification.headers)
+
+    def write(self, email: Email, now: datetime, *, eight_bit: bool = False) -> Mail:
+        """Writes and signs the MIME message. Raises ``PermanentFailure`` if signing fails.
+
+        ``eight_bit`` leaves texts unencoded where their lines allow it, for a server that takes
+        8BITMIME.
+        """
+        message = MIMEPart(policy=_POLICY)
+        headers = {
+            "From": _mailbox_header("From", [email.sender]),
+            "To": _mailbox_header("To", [email.to]),
+            "Cc": _mailbox_header("Cc", email.cc),
+            "Reply-To": _mailbox_header("Reply-To", [email.reply_to] if email.reply_to else []),
+            "Subject": _encode_header("Subject", email.notification.subject or ""),
+            "Date": format_datetime(now),
+            "Message-ID": email.message_id,
+            "MIME-Version": "1.0",
+            **{name: _other_header(name, value) for name, value in email.headers.items()},
+        }
         for name, value in headers.items():
             if value:
                 message[name] = value
         # A relay that encoded the texts on their way would break a signature (RFC 6376, 5.3).
-        self._add_content(message, notification, eight_bit=eight_bit and self._dkim is None)
+        self._add_content(message, email, eight_bit=eight_bit and self._dkim is None)
         content = message.as_bytes()
         if self._dkim is not None:
             content = self._dkim.sign(content)
-        return Mail(sender=self._sender, recipient=recipient, content=content)
+        return Mail(
+            sender=email.return_path,
+            recipient=email.to.address,
+            copies=email.copies,
+            content=content,
+        )
 
-    def _add_content(
-        self, message: MIMEPart, notification: Notification, *, eight_bit: bool
-    ) -> None:
+    def _add_content(self, message: MIMEPart, email: Email, *, eight_bit: bool) -> None:
         """Add the texts, inline images and attachments, in as few MIME parts as possible."""
-        files = _read_files(notification.attachments, self._attachments)
+        notification, files = email.notification, email.files
         images = [
             _file_part(attachment, content) for attachment, content in files if attachment.inline
         ]
@@ -238,6 +333,9 @@ def _read_files(
         )
     files = []
     for number, each in enumerate(attachments, 1):
+        if each.content is not None:
+            files.append((each, each.content))
+            continue
         folder = settings.folders.get(each.folder)
         if folder is None:
             detail = f"attachment {number}: its folder is not declared here"
@@ -309,6 +407,49 @@ def _encode_header(name: str, text: str) -> str:
     return Header(text, "utf-8", header_name=name).encode(linesep="\r\n")
 
 
+def _other_header(name: str, value: str) -> str:
+    """Encode a header that programs read. ASCII stays as it is, because few of them decode."""
+    if name == "List-Unsubscribe":
+        return value.replace(", ", ",\r\n ")
+    return value if value.isascii() else _encode_header(name, value)
+
+
+def _mailbox_header(name: str, mailboxes: Sequence[Mailbox]) -> str:
+    return ",\r\n ".join(encode_mailbox(each, name, folding="\r\n ") for each in mailboxes)
+
+
+def encode_mailbox(mailbox: Mailbox, header: str = "", *, folding: str = " ") -> str:
+    """Return a mailbox with its name quoted or encoded (RFC 2047), by default on one line."""
+    address, name = mailbox
+    if not name:
+        return address
+    if len(name) > MAX_NAME or not _PLAIN.fullmatch(name) or "=?" in name:
+        words = Header(name, "utf-8", header_name=header).encode().split()
+        return folding.join([*words, f"<{address}>"])
+    if not _ATOMS.fullmatch(name):
+        name = f'"{quote_string(name)}"'
+    return f"{name} <{address}>"
+
+
+def _own_mailbox(field: str, text: str | None) -> Mailbox | None:
+    """Read a notification's sender or reply address, which must be usable with every server."""
+    if text is None:
+        return None
+    address, name = Mailbox.parse(text)
+    if encoded := _ascii_address(address):
+        return Mailbox(encoded, name)
+    raise PermanentFailure(Reason.INVALID, f"{field}: the address cannot be written in ASCII")
+
+
+def _ascii_address(address: str) -> str | None:
+    """Return the address in ASCII, or None if a header cannot carry it so."""
+    with suppress(ValueError):
+        address = _with_ascii_domain(address)
+        if address.isascii() and address.isprintable() and not _NOT_IN_ADDRESSES.search(address):
+            return address
+    return None
+
+
 def _with_ascii_domain(address: str) -> str:
     """The address with its domain in ASCII (IDNA 2008). Raises ``ValueError``."""
     local, _, domain = address.rpartition("@")
@@ -327,13 +468,11 @@ def _encode_recipient(address: str) -> str:
         ) from None
 
 
-def _configured_address(settings: SmtpProvider, key: str) -> str:
+def _configured_address(settings: SenderSettings, key: str) -> str:
     """Return a configured address in ASCII, or "" if it is not set. Raises ``ConfigError``."""
     configured: str | None = getattr(settings, key)
     if configured is None:
         return ""
-    with suppress(ValueError):
-        address = _with_ascii_domain(configured)
-        if address.isascii() and address.isprintable() and not _NOT_IN_ADDRESSES.search(address):
-            return address
+    if address := _ascii_address(configured):
+        return address
     raise ConfigError([f"provider {settings.name}: {key} cannot be used as an address"])

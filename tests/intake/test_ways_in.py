@@ -30,6 +30,14 @@ EXTRAS = {
     "callback": "shop",
     "expires_at": EXPIRES,
 }
+ADDRESSED = {
+    "recipient_name": "Ada Lovelace",
+    "sender": "Shop <shop@example.com>",
+    "reply_to": "Zoë <help@example.com>",
+    "cc": ['"Babbage, Charles" <charles@example.com>', "mary@example.com"],
+    "bcc": ["books@example.com"],
+    "headers": {"X-Order": "7"},
+}
 NUMBER = {"recipient": "+491701234567"}
 # Each request, and what is different in its notification.
 CASES = [
@@ -39,6 +47,7 @@ CASES = [
     (EMAIL | {"subject": "Hi", "body": "Hello", "html": "<p>Hello</p>"} | EXTRAS, {}),
     (EMAIL | ORDER | EXTRAS, RENDERED_ORDER),
     (EMAIL | ORDER | {"attachments": "7.txt"}, RENDERED_ORDER),
+    (EMAIL | ORDER | ADDRESSED, RENDERED_ORDER),
 ]
 
 
@@ -180,16 +189,16 @@ class Way:
 
 WAYS = {
     "Client": Way(by_client),
-    "Schedules.send_at": Way(by_send_at, ("attachments",)),
+    "Schedules.send_at": Way(by_send_at, ("attachments", "cc")),
     "run_batch": Way(by_run_batch),
-    "send": Way(by_command),
-    "send --at": Way(by_command_later, ("attachments",)),
+    "send": Way(by_command, ("cc",)),
+    "send --at": Way(by_command_later, ("attachments", "cc")),
     "JSON Lines": Way(by_json_lines),
-    "CSV": Way(by_csv, ("attachments",)),
-    "schedule": Way(by_schedule),
-    "HTTP": Way(by_http, ("attachments",)),
-    "HTTP batch": Way(by_http_batch, ("attachments",)),
-    "HTTP send_at": Way(by_http_later, ("attachments",)),
+    "CSV": Way(by_csv, ("attachments", "cc")),
+    "schedule": Way(by_schedule, ("cc",)),
+    "HTTP": Way(by_http, ("attachments", "cc")),
+    "HTTP batch": Way(by_http_batch, ("attachments", "cc")),
+    "HTTP send_at": Way(by_http_later, ("attachments", "cc")),
     "Alertmanager": Way(by_alertmanager, ("body", "data", "variables")),
 }
 

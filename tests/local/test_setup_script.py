@@ -163,6 +163,7 @@ def test_what_only_tests_need_is_for_tests_only(tmp_path: Path) -> None:
         *gateways,
         "chromium",
         "curl",
+        "kannel",
     ]
 
 

@@ -265,6 +265,8 @@ class _Loader:
             ):
                 names = ", ".join(provider.profile.channels)
                 self._add_problem(path, f"providers.{number}.profile: is for channel {names}")
+            elif provider.countries and path.stem != "sms":
+                self._add_problem(path, f"providers.{number}.countries: is for channel sms only")
             elif resends_texts and not getattr(provider, "takes_idempotency_key", False):
                 problem = f"resend needs a provider with takes_idempotency_key, not {provider.name}"
                 self._add_problem(path, f"send.unknown: {problem}")

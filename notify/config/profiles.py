@@ -42,6 +42,7 @@ REASONS: dict[str, tuple[Reason, ...]] = {
         Reason.PROVIDER_ERROR,
         Reason.PROVIDER_BUSY,
         Reason.PROVIDER_DENIED,
+        Reason.PROVIDER_REFUSED,
         Reason.RECIPIENT_UNAVAILABLE,
     ),
     "permanent": (
@@ -50,7 +51,8 @@ REASONS: dict[str, tuple[Reason, ...]] = {
         Reason.ENDPOINT_GONE,
         Reason.INVALID,
     ),
-    "unknown": (Reason.CONNECTION_LOST,),
+    "next": (Reason.UNSUPPORTED,),
+    "unknown": (Reason.CONNECTION_LOST, Reason.DEADLINE_PASSED),
 }
 
 Signer = Literal["aliyun", "dingtalk", "feishu", "standard-webhooks", "tencent"]
@@ -61,6 +63,7 @@ Named = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,31}$")]
 HeaderName = Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")]
 Page = Annotated[str, Field(pattern=r"^https://[^\s]+$")]
 Host = Annotated[str, Field(pattern=r"^(?:\*\.)?[a-z0-9]([a-z0-9.:-]*[a-z0-9])?$")]
+CountryCode = Annotated[str, Field(pattern=r"^\+[1-9][0-9]{0,6}$")]
 Status = Annotated[Whole, Field(ge=200, le=599)]
 
 
@@ -233,8 +236,9 @@ class TextSpec(Strict):
 class OutcomeRule(Strict):
     """The outcome that a response stands for."""
 
-    outcome: Literal["sent", "temporary", "permanent", "unknown"]
-    """"sent", "temporary", "permanent" or "unknown"."""
+    outcome: Literal["sent", "temporary", "permanent", "next", "unknown"]
+    """"sent", "temporary", "permanent", "unknown", or "next" if this provider cannot send the
+    notification but another one may."""
     reason: Reason | None = None
     """A failure reason that is valid for that outcome."""
 
@@ -251,8 +255,10 @@ class CodeRule(OutcomeRule):
 
     code: Scalar | None = None
     """The provider's code."""
+    prefix: str | None = Field(default=None, min_length=1)
+    """The start of the provider's code, instead of the whole code."""
     status: Status | None = None
-    """The HTTP status, such as 429 or "4xx"."""
+    """The HTTP status, such as 429."""
     contains: tuple[Annotated[str, Field(min_length=1)], ...] = ()
     """Strings of which one must occur in the provider's message, ignoring case."""
     means: str = Field(default="", max_length=200)
@@ -266,8 +272,10 @@ class CodeRule(OutcomeRule):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        if self.code is None and self.status is None:
-            raise ValueError("needs code or status")
+        if self.code is None and self.prefix is None and self.status is None:
+            raise ValueError("needs code or status, or a prefix")
+        if self.code is not None and self.prefix is not None:
+            raise ValueError("code and prefix exclude each other")
         wanted = "permanent" if self.action == "suppress" else "temporary"
         if self.action is not None and self.outcome != wanted:
             raise ValueError(f"action: {self.action} goes with outcome {wanted} only")
@@ -299,8 +307,11 @@ class ResponseSpec(Strict):
     """The codes that mean success."""
     otherwise: OutcomeRule = OutcomeRule(outcome="permanent")
     """The meaning of a 2xx response with an unlisted code."""
+    retry_unlisted: bool = False
+    """Whether a refusal that no rule lists goes to the next provider and is then retried, instead
+    of becoming a dead letter. If otherwise is set, it still decides for 2xx responses."""
     codes: tuple[CodeRule, ...] = ()
-    """Rules that classify the provider's responses."""
+    """Rules that classify the provider's responses. The first rule that matches applies."""
 
     def after(self, own: "ResponseSpec") -> "ResponseSpec":
         """A copy in which the keys set in ``own`` win, and the codes of ``own`` come first."""
@@ -391,6 +402,8 @@ class Profile(Strict):
     takes_idempotency_key: bool = False
     # The recipient URLs that this profile handles, if a channel has several kinds.
     match: tuple[Match, ...] = ()
+    # Numbers with these codes would be misread, so they are sent only if ``countries`` lists them.
+    ambiguous_countries: tuple[CountryCode, ...] = ()
     values: dict[Named, ProfileValue] = Field(default_factory=dict)
     secrets: dict[Named, ProfileSecret] = Field(default_factory=dict)
     # What {priority} and {encoding} stand for.

@@ -24,6 +24,7 @@ from notify.config.limits import BreakerSettings, LimitSettings
 from notify.config.profiles import (
     PLACEHOLDER,
     TOKEN,
+    CountryCode,
     MailProfile,
     Match,
     Profile,
@@ -49,6 +50,7 @@ from notify.config.types import (
 from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.notification import Notification
+from notify.core.outcomes import no_provider_can_send
 
 HTTP = re.compile(r"https?://[^/?#]+", re.IGNORECASE)
 ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
@@ -68,6 +70,9 @@ class AnyProvider(Strict):
     weight: Number | None = Field(default=None, ge=0.0, le=1000.0)
     """The provider's share of the traffic, relative to the other weights. Providers without a
     weight are standbys."""
+    countries: tuple[CountryCode, ...] | None = Field(default=None, min_length=1)
+    """For SMS: the country codes that the provider sends to, such as ["+86"]. Other numbers go to
+    the next provider. Without this key, it sends to all countries."""
     limits: LimitSettings = LimitSettings()
     breaker: BreakerSettings = BreakerSettings()
 
@@ -98,6 +103,15 @@ class AnyProvider(Strict):
     @property
     def receipt_key(self) -> SecretStr | None:
         """The key with which it signs its receipts, if it does."""
+        return None
+
+    def cannot_send(self, notification: Notification) -> str | None:
+        """Returns why the provider cannot send the notification, if that is known in advance.
+
+        Routing passes over such a provider. The text must not contain personal data.
+        """
+        if self.countries and not notification.recipient.startswith(self.countries):
+            return f"sends only to {', '.join(self.countries)}"
         return None
 
     def _check_receipt_key(self, name: str) -> None:
@@ -222,6 +236,12 @@ class ProfileProvider(AnyProvider):
     @cached_property
     def to_recipient(self) -> bool:
         return self.profile.request.to_recipient and self.url_file is None
+
+    def cannot_send(self, notification: Notification) -> str | None:
+        for code in () if self.countries else self.profile.ambiguous_countries:
+            if notification.recipient.startswith(code):
+                return f"could misread a {code} number, unless countries lists {code}"
+        return super().cannot_send(notification)
 
     @property
     def all_answers(self) -> ResponseSpec:
@@ -472,3 +492,17 @@ def candidates(providers: Sequence[_Settings], notification: Notification) -> li
         return list(providers)
     matching = [each for each in providers if each.matches and accepts(each, notification)]
     return matching or [each for each in providers if not each.matches]
+
+
+def capable(providers: Sequence[_Settings], notification: Notification) -> list[_Settings]:
+    """The ``candidates`` that can send the notification.
+
+    Raises ``CannotSend`` if there are candidates, but none of them can.
+    """
+    found = candidates(providers, notification)
+    if notification.recipient in NULL_RECIPIENTS.values():
+        return found
+    causes = {each.name: cause for each in found if (cause := each.cannot_send(notification))}
+    if causes and len(causes) == len(found):
+        raise no_provider_can_send(causes)
+    return [each for each in found if each.name not in causes]

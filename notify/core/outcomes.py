@@ -1,13 +1,13 @@
 """The outcome of an attempt to deliver, and the decision that follows from it.
 
-A provider returns a ``Receipt`` or raises one of three failures. Each failure has a ``Reason`` from
+A provider returns a ``Receipt`` or raises a ``DeliveryFailure``. Each failure has a ``Reason`` from
 a closed set, which is also the metric label, the archive's filter and the runbook's heading.
 ``decide`` turns the outcome into ``Delivered``, ``Retry`` or ``Dead``. It does no I/O: time and
 randomness are arguments.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
@@ -22,6 +22,7 @@ class Reason(StrEnum):
     PROVIDER_BUSY = "provider_busy"
     PROVIDER_ERROR = "provider_error"
     PROVIDER_DENIED = "provider_denied"
+    PROVIDER_REFUSED = "provider_refused"
     GREYLISTED = "greylisted"
     TLS_FAILED = "tls_failed"
     TLS_EXPIRED = "tls_expired"
@@ -34,6 +35,7 @@ class Reason(StrEnum):
     ENDPOINT_GONE = "endpoint_gone"
     REDIRECTED = "redirected"
     ADDRESS_FORBIDDEN = "address_forbidden"
+    UNSUPPORTED = "unsupported"
     # Nobody knows whether it arrived.
     CONNECTION_LOST = "connection_lost"
     DEADLINE_PASSED = "deadline_passed"
@@ -118,6 +120,18 @@ class DeliveryFailure(Exception):
         return self.reason in PROVIDER_FAULTS
 
     @property
+    def fails_over(self) -> bool:
+        """Whether the next provider may be asked at once.
+
+        The message must certainly not have been sent, and the recipient must not have opted out.
+        ``PROVIDER_REFUSED`` fails over without counting against the breaker: its cause is unknown,
+        and a few bad messages that keep being retried must not close the provider to all others.
+        """
+        not_the_message = self.at_provider or self.reason is Reason.PROVIDER_REFUSED
+        temporary = isinstance(self, TemporaryFailure) and not_the_message
+        return (temporary or isinstance(self, CannotSend)) and not self.suppress
+
+    @property
     def rate_limited(self) -> bool:
         """Whether the attempt failed only because the provider or receiver is overloaded.
 
@@ -139,6 +153,14 @@ class PermanentFailure(DeliveryFailure):
     kind = "permanent"
 
 
+class CannotSend(PermanentFailure):
+    """This provider cannot send this notification, but another one may. Use ``UNSUPPORTED``.
+
+    It does not count against the provider's breaker. The notification becomes a dead letter only
+    if none of the channel's providers can send it.
+    """
+
+
 class UnknownOutcome(DeliveryFailure):
     """The request may have reached the provider, but no answer came back."""
 
@@ -146,6 +168,32 @@ class UnknownOutcome(DeliveryFailure):
 
 
 Outcome = Receipt | DeliveryFailure
+
+
+def no_provider_can_send(causes: Mapping[str, str]) -> CannotSend:
+    """Returns the failure for a dead letter, given each provider's name and why it cannot send."""
+    each = "; ".join(f"{name}: {cause}" if cause else name for name, cause in causes.items())
+    return CannotSend(Reason.UNSUPPORTED, f"no provider can send it ({each})")
+
+
+def overall_outcome(outcomes: Mapping[str, Outcome], *, untried: bool) -> Outcome:
+    """Returns the outcome that decides the next step after one or more providers were asked.
+
+    ``outcomes`` are by provider, in the order of the attempts. ``untried`` means that a provider
+    that might send the notification was not available.
+    """
+    *_, last = outcomes.values()
+    if not isinstance(last, TemporaryFailure | CannotSend) or last.suppress:
+        return last
+    temporary = [each for each in outcomes.values() if isinstance(each, TemporaryFailure)]
+    if temporary:
+        # Prefer an earlier provider's rate limit: that provider can accept the retry.
+        limited = [each for each in temporary if each.rate_limited and each is not last]
+        return (limited or temporary)[-1]
+    if untried:
+        return TemporaryFailure(last.reason, last.detail)
+    failures = {name: each for name, each in outcomes.items() if isinstance(each, CannotSend)}
+    return no_provider_can_send({name: each.detail for name, each in failures.items()})
 
 
 # The decision

@@ -3,7 +3,7 @@
 ``Providers`` serves one queue. The pipeline calls ``reserve``, then ``send`` and ``finish``, or
 ``release`` if it sends nothing after all. Reserving takes four steps:
 
-1. ``_candidates``: which providers are configured for the recipient?
+1. ``_candidates``: which providers are configured for the recipient, and can send this?
 2. ``_best_first``: which of them can be used now, and in which order?
 3. ``_reserve_with``: take the first one's trial permit if it needs one, and a slot of its limits.
 4. ``_wait_for_slot``: sleep until the slot begins.
@@ -21,10 +21,17 @@ from dataclasses import replace
 from typing import Any, Final, cast
 
 from notify.config import ChannelSettings
-from notify.config.providers import CallbackProvider, candidates
+from notify.config.providers import CallbackProvider, capable
 from notify.config.receipts import ReceiptScope, ReceiptSettings
 from notify.core.notification import Notification
-from notify.core.outcomes import DeliveryFailure, Outcome, PermanentFailure, Reason, Receipt
+from notify.core.outcomes import (
+    CannotSend,
+    DeliveryFailure,
+    Outcome,
+    PermanentFailure,
+    Reason,
+    Receipt,
+)
 from notify.core.segments import count
 from notify.delivery.health import Availability, ProviderHealth, ProviderStatus, describe
 from notify.delivery.receivers import ReceiverBusy, Receivers, Suppressed
@@ -118,13 +125,16 @@ class Providers:
         self._settings = {each.name: each for each in settings.providers}
         self._limited = {each.name for each in settings.providers if each.limits.any}
         self._to_recipient = {each.name for each in settings.providers if each.to_recipient}
-        self._chosen_by_recipient = any(each.matches for each in settings.providers)
+        self._configured = settings.providers
         self._throttle = settings.throttle
         self.health.adopt(settings.providers)
 
     def problem(self, notification: Notification) -> str | None:
         """Returns why no provider will ever send the notification, if that is so."""
-        eligible = self._candidates(notification)
+        try:
+            eligible = self._candidates(notification)
+        except CannotSend:
+            return None  # the notification is valid; ``reserve`` reports this
         if not eligible:
             return "recipient: no provider is configured for it"
         urgent = notification.priority == "urgent"
@@ -167,7 +177,7 @@ class Providers:
         can be used or the worker is stopping; a message ``on_trial`` waits twenty minutes for one
         first, unless a provider for other recipients is available. Raises ``ReceiverBusy`` if the
         recipient's own server gets nothing now, ``Suppressed`` if a limit finds the recipient
-        suppressed, and ``LedgerUnavailable``.
+        suppressed, ``CannotSend`` if no provider can send it, and ``LedgerUnavailable``.
         """
         eligible = self._candidates(notification)
         if self._to_recipient.isdisjoint(eligible):
@@ -193,12 +203,9 @@ class Providers:
     ) -> Reservation | None:
         """Reserves a provider that has not been ``tried``, if one is available at once.
 
-        If the recipient's own server has failed, all providers that send there count as tried.
         Raises ``LedgerUnavailable``.
         """
-        if not self._to_recipient.isdisjoint(tried):
-            tried = self._to_recipient.union(tried)
-        eligible = self._candidates(notification)
+        eligible = self.untried(notification, tried)
         with suppress(NoProvider, Suppressed):
             for status in self._best_first(notification, eligible, tried=tried):
                 try:
@@ -212,6 +219,18 @@ class Providers:
                 self.release(reservation)
                 break
         return None
+
+    def untried(self, notification: Notification, tried: Collection[str]) -> Collection[str]:
+        """Returns the providers that might still send the notification, available or not.
+
+        If the recipient's own server has failed, all providers that send there count as tried.
+        """
+        if not self._to_recipient.isdisjoint(tried):
+            tried = self._to_recipient.union(tried)
+        try:
+            return [name for name in self._candidates(notification) if name not in tried]
+        except CannotSend:  # the configuration was reloaded in the meantime
+            return ()
 
     def send(
         self, reservation: Reservation, notification: Notification, generation: int
@@ -248,6 +267,9 @@ class Providers:
 
         Returns commands for Redis, which the caller executes with the ledger's next write.
         """
+        if isinstance(outcome, CannotSend) and not outcome.code:  # no request was made
+            self.release(reservation)
+            return ()
         failure = outcome if isinstance(outcome, DeliveryFailure) else None
         name, settings = reservation.name, self._settings[reservation.name]
         commands: Sequence[Command[Any]] = ()
@@ -294,10 +316,8 @@ class Providers:
             self.health.report()
 
     def _candidates(self, notification: Notification) -> Collection[str]:
-        """Returns the names of the providers that are configured for the recipient."""
-        if not self._chosen_by_recipient:
-            return self._settings.keys()
-        return {each.name for each in candidates(list(self._settings.values()), notification)}
+        """Returns the names of the providers that can send it. Raises ``CannotSend``."""
+        return {each.name for each in capable(self._configured, notification)}
 
     def _wait_for_provider(
         self, notification: Notification, eligible: Collection[str], pinned: str, on_trial: bool

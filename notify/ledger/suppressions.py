@@ -32,6 +32,8 @@ _OUR_FAULTS: Final = frozenset(
         Reason.INTERNAL_ERROR,
         Reason.INVALID,
         Reason.ADDRESS_FORBIDDEN,
+        Reason.UNSUPPORTED,
+        Reason.PROVIDER_REFUSED,
         Reason.WORKER_DIED,
         Reason.LEDGER_LOST,
     }

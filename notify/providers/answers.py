@@ -3,7 +3,8 @@
 The profile's table of codes decides first, then its list of success codes, then the HTTP status.
 Every 2xx is a success, including 202, 204 and 207: their other meanings differ between providers
 and belong in the table. Every 5xx, including 504, means that the message was not taken; if a
-provider means "perhaps", its table can say ``outcome = "unknown"``.
+provider means "perhaps", its table can say ``outcome = "unknown"``. A refusal that the table does
+not list is permanent, unless the profile sets ``retry_unlisted``.
 """
 
 import re
@@ -15,6 +16,7 @@ from typing import Any, Final
 
 from notify.config.profiles import REASONS, CodeRule, ResponseSpec
 from notify.core.outcomes import (
+    CannotSend,
     DeliveryFailure,
     PermanentFailure,
     Reason,
@@ -28,11 +30,14 @@ PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
 # Numeric codes that arrive as strings.
 _NUMBER: Final = re.compile(r"-?[0-9]{1,32}")
 _WHOLE_NUMBER: Final = re.compile(r"(-?[0-9]+)\.0+")
+# The longest code that is stored with a failure. Tencent's have up to 71 characters.
+MAX_CODE_LENGTH: Final = 96
 # A smaller difference between the clocks does not explain a refused signature.
 _CLOCK_TOLERANCE: Final = 60.0
 _FAILURES: Final[dict[str, type[DeliveryFailure]]] = {
     "temporary": TemporaryFailure,
     "permanent": PermanentFailure,
+    "next": CannotSend,
     "unknown": UnknownOutcome,
 }
 _TEMPORARY_STATUSES: Final = {
@@ -76,21 +81,26 @@ def classify(
     parsed: ParsedBody,
     now: datetime,
     may_quote: Callable[[str], bool] = lambda code: False,
+    *,
+    to_recipient: bool = False,
 ) -> DeliveryFailure | None:
     """Return the failure that a response means, or None if the message was accepted.
 
     An unlisted code could be personal data, so the failure quotes it only if ``may_quote`` agrees.
+    ``to_recipient`` means that the response came from the recipient's own URL.
     """
     if answers.retry_after_header is not None:
         requested = response.headers.get(answers.retry_after_header.lower(), "")
         response = replace(response, headers={**response.headers, "retry-after": requested})
     listed = lookup(answers.codes, response.status, parsed)
-    if listed is not None:
-        return _classify_listed(listed, response, parsed, now)
-    failure = _classify_unlisted(response, answers, parsed, now)
-    code = str(parsed.code) if isinstance(parsed.code, int | str) else ""
-    if failure is not None and code.isascii() and 0 < len(code) <= 32 and may_quote(code):
-        failure.code = code
+    if listed is None:
+        failure = _classify_unlisted(response, answers, parsed, now, to_recipient=to_recipient)
+    else:
+        failure = _classify_listed(listed, response, parsed, now)
+    if failure is not None and (listed is None or listed.prefix is not None):
+        code = str(parsed.code) if isinstance(parsed.code, int | str) else ""
+        if code.isascii() and 0 < len(code) <= MAX_CODE_LENGTH and may_quote(code):
+            failure.code = code
     return failure
 
 
@@ -101,6 +111,8 @@ def lookup(codes: Sequence[CodeRule], status: int | None, parsed: ParsedBody) ->
         if entry.status is not None and status != entry.status:
             return False
         if entry.code is not None and not same_code(parsed.code, entry.code):
+            return False
+        if entry.prefix is not None and not _has_prefix(parsed.code, entry.prefix):
             return False
         message = parsed.message.lower()
         return not entry.contains or any(part.lower() in message for part in entry.contains)
@@ -125,7 +137,7 @@ def _classify_listed(
     return kind(
         listed.reason or default_reason,
         _signature_problem(response, now) if listed.action == "check_clock" else detail,
-        code=str(response.status if listed.code is None else listed.code),
+        code=listed.prefix or str(response.status if listed.code is None else listed.code),
         retry_after=wait,
         slow_down=rate_limited,
         suppress=listed.action == "suppress",
@@ -133,7 +145,12 @@ def _classify_listed(
 
 
 def _classify_unlisted(
-    response: Response, answers: ResponseSpec, parsed: ParsedBody, now: datetime
+    response: Response,
+    answers: ResponseSpec,
+    parsed: ParsedBody,
+    now: datetime,
+    *,
+    to_recipient: bool,
 ) -> DeliveryFailure | None:
     """Classify a response that has no entry in the profile's table."""
     status = response.status
@@ -147,17 +164,19 @@ def _classify_unlisted(
             return UnknownOutcome(Reason.CONNECTION_LOST, detail, code=code)
         if any(same_code(parsed.code, expected) for expected in answers.success or ()):
             return None
+        if answers.retry_unlisted and "otherwise" not in answers.model_fields_set:
+            return TemporaryFailure(Reason.PROVIDER_REFUSED, f"{detail} with an error", code=code)
         meaning = answers.otherwise
         if meaning.outcome == "sent":
             return None
         reason = meaning.reason or REASONS[meaning.outcome][0]
         return _FAILURES[meaning.outcome](reason, f"{detail} with an error", code=code)
-    if 300 <= status <= 399:
-        return PermanentFailure(Reason.REDIRECTED, detail, code=code)
-    if status == 410:
-        return PermanentFailure(Reason.ENDPOINT_GONE, detail, code=code)
-    if 400 <= status <= 499 and status not in _TEMPORARY_STATUSES:
-        return PermanentFailure(Reason.REFUSED, detail, code=code)
+    if 300 <= status <= 499 and status not in _TEMPORARY_STATUSES:
+        moved = Reason.REDIRECTED if status < 400 else {410: Reason.ENDPOINT_GONE}.get(status)
+        # A vendor's API that has moved says nothing about the recipient; a recipient's URL does.
+        if answers.retry_unlisted and not (moved and to_recipient):
+            return TemporaryFailure(Reason.PROVIDER_REFUSED, detail, code=code)
+        return PermanentFailure(moved or Reason.REFUSED, detail, code=code)
     reason = _TEMPORARY_STATUSES.get(status, Reason.PROVIDER_ERROR)
     wait = _requested_wait(response, parsed, now, rate_limited=reason is Reason.PROVIDER_BUSY)
     # A 503 may just mean that the server is down. It asks us to slow down only if it names a time.
@@ -185,6 +204,11 @@ def same_code(value: Any, expected: bool | int | float | str) -> bool:
     return isinstance(value, int | float | str) and _normalise_code(value) == _normalise_code(
         expected
     )
+
+
+def _has_prefix(value: Any, prefix: str) -> bool:
+    is_code = isinstance(value, int | float | str) and not isinstance(value, bool)
+    return is_code and _normalise_code(value).startswith(prefix)
 
 
 def _normalise_code(value: int | float | str) -> str:

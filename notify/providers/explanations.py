@@ -49,7 +49,10 @@ def listed_meaning(answers: ResponseSpec, code: str) -> str:
     entry's meaning.
     """
     for each in answers.codes:
-        if str(each.status if each.code is None else each.code) == code:
+        if each.prefix is not None:
+            if code.startswith(each.prefix):
+                return each.means
+        elif str(each.status if each.code is None else each.code) == code:
             return each.means
     return ""
 
@@ -118,6 +121,11 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "fix the account, check it with notify providers test, then replay it",
         _PROVIDER_DOWN,
     ),
+    Reason.PROVIDER_REFUSED: Explanation(
+        "the provider refused it with a response that its profile does not list",
+        "look up the code in the provider's documentation, fix the cause, then replay it",
+        _PROVIDER_DOWN,
+    ),
     Reason.GREYLISTED: Explanation(
         "the mail server asked us to try again later (greylisting)", "replay it", _NOT_DELIVERED
     ),
@@ -163,6 +171,11 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.ADDRESS_FORBIDDEN: Explanation(
         "the URL leads to an address, port or scheme that webhooks may not reach",
         "use a public https URL, or allow the network in channels/webhook.toml; then replay it",
+        _NOT_DELIVERED,
+    ),
+    Reason.UNSUPPORTED: Explanation(
+        "the provider cannot send this notification, for example to this country",
+        "enable or add a provider that can send it, then replay it",
         _NOT_DELIVERED,
     ),
     Reason.CONNECTION_LOST: Explanation(

@@ -30,7 +30,14 @@ from notify.config.providers import HTTP, ProfileProvider
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import is_loopback
 from notify.core.notification import Notification
-from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt, TemporaryFailure
+from notify.core.outcomes import (
+    CannotSend,
+    Outcome,
+    PermanentFailure,
+    Reason,
+    Receipt,
+    TemporaryFailure,
+)
 from notify.core.segments import count
 from notify.errors import ConfigError
 from notify.providers.addresses import AddressGuard
@@ -165,6 +172,7 @@ class HttpProvider:
             parsed,
             datetime.now(UTC),
             may_quote=lambda code: excerpt(code.encode(), private()) == code,
+            to_recipient=self._to_recipient,
         )
         outcome: Outcome
         if failure is None:
@@ -227,6 +235,7 @@ class RequestComposer:
         Raises ``ConfigError`` if no notification could be sent with these values and secrets.
         """
         self._matches = settings.matches
+        self._cannot_send = settings.cannot_send
         self._profile = settings.profile
         self._clock = clock
         self._configured = settings.given
@@ -260,6 +269,8 @@ class RequestComposer:
             # This recipient would receive a signature or token that is meant for others.
             problem = "the recipient is not one of this provider's"
             raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, problem)
+        if cause := self._cannot_send(notification):
+            raise CannotSend(Reason.UNSUPPORTED, cause)
         now, profile = self._clock(), self._profile
         request = profile.request
         values = {**self._configured, TOKEN: token, **self._notification_values(notification, now)}

@@ -61,6 +61,13 @@ def api_key() -> None:
     multiple=True,
     help="Allow only this template, and no free-form content.",
 )
+@click.option(
+    "--sender",
+    "senders",
+    multiple=True,
+    metavar="ADDRESS",
+    help="Allow this sender of emails, or *@DOMAIN (default: none).",
+)
 @click.option("--rate", help="Limit notifications to this rate, such as 600/m.")
 @click.option("--callback", metavar="NAME", help="Report its notifications to this callback.")
 @click.option("--expires", metavar="TIME", help="Let the key expire after this long, such as 90d.")
@@ -76,8 +83,8 @@ def create(context: Context, /, name: str, like: str | None, **options: Any) -> 
     notify api-key create login --scope send --template code --priority urgent
     notify api-key create shop --like Ab12Cd34
 
-    --scope, --channel, --priority and --template may be repeated. To rotate a key, make a second
-    one with --like, give it to the application, and then revoke the first.
+    --scope, --channel, --priority, --template and --sender may be repeated. To rotate a key, make a
+    second one with --like, give it to the application, and then revoke the first.
     """
     context.caller.refuse_if_restricted("api-key create")
     directory = settings_directory(context.directory)

@@ -27,6 +27,7 @@ from notify.cli.context import (
     read_data,
     yes_option,
 )
+from notify.cli.email_options import email_options, read_email_options
 from notify.cli.tables import show_fields, show_rows
 from notify.compat.schedules.takeover import take_over_unless_led
 from notify.config.folders import private_file
@@ -90,6 +91,7 @@ content_options = options(
     click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."),
     click.option("--callback", metavar="NAME", help="Report the result to this callback."),
     click.option("--unsubscribe", help="Add this https unsubscribe link to an email."),
+    email_options,
     click.option("--expires-after", help="Never send later than this after the planned time."),
     click.option(
         "--misfire",
@@ -112,6 +114,7 @@ def _schedule_values(caller: Caller, given: Mapping[str, Any]) -> dict[str, Any]
         for key, value in given.items()
         if value is not False and value not in (None, (), "")
     }
+    values = read_email_options(values)
     for key, option in (("variables", "--var"), ("labels", "--label")):
         if key in values:
             values[key] = dict(pairs(values[key], option))

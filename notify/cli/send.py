@@ -23,6 +23,7 @@ from notify.cli.context import (
     show,
     takes_piped_text,
 )
+from notify.cli.email_options import email_options, read_email_options
 from notify.cli.send_options import (
     ContentOptions,
     FileOptions,
@@ -35,6 +36,7 @@ from notify.client import Client
 from notify.config import ProfileProvider, SmtpProvider, candidates
 from notify.core.attachments import Attachment
 from notify.core.channels import CHANNELS
+from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
 from notify.core.times import utc
@@ -48,6 +50,7 @@ from notify.errors import (
 )
 from notify.intake import SendRequest, build
 from notify.intake.attachments import attach
+from notify.intake.building import check_sender
 from notify.intake.sms import preview_sms
 
 _STDOUT: Final = "-"
@@ -69,6 +72,7 @@ _STDOUT: Final = "-"
 @click.option("--html", type=PipedText(), help="Send this HTML in an email.")
 @click.option("--data", type=PipedText(), help="Post this JSON to a webhook.")
 @click.option("--unsubscribe", metavar="URL", help="Add this https unsubscribe link to an email.")
+@email_options
 @click.option("--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00.")
 @click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
 @click.option("--callback", metavar="NAME", help="Report the result to this callback.")
@@ -134,7 +138,7 @@ def send(
 
 def _read_request(context: Context, given: dict[str, Any], content: ContentOptions) -> SendRequest:
     """Converts the options, of which ``given`` are named like the request's fields."""
-    values = {key: value for key, value in given.items() if value is not None}
+    values = read_email_options({key: value for key, value in given.items() if value is not None})
     if "recipient" not in values:
         raise UsageError("give CHANNEL and RECIPIENT, or --file")
     if content.variables and content.template is None:
@@ -201,6 +205,7 @@ def _send_later(
 def _send_file(
     context: Context, path: str, file: FileOptions, content: ContentOptions, *, as_json: bool
 ) -> None:
+    from notify.batches.email_cells import email_cells
     from notify.batches.recipient_file import STDIN, FileFormat
     from notify.cli.batch import send_file
 
@@ -208,7 +213,7 @@ def _send_file(
     if path == STDIN and takes_piped_text(command):
         raise UsageError("--file -: no other option can also read standard input")
     # Options that do not apply to a file are refused, not ignored: above all --preview.
-    allowed = {"template", "variables", "callback", "as_json", "by"}
+    allowed = {"template", "variables", "callback", "as_json", "by", *EMAIL_FIELDS}
     allowed |= {each.name for each in fields(file)}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
@@ -219,6 +224,7 @@ def _send_file(
     if callback := command.params["callback"]:
         cells["callback"] = callback
     cells |= {f"var.{key}": text for key, text in pairs(content.variables, "--var").items()}
+    cells |= email_cells(read_email_options(command.params))
     file_format = FileFormat(path=path, encoding=file.encoding or "", defaults=cells)
     command.exit(send_file(context, file_format, file, as_json=as_json))
 
@@ -227,6 +233,7 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
     """A text's number and segments, a mail as a file (``target``), or what a webhook posts."""
     try:
         if notification.channel == "email":
+            check_sender(notification.sender, context.settings)
             _show_mail(context, notification, target)
         elif target != _STDOUT:
             raise UsageError("--preview: only an email can be written to a file")

@@ -18,6 +18,7 @@ from typing import Annotated, Final, Literal
 from pydantic import AfterValidator, AwareDatetime, Field
 
 from notify.config.limits import parse_rate
+from notify.config.senders import SenderPatterns
 from notify.config.types import Strict
 from notify.core.channels import ChannelName
 
@@ -61,7 +62,11 @@ class ApiKey(Strict):
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)
     """The priorities that the key may use."""
     templates: tuple[str, ...] | None = None
-    """If set, the key may send only these templates, and no content of its own."""
+    """If set, the key may send only these templates, without content, attachments or copies of its
+    own."""
+    senders: SenderPatterns = ()
+    """The senders that the key's emails may name, written like senders.allowed in
+    channels/email.toml, which must allow them too. The default is none."""
     rate: Annotated[str, AfterValidator(_check_rate)] | None = None
     """The key's rate limit for notifications. "600/m" allows a burst of 600, then ten per
     second."""

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from itertools import product
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import Annotated, Any, ClassVar, Final, Literal, Self
 
 from pydantic import (
     AfterValidator,
@@ -18,11 +18,15 @@ from pydantic import (
 from notify.config.limits import MAX_RESERVATION_WAIT, ThrottleSettings
 from notify.config.profiles import shipped
 from notify.config.providers import ProfileProvider, Provider
+from notify.config.senders import SenderList
 from notify.config.types import Duration, Number, Strict, Whole
 from notify.core.attachments import FOLDER
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import RetryPolicy
+
+# By default RabbitMQ 4 takes 16 MiB (max_message_size), which includes the history of attempts.
+MAX_MESSAGE_BYTES: Final = 15_728_640
 
 
 class QueueSettings(Strict):
@@ -103,8 +107,7 @@ class SendSettings(Strict):
     unknown: Literal["resend", "archive"] = "archive"
     """What to do if the outcome is unknown. resend sends again with the same id, which suits
     receivers that deduplicate. archive leaves the decision to a person."""
-    # RabbitMQ 4 takes 16 MiB as it comes (max_message_size), the history of attempts included.
-    max_bytes: Whole = Field(default=262_144, ge=256, le=15_728_640)
+    max_bytes: Whole = Field(default=262_144, ge=256, le=MAX_MESSAGE_BYTES)
     """The maximum size of a notification, in bytes of JSON, excluding attachments."""
     retention: Duration = 7 * 86400.0
     """How long an id is remembered for deduplication."""
@@ -256,10 +259,14 @@ class AttachmentSettings(Strict):
     max_bytes: Whole = Field(default=10_485_760, ge=1, le=104_857_600)
     """The maximum total size of one email's attachments. Encoding makes them a third larger in the
     email."""
+    # In base64, the largest value still fits the HTTP API's limit of 10 MB for a body.
+    max_content_bytes: Whole = Field(default=2_097_152, ge=0, le=5_242_880)
+    """The part of max_bytes that may be content in the request, as over HTTP, instead of files in
+    a folder. Such content is stored in RabbitMQ and in dead letters. 0 forbids it."""
 
 
 class EmailSettings(ChannelSettings):
-    """The channel email, which alone has attachments."""
+    """The channel email, which alone has attachments and senders."""
 
     DEFAULTS: ClassVar[Mapping[str, Any]] = {
         # Leaves the processors to the urgent worker and to the servers that it needs.
@@ -269,6 +276,7 @@ class EmailSettings(ChannelSettings):
     }
 
     attachments: AttachmentSettings = AttachmentSettings()
+    senders: SenderList = SenderList()
 
 
 class EndpointSettings(Strict):

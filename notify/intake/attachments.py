@@ -39,10 +39,18 @@ def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) 
 
 
 def check_attached(settings: Settings, attachments: Sequence[Attachment]) -> None:
-    """Raises ``InvalidNotification`` if a worker with these settings would refuse the files."""
-    if any(each.folder not in settings.attachments.folders for each in attachments):
+    """Raises ``InvalidNotification`` if these settings do not allow the attachments."""
+    limits = settings.attachments
+    if any(each.content is None and each.folder not in limits.folders for each in attachments):
         raise InvalidNotification("attachments", "folder is not declared in channels/email.toml")
-    if sum(each.size for each in attachments) > settings.attachments.max_bytes:
+    content = sum(each.size for each in attachments if each.content is not None)
+    if content > limits.max_content_bytes:
+        raise InvalidNotification(
+            "attachments",
+            f"have {content} bytes of content, but the limit is {limits.max_content_bytes}"
+            " (attachments.max_content_bytes)",
+        )
+    if sum(each.size for each in attachments) > limits.max_bytes:
         raise _too_large(settings)
 
 

@@ -6,7 +6,9 @@ from datetime import UTC, datetime, tzinfo
 from typing import Any, Final
 
 from notify.compat.intake import former_variables
-from notify.config import Settings
+from notify.config import EmailSettings, Settings
+from notify.config.channels import MAX_MESSAGE_BYTES
+from notify.config.senders import SenderList
 from notify.config.zonenames import zone
 from notify.core.notification import Notification, check_size
 from notify.errors import InvalidNotification
@@ -92,7 +94,22 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
     check_size(notification, channel.send.max_bytes)
     if notification.attachments:
         check_attached(settings, notification.attachments)
+        if notification.size > MAX_MESSAGE_BYTES:
+            problem = f"with them, the notification has more than {MAX_MESSAGE_BYTES} bytes"
+            raise InvalidNotification("attachments", problem)
+    if notification.sender is not None:
+        check_sender(notification.sender, settings)
     return prepare_sms(notification, settings)
+
+
+def check_sender(sender: str | None, settings: Settings) -> None:
+    """Raises ``InvalidNotification`` if it is certain that an email must not have this sender."""
+    email = settings.channels.get("email")
+    senders = email.senders if isinstance(email, EmailSettings) else SenderList()
+    # An application's own configuration need not list the senders: the worker checks them too.
+    is_known = senders.allowed or not settings.application.channels
+    if is_known and (problem := senders.problem(sender)):
+        raise InvalidNotification("sender", problem)
 
 
 def check_callback(name: str, settings: Settings) -> None:

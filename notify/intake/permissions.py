@@ -6,8 +6,10 @@ from typing import Final
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
+from notify.config.senders import allows_sender
 from notify.core.callbacks import callback_host
 from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.email_fields import COPY_FIELDS, read_mailbox
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, MAX_ID, check_encodable
 from notify.errors import InvalidNotification, NotAllowed
@@ -31,8 +33,7 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
     if request.callback is not None:
         own = tuple(name for name in settings.callbacks if name in (key.callback, key.name))
         require_listed("callback", request.callback, own)
-    if request.attachments:
-        raise NotAllowed("attachments: an API key may not name files on the server")
+    _authorize_email_fields(request, key)
     for name in _RESERVED_LABELS:
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
@@ -43,6 +44,19 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         priority=priority,
         callback=request.callback or key.callback,
     )
+
+
+def _authorize_email_fields(request: SendRequest, key: ApiKey) -> None:
+    if any(each.content is None for each in request.attachments):
+        raise NotAllowed("attachments: an API key may not name files on the server")
+    if key.templates is not None:
+        for name in ("attachments", *COPY_FIELDS):
+            if getattr(request, name):
+                raise NotAllowed(f"{name}: a key that is limited to templates may not add any")
+    sender = read_mailbox("sender", request.sender)
+    if sender is not None and not allows_sender(key.senders, sender):
+        names = f"only {', '.join(key.senders)}" if key.senders else "none"
+        raise NotAllowed(f"sender: the key may use {names}")
 
 
 def require_listed(field: str, value: str | None, allowed: tuple[str, ...] | None) -> None:

@@ -21,6 +21,7 @@ from typing import Any, BinaryIO, Final, cast
 
 from notify.batches import Batch, Options, Row, open_batches
 from notify.batches.batch import CANCELLED, RUNNING
+from notify.batches.email_cells import email_cells
 from notify.batches.engine import run
 from notify.batches.preview import preview
 from notify.batches.publishing import publish_with
@@ -29,6 +30,7 @@ from notify.client import InternalClient
 from notify.compat.schedules.audiences import needs_no_fingerprint
 from notify.config import Settings, state_directory
 from notify.config.folders import private_file
+from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError
 from notify.schedules.schedule import Schedule, batch_name, firing_labels, template_texts
@@ -66,6 +68,7 @@ class Audience(RecipientFile):
         templates = Templates(settings.templates)
         given = {name: getattr(schedule, name) for name in _CELLS}
         cells = {name: str(value) for name, value in given.items() if value is not None}
+        cells |= email_cells({name: getattr(schedule, name) for name in EMAIL_FIELDS})
         if schedule.template is not None:
             texts = template_texts(schedule, planned, templates)
             cells |= {f"var.{name}": text for name, text in texts.items()}

@@ -56,12 +56,13 @@ def read_send_at(value: Any, zone: str | None, field: str = "send_at") -> dateti
 
 def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
     """Returns the values of the schedule for a request and the notification built from it."""
-    if built.attachments:
-        # The files would have to stay unchanged until then.
-        raise InvalidNotification("attachments", "cannot be scheduled")
+    if any(each.content is None for each in built.attachments):
+        problem = "a file cannot be scheduled, because it may change until then; attach its content"
+        raise InvalidNotification("attachments", problem)
     values = {
         name: getattr(built if hasattr(built, name) else request, name) for name in REQUEST_FIELDS
     }
+    values["attachments"] = [each.to_dict() for each in built.attachments]
     return values | {"at": request.send_at, "rendered": _rendering(built)}
 
 

@@ -16,10 +16,17 @@ from notify.config import Settings
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
 from notify.core.channels import ChannelName
+from notify.core.email_fields import (
+    COPY_FIELDS,
+    EMAIL_FIELDS,
+    Mailbox,
+    read_email_fields,
+    read_mailboxes,
+)
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.intake import SendRequest, build, prepare
-from notify.intake.building import check_callback, occurrence_variables
+from notify.intake.building import check_callback, check_sender, occurrence_variables
 from notify.intake.request import FIELDS
 from notify.recipients import mask, read_recipient
 from notify.schedules.recurrence import Recurrence
@@ -29,6 +36,7 @@ ON_TIME: Final = 30.0
 """Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""
 AUDIENCE: Final = ("recipient", "file", "python")
 CONTENT: Final = ("subject", "body", "html", "data", "unsubscribe")
+_PRIVATE: Final = (*CONTENT, "variables", "recipient_name", "reply_to", "headers")
 _LABELS: Final = ("schedule", "planned")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
@@ -103,6 +111,12 @@ class Schedule(Recurrence):
     html: str | None = None
     data: Any = None
     unsubscribe: str | None = None
+    recipient_name: str | None = None
+    sender: str | None = None
+    reply_to: str | None = None
+    cc: tuple[str, ...] = ()
+    bcc: tuple[str, ...] = ()
+    headers: dict[str, str] = Field(default_factory=dict)
     template: str | None = None
     variables: dict[str, Any] = Field(default_factory=dict)
     rendered: Rendering | None = None
@@ -110,6 +124,14 @@ class Schedule(Recurrence):
     labels: dict[str, str] = Field(default_factory=dict)
     callback: str | None = None
     expires_after: Duration | None = None
+
+    @field_validator(*COPY_FIELDS, mode="before")
+    @classmethod
+    def _read_copies(cls, value: Any) -> tuple[str, ...]:
+        try:
+            return read_mailboxes("copies", value)
+        except InvalidNotification as error:
+            raise ValueError(error.problem) from None
 
     @model_validator(mode="after")
     def _has_an_audience(self) -> Self:
@@ -159,7 +181,7 @@ class Schedule(Recurrence):
         return {name: getattr(self, name) for name in Recurrence.model_fields}
 
     def to_dict(self, *, reveal: bool = True) -> dict[str, Any]:
-        """The JSON form, without defaults. Without ``reveal`` the recipient is masked, and content
+        """The JSON form, without defaults. Without ``reveal`` recipients are masked, and content
         is reduced to its length."""
         values = self.model_dump(mode="json", exclude_defaults=True)
         if reveal:
@@ -168,7 +190,10 @@ class Schedule(Recurrence):
         values.get("rendered", {}).pop("request_hash", None)
         if "recipient" in values:
             values["recipient"] = mask(values["recipient"])
-        for key in {*CONTENT, "variables"} & values.keys():
+        for key in values.keys() & COPY_FIELDS:
+            values[key] = [mask(Mailbox.parse(each).address) for each in values[key]]
+        has_content = any("content" in each for each in self.attachments)
+        for key in values.keys() & (*_PRIVATE, *(["attachments"] if has_content else [])):
             text = values[key]
             size = len(text if isinstance(text, str) else json.dumps(text, ensure_ascii=False))
             values[key] = f"{size} characters"
@@ -337,6 +362,8 @@ def _problems(
             yield f"channel: {schedule.channel} is not configured"
         if schedule.callback is not None:
             check_callback(schedule.callback, settings)
+        email = read_email_fields({name: getattr(schedule, name) for name in EMAIL_FIELDS})
+        check_sender(email["sender"], settings)
         for key in ("data", "attachments"):
             if getattr(schedule, key):
                 yield f"{key}: cannot be set for many recipients; set it in their rows"
@@ -348,3 +375,10 @@ def _problems(
         # Build the notification once, to refuse now what could never be delivered.
         ready = notification(schedule, now, templates).evolve(expires_at=None)
         prepare(ready, settings, now)
+        # Schedules share Redis's memory with the ledger, so attached content gets no extra room.
+        limit = settings.channel(ready.channel).send.max_bytes
+        if any(each.encoded_size for each in ready.attachments) and ready.size > limit:
+            yield (
+                f"attachments: a scheduled email may have {limit} bytes including its attachments"
+                f" in base64 (send.max_bytes), but this one has {ready.size}"
+            )

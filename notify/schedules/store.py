@@ -266,7 +266,8 @@ class Schedules:
 
         Repeating the call with the same id, time and content changes nothing; another time or
         content raises ``InvalidInput``, and so does a cancelled id. A time in the last five minutes
-        means now. An earlier one is refused, and so are a time without an offset and attachments.
+        means now. An earlier one is refused, and so are a time without an offset and attached
+        files. Attached content is stored in Redis, and counts towards ``send.max_bytes``.
         """
         request = SendRequest(
             channel=notification.channel, recipient=notification.recipient, send_at=at

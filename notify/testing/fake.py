@@ -8,6 +8,7 @@ from notify.broker.publisher import Outgoing, Publisher, PublishResult
 from notify.client import Client
 from notify.config import Settings
 from notify.config.load import MODELS
+from notify.config.senders import ANY_SENDER
 from notify.core.message import Message
 from notify.core.notification import Notification
 from notify.core.untrusted_json import read_json
@@ -19,8 +20,8 @@ class FakeClient(Client):
     """Records notifications instead of publishing them. Safe in threads.
 
     It checks, normalises and renders with the code of the real client, and raises the same errors.
-    Without ``settings`` it accepts all channels with their default limits. ``templates`` is a
-    directory of templates, to use instead of that of the settings.
+    Without ``settings`` it accepts all channels with their default limits, and any sender.
+    ``templates`` is a directory of templates, to use instead of that of the settings.
 
         client = FakeClient()
         confirm_order(client, order)
@@ -33,8 +34,9 @@ class FakeClient(Client):
         self, settings: Settings | None = None, *, templates: Path | str | None = None
     ) -> None:
         if settings is None:
+            values = {"email": {"senders": {"allowed": [ANY_SENDER]}}}
             channels = {
-                name: model.model_validate({}, context={"application": True})
+                name: model.model_validate(values.get(name, {}), context={"application": True})
                 for name, model in MODELS.items()
             }
             settings = Settings().model_copy(update={"channels": channels})

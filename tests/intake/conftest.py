@@ -32,6 +32,7 @@ def site(servers, tmp_path_factory):
         (files / "7.txt").write_text("Invoice 7")
         with (config / "channels/email.toml").open("a") as file:
             file.write(f'[attachments]\nfolders = {{ invoices = "{files}" }}\n')
+            file.write('[senders]\nallowed = ["shop@example.com", "*@brand.example"]\n')
         write_template(site, "order", "{{ name }} has {{ n + 1 }} items", name="line", n="integer")
         write_template(site, "fixed", "Wake up")
         site.settings = load_settings(environ=site.environ)

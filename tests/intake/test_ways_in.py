@@ -8,7 +8,15 @@ from uuid import uuid4
 
 import pytest
 
-from notify import Client, InvalidNotification, Notification, Schedules, attach, run_batch
+from notify import (
+    Attachment,
+    Client,
+    InvalidNotification,
+    Notification,
+    Schedules,
+    attach,
+    run_batch,
+)
 from notify.core.message import decode
 from notify.intake import SendRequest
 from notify.intake.request import FIELDS
@@ -47,6 +55,7 @@ CASES = [
     (EMAIL | {"subject": "Hi", "body": "Hello", "html": "<p>Hello</p>"} | EXTRAS, {}),
     (EMAIL | ORDER | EXTRAS, RENDERED_ORDER),
     (EMAIL | ORDER | {"attachments": "7.txt"}, RENDERED_ORDER),
+    (EMAIL | ORDER | {"attachments": b"%PDF\x00\xff"}, RENDERED_ORDER),
     (EMAIL | ORDER | ADDRESSED, RENDERED_ORDER),
 ]
 
@@ -57,7 +66,8 @@ def shop(site):
         to = json.dumps(PHONE["recipient"])
         file.write(f'[alertmanager.oncall]\nto = [{{ channel = "sms", recipient = {to} }}]\n')
         file.write('template = "fixed"\n')
-    application = Application(site.api_url, site.api_key("shop", "--priority", "urgent"))
+    key = site.api_key("shop", "--priority", "urgent", "--sender", "shop@example.com")
+    application = Application(site.api_url, key)
     site.api()
     return application
 
@@ -91,9 +101,10 @@ def notification_of(client, request):
 def options_of(request):
     options = [request["channel"], request["recipient"]]
     for name, value in as_json(request).items():
-        if name in ("labels", "variables"):
-            option = "--label" if name == "labels" else "--var"
+        if option := {"labels": "--label", "variables": "--var", "headers": "--header"}.get(name):
             options += [f"{option}={key}={text}" for key, text in value.items()]
+        elif name in ("cc", "bcc"):
+            options += [f"--{name}={each}" for each in value]
         elif name == "attachments":
             options += [f"--attach={each['folder']}/{each['file']}" for each in value]
         elif name not in ("channel", "recipient"):
@@ -139,6 +150,8 @@ def by_csv(site, shop, requests):
     for row in rows:
         row |= {f"label.{name}": value for name, value in row.pop("labels", {}).items()}
         row |= {f"var.{name}": value for name, value in row.pop("variables", {}).items()}
+        row |= {f"header.{name}": value for name, value in row.pop("headers", {}).items()}
+        row |= {name: "; ".join(row[name]) for name in ("cc", "bcc") if name in row}
         if "data" in row:
             row["data"] = json.dumps(row["data"])
     path = site.directory / "rows.csv"
@@ -189,16 +202,16 @@ class Way:
 
 WAYS = {
     "Client": Way(by_client),
-    "Schedules.send_at": Way(by_send_at, ("attachments", "cc")),
+    "Schedules.send_at": Way(by_send_at, ("file",)),
     "run_batch": Way(by_run_batch),
-    "send": Way(by_command, ("cc",)),
-    "send --at": Way(by_command_later, ("attachments", "cc")),
+    "send": Way(by_command, ("content",)),
+    "send --at": Way(by_command_later, ("file", "content")),
     "JSON Lines": Way(by_json_lines),
-    "CSV": Way(by_csv, ("attachments", "cc")),
-    "schedule": Way(by_schedule, ("cc",)),
-    "HTTP": Way(by_http, ("attachments", "cc")),
-    "HTTP batch": Way(by_http_batch, ("attachments", "cc")),
-    "HTTP send_at": Way(by_http_later, ("attachments", "cc")),
+    "CSV": Way(by_csv, ("file", "content", "headers")),
+    "schedule": Way(by_schedule),
+    "HTTP": Way(by_http, ("file",)),
+    "HTTP batch": Way(by_http_batch, ("file",)),
+    "HTTP send_at": Way(by_http_later, ("file",)),
     "Alertmanager": Way(by_alertmanager, ("body", "data", "variables")),
 }
 
@@ -231,10 +244,14 @@ def comparable(values):
 def test_each_way_in_publishes_the_same_notifications(site, shop, name):
     way, requests, expected = WAYS[name], [], []
     for request, differences in CASES:
-        if request.keys().isdisjoint(way.lacks):
+        attached = request.get("attachments")
+        kind = {str: "file", bytes: "content"}.get(type(attached))
+        if {*request, kind}.isdisjoint(way.lacks):
             values = dict(request)
-            if "attachments" in values:
-                values["attachments"] = (attach(site.settings, "invoices", values["attachments"]),)
+            if kind == "file":
+                values["attachments"] = (attach(site.settings, "invoices", attached),)
+            elif kind == "content":
+                values["attachments"] = (Attachment.from_bytes("7.pdf", attached),)
             requests.append(values)
             expected.append(comparable(values | differences))
     take_queued(site)

@@ -8,6 +8,7 @@ from typing import Final
 
 from notify.broker.publisher import publish_outcome
 from notify.config.api_keys import ApiKey
+from notify.core.attachments import Attachment
 from notify.core.notification import Notification
 from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
 from notify.intake import SendRequest
@@ -31,6 +32,9 @@ _GROUP_MEMORY: Final = 45_000_000
 def submit_new(services: Services, key: ApiKey, new: NewNotification) -> Submission:
     """Raises ``NotAllowed``, ``InvalidNotification`` and ``ConfigError``."""
     values = {name: value for name, value in new if value is not None}
+    # Empty tuples are the defaults, for which ``Notification`` skips its checks.
+    values["cc"], values["bcc"] = tuple(new.cc), tuple(new.bcc)
+    values["attachments"] = tuple(Attachment.from_dict(dict(each)) for each in new.attachments)
     request = SendRequest(**values | {"send_at": read_send_at(new.send_at, new.zone)})
     return submit(request, key, services.settings, services.templates, services.schedules)
 

@@ -37,9 +37,11 @@ def _notification_limits(settings: Settings) -> BodyLimits:
     """Returns limits that admit every notification within its channel's ``send.max_bytes``."""
     sizes = {name: channel.send.max_bytes for name, channel in settings.channels.items()}
     base = max([_MIN_BASE, *sizes.values()])
+    # Base64 adds a third to an attachment, and JSON encoders may escape its "+" and "/".
+    with_attachments = 2 * base + settings.attachments.max_content_bytes * 3 // 2
     return BodyLimits(
         # An encoder may write one byte as six: Go writes "<" as \u003c.
-        size=min(6 * base, MAX_BODY),
+        size=min(max(6 * base, with_attachments), MAX_BODY),
         # A value in a webhook's ``data`` takes at least two bytes. The rest is for variables.
         values=max(sizes.get("webhook", 0) // 2, base // 8),
     )

@@ -23,6 +23,13 @@ def empty_as_map(value: Any) -> Any:
     return {} if value is None or value == [] else value
 
 
+def as_list(value: Any) -> Any:
+    """Takes ``null``, or Lua's ``{}``, for an empty list, and one string for a list of one."""
+    if value is None or value in ({}, ""):
+        return []
+    return [value] if isinstance(value, str) else value
+
+
 def number_as_text(value: Any) -> Any:
     if type(value) is int or (type(value) is float and math.isfinite(value)):
         return str(value)

@@ -6,25 +6,42 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
+from notify.core.attachments import MAX_ATTACHMENTS
 from notify.core.channels import CHANNELS
+from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
 from notify.core.notification import MAX_LABELS
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
-from notify.web.api.inputs import IsoTime, TimeOrDate, empty_as_map, integer_as_text, number_as_text
+from notify.web.api.inputs import (
+    IsoTime,
+    TimeOrDate,
+    as_list,
+    empty_as_map,
+    integer_as_text,
+    number_as_text,
+)
 
 MAX_BATCH: Final = 500
 _MAX_FIELDS: Final = 100
 
 
-def _few_labels(labels: Any) -> Any:
-    if isinstance(labels, dict) and len(labels) > MAX_LABELS:
-        raise ValueError(f"must have at most {MAX_LABELS} labels")
-    return empty_as_map(labels)
+def _at_most(limit: int, what: str) -> BeforeValidator:
+    """Refuses a long object or array before pydantic builds an error for each of its items."""
+
+    def check(items: Any) -> Any:
+        if isinstance(items, dict | list) and len(items) > limit:
+            raise ValueError(f"must have at most {limit} {what}")
+        return items
+
+    return BeforeValidator(check)
 
 
-Labels = Annotated[
-    dict[str, Annotated[str, BeforeValidator(number_as_text)]], BeforeValidator(_few_labels)
+_Texts = Annotated[
+    dict[str, Annotated[str, BeforeValidator(number_as_text)]], BeforeValidator(empty_as_map)
 ]
+Labels = Annotated[_Texts, _at_most(MAX_LABELS, "labels")]
+Headers = Annotated[_Texts, _at_most(MAX_HEADERS, "headers")]
+Copies = Annotated[list[str], BeforeValidator(as_list), _at_most(MAX_COPIES, "addresses")]
 Variables = Annotated[dict[str, Any], BeforeValidator(empty_as_map)]
 
 
@@ -88,6 +105,30 @@ class Problem(_Answer):
 # Sending
 
 
+class NewAttachment(_Request):
+    """A file to attach to an email."""
+
+    filename: str = Field(examples=["invoice.pdf"])
+    content: str
+    """The file's bytes in base64."""
+    type: str | None = Field(default=None, examples=["application/pdf"])
+    """The media type, without parameters. By default it follows from `filename`."""
+    inline: bool = False
+    """For an image that `html` shows as `cid:FILENAME`."""
+
+
+def _no_paths(attachments: Any) -> Any:
+    items = attachments if isinstance(attachments, list) else ()
+    if any(isinstance(each, dict) and "folder" in each for each in items):
+        raise ValueError("cannot name files on the server; give each a filename and content")
+    return as_list(attachments)
+
+
+Attachments = Annotated[
+    list[NewAttachment], BeforeValidator(_no_paths), _at_most(MAX_ATTACHMENTS, "attachments")
+]
+
+
 class NewNotification(_Request):
     """One message for one recipient, with content of its own or from a template."""
 
@@ -122,7 +163,22 @@ class NewNotification(_Request):
     variables: Variables = Field(default_factory=dict)
     """The template's values."""
     unsubscribe: str | None = None
-    """An email's https link for unsubscribing."""
+    """An email's https link for unsubscribing. Such an email cannot have copies."""
+    recipient_name: str | None = None
+    """The display name of an email's recipient."""
+    sender: str | None = Field(default=None, examples=["Shop <shop@example.com>"])
+    """An email's From address. Both the key and the configuration must allow it."""
+    reply_to: str | None = Field(default=None, examples=["Support <help@example.com>"])
+    cc: Copies = Field(default_factory=list)
+    """Addresses that get a copy, each with or without a display name. `cc` and `bcc` may have 49
+    together. A suppressed or refused copy is left out."""
+    bcc: Copies = Field(default_factory=list)
+    """Like `cc`, but hidden from the other readers."""
+    headers: Headers = Field(default_factory=dict, examples=[{"X-Order": "7"}])
+    """Up to 20 custom headers of an email. Their names begin with `X-`."""
+    attachments: Attachments = Field(default_factory=list)
+    """Up to 20 files, by default with 2 MiB together before encoding. With `send_at`, they count
+    towards the email's 1 MB."""
     labels: Labels = Field(default_factory=dict)
     """Up to 20 names with values, for filtering. They should contain no personal data."""
     expires_at: IsoTime | None = None

@@ -8,6 +8,8 @@ from typing import Any, Final
 
 from fastapi import FastAPI
 
+from notify.core.attachments import MAX_ATTACHMENTS
+from notify.core.email_fields import MAX_COPIES, MAX_HEADER_VALUE, MAX_HEADERS, MAX_NAME
 from notify.core.notification import CALLBACK_NAME, MAX_LABELS
 
 _ONE_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"
@@ -19,6 +21,20 @@ _CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
         "subject": {"pattern": _ONE_LINE},
         "template": {"maxLength": 64, "pattern": "^[a-z][a-z0-9_-]*$"},
         "unsubscribe": {"maxLength": 900, "pattern": "^https://"},
+        "recipient_name": {"maxLength": MAX_NAME, "pattern": _ONE_LINE},
+        "cc": {"maxItems": MAX_COPIES},
+        "bcc": {"maxItems": MAX_COPIES},
+        "headers": {
+            "maxProperties": MAX_HEADERS,
+            "propertyNames": {"maxLength": 64, "pattern": "^[Xx]-[A-Za-z0-9][A-Za-z0-9_-]*$"},
+            "additionalProperties": {
+                "type": "string",
+                "minLength": 1,
+                "maxLength": MAX_HEADER_VALUE,
+                "pattern": _ONE_LINE,
+            },
+        },
+        "attachments": {"maxItems": MAX_ATTACHMENTS},
         "callback": {"maxLength": 23, "pattern": f"^{CALLBACK_NAME.pattern}$"},
         "labels": {
             "maxProperties": MAX_LABELS,

@@ -14,6 +14,7 @@ from uuid import uuid4
 import pytest
 from hypothesis import settings
 
+from notify.loop.runner import EventLoop
 from notify.testing.local import Servers
 from notify.testing.sandbox import Sandbox
 from tests.deployment import Deployment, new_archive
@@ -49,6 +50,13 @@ def pytest_collection_finish() -> None:
     gc.freeze()
     gc.set_threshold(20_000)
     gc.enable()
+
+
+@pytest.fixture
+def loop() -> Iterator[EventLoop]:
+    """A worker's event loop; ``looping.py`` runs functions on it."""
+    with closing(EventLoop()) as running:
+        yield running
 
 
 @pytest.fixture(autouse=True)

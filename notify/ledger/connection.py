@@ -1,8 +1,8 @@
 """The connection to Redis, for everything that Notify keeps there.
 
-``SharedRedis`` lets the threads of a process share their round trips, and ``Replication`` waits
-until replicas have a write. Both build on ``open_redis``, the one place where a client is made.
-Errors of redis-py leave this module as ``LedgerUnavailable``.
+``SharedRedis`` lets the threads or greenlets of a process share their round trips, and
+``Replication`` waits until replicas have a write. Both build on ``open_redis``, the one place where
+a client is made. Errors of redis-py leave this module as ``LedgerUnavailable``.
 """
 
 import hashlib
@@ -12,6 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 import redis
@@ -24,6 +25,7 @@ from redis.sentinel import MasterNotFoundError, Sentinel, SentinelManagedConnect
 from notify.config.certificates import SINCE_PYTHON_313
 from notify.config.types import read_sentinel_url
 from notify.errors import LedgerUnavailable
+from notify.loop import Batcher, in_thread, on_loop
 
 _T = TypeVar("_T")
 _Args = Sequence[Any]
@@ -33,6 +35,7 @@ _MAX_CONNECTIONS: Final = 2**31
 # Longer values are written without being copied into one buffer, as in redis-py.
 _BUFFER_CUTOFF: Final = 6000
 _COUNT_REPLICAS_EVERY: Final = 5.0
+_UNENCODABLE: Final = (UnicodeEncodeError, redis.DataError)
 
 
 def _unparsed(reply: Any) -> Any:
@@ -93,10 +96,10 @@ class Script:
 
 
 class SharedRedis:
-    """A connection to Redis whose round trips are shared by many threads.
+    """A connection to Redis whose round trips are shared by many threads or greenlets.
 
     Commands that arrive while a round trip is under way are sent together in the next one
-    (auto-pipelining). With sixteen threads a delivery takes a third less processor time.
+    (auto-pipelining). For greenlets, a thread makes the round trip while they park.
 
     It is safe after a fork. A call ends within twice ``timeout`` seconds: once for the round trip
     that is under way, and once for its own.
@@ -108,6 +111,9 @@ class SharedRedis:
         self.timeout = timeout
         # A forked process must neither wait for its parent's threads nor do their work.
         self._queues: dict[int, _CallQueue] = {}
+        self._batches = Batcher[_PendingCall](partial(in_thread, self._send_calls))
+        # These have a round trip of their own, so that a slow replica delays no other command.
+        self._replicated_batches = Batcher[_PendingCall](partial(in_thread, self._send_replicated))
 
     def execute(self, *commands: Command[Any]) -> None:
         """Executes the commands in order, in one round trip, and sets their replies.
@@ -119,7 +125,14 @@ class SharedRedis:
 
     def execute_alone(self, *commands: Command[Any]) -> None:
         """Like ``execute``, for commands that block: no other thread waits for this connection."""
-        self._execute(commands, self._round_trip)
+        self._execute(commands, partial(in_thread, self._round_trip))
+
+    def execute_replicated(self, *commands: Command[Any]) -> None:
+        """Like ``execute_alone``, where the last command is ``WAIT``. Greenlets share that one."""
+        if on_loop():
+            self._execute(commands, partial(_join_batch, self._replicated_batches))
+        else:
+            self.execute_alone(*commands)
 
     def run(self, script: Script, keys: Sequence[str], args: Sequence[Any] = ()) -> Any:
         """Calls a script and returns its result. Raises what ``execute`` raises."""
@@ -167,6 +180,8 @@ class SharedRedis:
         return pipeline.execute(raise_on_error=False)
 
     def _shared_round_trip(self, commands: Sequence[_Args]) -> list[Any]:
+        if on_loop():
+            return _join_batch(self._batches, commands)
         process = os.getpid()
         queue = self._queues.get(process) or self._queues.setdefault(process, _CallQueue())
         call = _PendingCall(commands)
@@ -175,24 +190,42 @@ class SharedRedis:
             # The thread that held the lock before may have sent this call with its own.
             if call.result is None:
                 self._send_calls([queue.calls.popleft() for _ in range(len(queue.calls))])
-        if isinstance(call.result, BaseException):
-            raise call.result
-        assert call.result is not None
-        return call.result
+        return call.replies()
+
+    def _send_replicated(self, calls: "Sequence[_PendingCall]") -> None:
+        """Sends calls that each end with ``WAIT``, but with only one ``WAIT``, after them all."""
+        wait = _PendingCall([max(tuple(each.commands[-1]) for each in calls)])
+        writes = [_PendingCall(each.commands[:-1]) for each in calls]
+        try:
+            self._send_together([*writes, wait])
+        except _UNENCODABLE:
+            self._send_calls(calls)
+            return
+        for call, own in zip(calls, writes, strict=True):
+            call.result = (
+                own.result + wait.replies() if isinstance(own.result, list) else own.result
+            )
 
     def _send_calls(self, calls: "Sequence[_PendingCall]") -> None:
         """Sends the calls in one round trip. Each gets a result, whatever happens."""
         try:
-            replies = iter(self._round_trip([args for each in calls for args in each.commands]))
-            for each in calls:
-                each.result = [next(replies) for _ in each.commands]
-        except (UnicodeEncodeError, redis.DataError) as error:
+            self._send_together(calls)
+        except _UNENCODABLE as error:
             # One call cannot be encoded, so nothing was sent. The others must not fail with it.
             if len(calls) == 1:
                 calls[0].result = error
             else:
                 for each in calls:
                     self._send_calls([each])
+
+    def _send_together(self, calls: "Sequence[_PendingCall]") -> None:
+        """Gives each call a result, unless one of them cannot be encoded."""
+        try:
+            replies = iter(self._round_trip([args for each in calls for args in each.commands]))
+            for each in calls:
+                each.result = [next(replies) for _ in each.commands]
+        except _UNENCODABLE:
+            raise
         except redis.RedisError as error:
             for each in calls:
                 each.result = error
@@ -203,13 +236,25 @@ class SharedRedis:
 
 
 class _PendingCall:
-    """The commands of one thread, and their replies or the error."""
+    """The commands of one caller, and their replies or the error."""
 
     __slots__ = ("commands", "result")
 
     def __init__(self, commands: Sequence[_Args]) -> None:
         self.commands = commands
         self.result: list[Any] | BaseException | None = None
+
+    def replies(self) -> list[Any]:
+        if isinstance(self.result, BaseException):
+            raise self.result
+        assert self.result is not None
+        return self.result
+
+
+def _join_batch(batches: Batcher[_PendingCall], commands: Sequence[_Args]) -> list[Any]:
+    call = _PendingCall(commands)
+    batches.submit(call)
+    return call.replies()
 
 
 class _CallQueue:
@@ -236,7 +281,7 @@ class Replication:
         self._redis = redis
         self._wanted = wanted
         self._clock = clock
-        self._found = 0
+        self._found: int | None = None
         self._next_count = clock()
 
     def execute(self, *commands: Command[Any]) -> int:
@@ -249,7 +294,7 @@ class Replication:
         # reply arrives before the socket times out.
         timeout_ms = int(self._redis.timeout * 500)
         wait = Command("WAIT", awaited, timeout_ms, parse=int, read_only=True)
-        self._redis.execute_alone(*commands, wait)
+        self._redis.execute_replicated(*commands, wait)
         return max(0, awaited - wait.reply)
 
     def confirm(self, prefix: str, *commands: Command[Any]) -> None:
@@ -269,15 +314,17 @@ class Replication:
         """How many replicas a write waits for now."""
         if self._wanted is not None:
             return self._wanted
-        if self._clock() >= self._next_count:
+        # Until the first count is known, every caller asks: none may skip the wait meanwhile.
+        if self._found is None or self._clock() >= self._next_count:
             self._next_count = self._clock() + _COUNT_REPLICAS_EVERY
             self._found = min(1, self.connected())
         return self._found
 
     def connected(self) -> int:
         """How many replicas can acknowledge a write now."""
-        with translated(self._redis.client):
-            return len(online_replicas(self._redis.client.info("replication")))
+        info = Command("INFO", "replication", parse=online_replicas, read_only=True)
+        self._redis.execute(info)
+        return len(info.reply)
 
 
 def online_replicas(info: Mapping[str, Any]) -> list[Mapping[str, Any]]:
@@ -314,7 +361,7 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
     }
     if found is None:
         kind = SSLConnection if encrypted else redis.Connection
-        client = redis.Redis.from_pool(redis.ConnectionPool(connection_class=kind, **options))
+        client = _Client.from_pool(redis.ConnectionPool(connection_class=kind, **options))
     else:
         # All sentinels are asked within the time for one answer.
         sentinel_options = _socket_options(timeout / len(found.sentinels)) | sentinel_login | tls
@@ -324,7 +371,7 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
         for key in ("host", "port"):  # of a sentinel
             options.pop(key, None)
         managed = _EncryptedMasterConnection if encrypted else _MasterConnection
-        client = sentinels.master_for(found.master, connection_class=managed, **options)
+        client = sentinels.master_for(found.master, _Client, connection_class=managed, **options)
     if errors == "surrogateescape":
         # hiredis can read such bytes, but cannot write them back.
         packer = PythonRespSerializer(_BUFFER_CUTOFF, client.get_encoder().encode)
@@ -353,6 +400,13 @@ def _tls_options(options: Mapping[str, Any]) -> dict[str, Any]:
     unwanted += options.get("ssl_exclude_verify_flags") or []
     found = {key: value for key, value in options.items() if key.startswith("ssl_")}
     return found | {"ssl_exclude_verify_flags": unwanted}
+
+
+class _Client(redis.Redis):
+    """A client whose single commands never block an event loop."""
+
+    def execute_command(self, *args: Any, **options: Any) -> Any:
+        return in_thread(super().execute_command, *args, **options)
 
 
 class _Sentinels(Sentinel):

@@ -22,10 +22,12 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
 from pathlib import Path
-from select import PIPE_BUF
+from select import PIPE_BUF, POLLOUT, poll
 from threading import get_ident
 from time import monotonic
 from typing import Any, Final, TextIO
+
+from notify.loop import Batcher, in_thread, on_loop
 
 _FIELDS: Final = "notify_event"
 _RECURRING: Final = "notify_recurring"
@@ -271,12 +273,21 @@ class _JournalHandler(_UnlockedHandler):
             for key, value in values.items():
                 entry += f"NOTIFY_{key.upper()}={_one_line(value)}\n"
             try:
-                self._socket.sendto(entry.encode(), _JOURNAL_SOCKET)
+                self._send(entry.encode())
             except OSError:
-                self._stream.write(f"<{priority}>{message}\n")
-                self._stream.flush()
+                in_thread(self._write, f"<{priority}>{message}\n")
         except Exception:
             self.handleError(record)
+
+    def _send(self, entry: bytes) -> None:
+        try:
+            self._socket.sendto(entry, socket.MSG_DONTWAIT, _JOURNAL_SOCKET)
+        except BlockingIOError:
+            in_thread(self._socket.sendto, entry, _JOURNAL_SOCKET)
+
+    def _write(self, line: str) -> None:
+        self._stream.write(line)
+        self._stream.flush()
 
 
 class _BatchingHandler(_UnlockedHandler):
@@ -285,6 +296,8 @@ class _BatchingHandler(_UnlockedHandler):
     A thread queues its line. If another thread is writing, that one writes the new line too, and
     the first goes on at once. A thread does wait if its line is above INFO, if so many lines are
     queued that the reader seems stuck, or if the writing thread would otherwise never finish.
+
+    Greenlets park until the lines of their turn have been written together.
     """
 
     def __init__(self, stream: TextIO) -> None:
@@ -293,6 +306,7 @@ class _BatchingHandler(_UnlockedHandler):
         self._queued: deque[str] = deque()
         self._behind = False
         self._writer: int | None = None
+        self._batches = Batcher[logging.LogRecord](self._write_from_loop)
 
     def _at_fork_reinit(self) -> None:
         """Drops the queued lines in a child process: the parent writes them."""
@@ -303,6 +317,9 @@ class _BatchingHandler(_UnlockedHandler):
     def emit(self, record: logging.LogRecord) -> None:
         try:
             self._queued.append(self.format(record) + "\n")
+            if on_loop():
+                self._batches.submit(record)
+                return
             backlog = self._behind or len(self._queued) > _MAX_QUEUED
             self._write(backlog or record.levelno > logging.INFO)
         except Exception:
@@ -310,6 +327,23 @@ class _BatchingHandler(_UnlockedHandler):
 
     def flush(self) -> None:
         self._write(True)
+
+    def _write_from_loop(self, records: list[logging.LogRecord]) -> None:
+        """Writes while the stream has room, and leaves the rest to a thread, which may block."""
+        lock = self.lock
+        assert lock is not None
+        try:
+            room = poll()
+            room.register(self._stream, POLLOUT)
+            while self._queued and room.poll(0) and lock.acquire(blocking=False):
+                try:
+                    self._write_batch()
+                finally:
+                    lock.release()
+            if self._queued:
+                in_thread(self.flush)
+        except Exception:
+            self.handleError(records[0])
 
     def _write(self, blocking: bool) -> None:
         lock = self.lock

@@ -203,6 +203,23 @@ class Admissions:
         )
         return read.reply or value if self._execute([write, read]) else value
 
+    def append_once(self, name: str, value: str, seconds: float, *, limit: int) -> list[str]:
+        """Appends a value to a list unless it is there, and returns the values that precede it.
+
+        The list keeps its newest ``limit`` values, until ``seconds`` after the last call.
+        """
+        key = f"{self._prefix}:{name}"
+        read: Command[list[str]] = Command("ZRANGE", key, 0, -1)
+        commands: list[Command[Any]] = [
+            Command("ZADD", key, "NX", time.time(), value),
+            Command("ZREMRANGEBYRANK", key, 0, -limit - 1),
+            Command("PEXPIRE", key, int(seconds * 1000)),
+            read,
+        ]
+        if not self._execute(commands) or value not in read.reply:
+            return []
+        return read.reply[: read.reply.index(value)]
+
     def _keys(self, id: str) -> tuple[str, ...]:
         """Returns the keys of the ledger's record and of the note."""
         return f"{self._prefix}:n:{id}", *admission_keys(self._prefix, id)

@@ -19,7 +19,7 @@ from notify.core.segments import count
 from notify.errors import ConfigError
 from notify.stores.provision import declare_all
 from notify.testing.local import Servers
-from notify.testing.sandbox import Sandbox
+from notify.testing.sandbox import Answer, Sandbox
 from notify.web.api.alert_texts import AlertGroup, built_in_content
 from tests.alerts.alertmanager import running_alertmanager
 from tests.deployment import ROOT, Deployment
@@ -38,6 +38,12 @@ duplicate_window = "1s"
 [alertmanager.own]
 to = [{ channel = "sms", recipient = "+491701234569" }]
 template = "page"
+[alertmanager.busy]
+to = [
+  { channel = "webhook", recipient_file = "busy-chat" },
+  { channel = "email", recipient = "busy@example.com" },
+]
+duplicate_window = "1s"
 [alertmanager.closed]
 to = [{ channel = "sms", recipient = "+491701234560" }]
 keys = ["all", "KEY_ID"]
@@ -69,6 +75,7 @@ def site(servers: Servers, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         for name, text in {
             "notify.toml": FILES["notify.toml"] + RECEIVERS,
             "secrets/oncall-chat": f"{sandbox.http_url}/hook/chat",
+            "secrets/busy-chat": f"{sandbox.http_url}/hook/busy",
             "templates/page/template.toml": TEMPLATE,
             "templates/page/sms.txt": "Wake up: {% for a in alerts %}{{ a.summary }}{% endfor %}",
         }.items():
@@ -149,8 +156,9 @@ def test_two_real_alertmanagers_page_everybody_once_and_say_when_it_is_over(
                 manager.add([each | change for each in alerts])
             for manager in (one, other):
                 manager.until_posted(number)
-    mail, _, firing, resolved, *chats = arrived(site, "DiskFull", 6)
-    assert [firing, resolved] == [
+            arrived(site, "DiskFull", 3 * number)
+    mail, _, firing, all_clear, *chats = arrived(site, "DiskFull", 6)
+    assert [firing, all_clear] == [
         ("sms", "[FIRING:2] DiskFull\nNo room (db0)\nNo room (db1)"),
         ("sms", "[RESOLVED] DiskFull\nNo room (db0)\nNo room (db1)"),
     ]
@@ -171,6 +179,91 @@ def test_a_retry_has_the_same_ids_and_news_and_reminders_have_others(site: Deplo
     first = ids(post(site, "brief", group("Still")))
     eventually(lambda: ids(post(site, "brief", group("Still"))) != first, "a reminder")
     assert arrived(site, "Still", 2) == [("sms", "[FIRING:1] Still\ndb0")] * 2
+
+
+def resolved(body: dict[str, Any], ends: str = "2026-06-01T00:00:00Z") -> dict[str, Any]:
+    alerts = [each | {"status": "resolved", "endsAt": ends} for each in body["alerts"]]
+    return body | {"status": "resolved", "alerts": alerts}
+
+
+def state(site: Deployment, id: str) -> str:
+    return json.loads(site.cli("status", id, "--json").stdout)["state"]
+
+
+def waiting_page(site: Deployment, body: dict[str, Any]) -> tuple[str, str]:
+    """Returns the ids of a chat message that cannot be sent yet, and of an email that was sent."""
+    site.sandbox.script("/hook/busy", then=Answer(status=503, headers={"Retry-After": "60"}))
+    chat, mail = ids(post(site, "busy", body))
+    eventually(lambda: state(site, mail) == "sent", "the email")
+    return chat, mail
+
+
+def test_an_all_clear_cancels_the_waiting_page_of_its_group_only(site: Deployment) -> None:
+    chat, mail = waiting_page(site, group("Order"))
+    other, _ = waiting_page(site, group("Other"))
+
+    all_clear, _ = ids(post(site, "busy", resolved(group("Order"))))
+
+    eventually(lambda: state(site, chat) == "cancelled", "the cancellation")
+    assert state(site, mail) == "sent"
+    assert "cancelled" not in {state(site, other), state(site, all_clear)}
+    cancellations = site.cli("cancel", "--list", "--json").stdout
+    assert [id in cancellations for id in (chat, mail, other)] == [True, False, False]
+
+
+def test_a_late_or_repeated_all_clear_cancels_no_later_page(site: Deployment) -> None:
+    first = ids(post(site, "busy", resolved(group("Flap"))))
+    later, _ = waiting_page(site, group("Flap", year=2027))
+    eventually(lambda: ids(post(site, "busy", resolved(group("Flap")))) != first, "a late copy")
+    assert later not in site.cli("cancel", "--list", "--json").stdout
+
+
+def test_a_truncated_group_is_not_called_resolved_and_cancels_nothing(site: Deployment) -> None:
+    chat, _ = waiting_page(site, group("Cut", size=4))
+    post(site, "busy", resolved(group("Cut")) | {"truncatedAlerts": 3})
+    eventually(lambda: "email" in dict(arrived(site, "[UNKNOWN:3 RESOLVED:1] Cut", 1)), "the email")
+    assert dict(arrived(site, "[UNKNOWN:3", 1))["email"].startswith("Resolved: db0")
+    assert chat not in site.cli("cancel", "--list", "--json").stdout
+
+
+def test_grafana_pages_with_its_own_fields(site: Deployment) -> None:
+    body = group("Memory", "Heap is full") | {
+        "version": "1",
+        "receiver": "Notify",
+        "orgId": 1,
+        "state": "alerting",
+        "title": "[FIRING:1] Memory",
+        "message": "**Firing**",
+        "truncatedAlerts": 0,
+    }
+    body["alerts"][0] |= {
+        "endsAt": "0001-01-01T00:00:00Z",
+        "values": {"B": 44.2},
+        "valueString": "[ var='B' value=44.2 ]",
+        "dashboardURL": "",
+    }
+    ids(post(site, "closed", body))
+    assert arrived(site, "Heap", 1) == [("sms", "[FIRING:1] Memory\nHeap is full (db0)")]
+
+
+@pytest.mark.parametrize(
+    ("annotations", "line", "description"),
+    [
+        ({"summary": "Full", "description": "2% free", "message": "x"}, "Full (db0)", "2% free"),
+        ({"summary": "Full", "message": "2% free"}, "Full (db0)", "2% free"),
+        ({"summary": " ", "description": "2% free"}, "2% free (db0)", None),
+        ({"message": "2% free"}, "2% free (db0)", None),
+        ({}, "db0", None),
+    ],
+)
+def test_a_page_uses_whichever_annotation_exists(annotations, line, description) -> None:
+    body = group("Disk")
+    body["alerts"][0] |= {"annotations": annotations, "endsAt": "unreadable"}
+    variables = AlertGroup.model_validate(body).variables()
+    sms, mail = (built_in_content(c, variables, TextSettings())["body"] for c in ("sms", "email"))
+    assert sms == f"[FIRING:1] Disk\n{line}"
+    details = f"\n  description: {description}" if description else ""
+    assert mail.startswith(f"{line}{details}\n  labels: ")
 
 
 def test_a_template_that_refuses_a_value_loses_no_page(site: Deployment) -> None:

@@ -1,6 +1,7 @@
-"""Alertmanager's webhook message, and the texts that are made of it.
+"""The webhook message of Alertmanager and Grafana, and the texts that are made of it.
 
-The format is at https://prometheus.io/docs/alerting/latest/configuration/#webhook_config.
+The format is at https://prometheus.io/docs/alerting/latest/configuration/#webhook_config. Grafana
+sends the same fields and some of its own, as version 1.
 """
 
 import hashlib
@@ -8,7 +9,16 @@ import json
 from collections.abc import Mapping
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import AwareDatetime, BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import (
+    AwareDatetime,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    ValidationError,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
+)
 from pydantic.alias_generators import to_camel
 
 from notify.config.channels import TextSettings
@@ -34,6 +44,14 @@ def _read_strings(values: Any) -> Any:
     return empty_as_map(values)
 
 
+def _or_none(value: Any, validate: ValidatorFunctionWrapHandler) -> Any:
+    """Ignores an unreadable value that the page does not need."""
+    try:
+        return validate(value)
+    except ValidationError:
+        return None
+
+
 _Strings = Annotated[dict[str, str], BeforeValidator(_read_strings)]
 
 
@@ -44,14 +62,21 @@ class Alert(BaseModel):
     labels: _Strings
     annotations: _Strings = Field(default_factory=dict)
     starts_at: AwareDatetime = Field(alias="startsAt")
+    ends_at: Annotated[AwareDatetime | None, WrapValidator(_or_none)] = Field(
+        default=None, alias="endsAt"
+    )
+
+    def annotation(self, *names: str) -> str:
+        """Returns the first of these annotations that is not blank."""
+        return next(filter(None, (self.annotations.get(name, "").strip() for name in names)), "")
 
 
 class AlertGroup(BaseModel):
-    """What Alertmanager posts to a webhook. Its other fields are ignored."""
+    """What Alertmanager or Grafana posts to a webhook. Other fields are ignored."""
 
     model_config = ConfigDict(alias_generator=to_camel)
 
-    version: Literal["4"]
+    version: Literal["4", "1"]
     group_key: str
     alerts: list[Annotated[Alert, BeforeValidator(read_row)]] = Field(
         min_length=1, max_length=MAX_ALERTS, fail_fast=True
@@ -61,6 +86,17 @@ class AlertGroup(BaseModel):
     group_labels: _Strings = Field(default_factory=dict)
     common_labels: _Strings = Field(default_factory=dict)
     external_url: str = Field(default="", alias="externalURL")
+
+    @property
+    def resolved(self) -> bool:
+        """Whether nothing fires. ``status`` does not cover the alerts that were truncated."""
+        return self.status == "resolved" and not self.truncated_alerts
+
+    def changed_at(self) -> float:
+        """Returns when an alert last started or was resolved, by the sender's clock."""
+        ends = (alert.ends_at for alert in self.alerts if alert.status == "resolved")
+        starts = (alert.starts_at for alert in self.alerts)
+        return max(each.timestamp() for each in (*starts, *ends) if each)
 
     def fingerprint(self) -> str:
         """A hash of which alerts fire, and since when.
@@ -81,12 +117,14 @@ class AlertGroup(BaseModel):
         if self.status == "firing":
             heading = f"FIRING:{firing}{'+' if self.truncated_alerts else ''}"
             heading += f" RESOLVED:{resolved}" if resolved else ""
+        elif self.truncated_alerts:
+            heading = f"UNKNOWN:{self.truncated_alerts} RESOLVED:{resolved}"
         named = {"alertname": self.common_labels.get("alertname", "")} | self.group_labels
         listed = []
         for alert in sorted(self.alerts, key=lambda each: each.status)[:_MAX_LISTED]:
-            notes, labels = alert.annotations, sorted(alert.labels.items())
+            labels = sorted(alert.labels.items())
             # Without a summary the labels say what it is. With one, they tell the alerts apart.
-            summary = notes.get("summary", "").strip()[: 2 * _LINE]
+            summary = alert.annotation("summary", "description", "message")[: 2 * _LINE]
             known = self.common_labels.keys() - {"instance"} if summary else self.group_labels
             own = " ".join(v for name, v in labels if name not in known and v not in summary)
             line = f"{summary} ({own})" if summary and own else summary or own or named["alertname"]
@@ -94,15 +132,17 @@ class AlertGroup(BaseModel):
                 {
                     "status": alert.status,
                     "summary": _one_line(line),
-                    "description": _one_line(notes.get("description", ""), _DESCRIPTION),
+                    "description": _one_line(
+                        alert.annotation("description", "message"), _DESCRIPTION
+                    ),
                     "labels": _one_line(" ".join(map("=".join, labels)), _DESCRIPTION),
                     "since": alert.starts_at.isoformat(" ", "seconds"),
-                    "runbook": _one_line(notes.get("runbook_url", ""), _DESCRIPTION),
+                    "runbook": _one_line(alert.annotation("runbook_url"), _DESCRIPTION),
                 }
             )
         return {
             "title": _one_line(f"[{heading}] {' '.join(named.values())}"),
-            "status": self.status,
+            "status": "resolved" if self.resolved else "firing",
             "total": len(self.alerts) + self.truncated_alerts,
             "url": _one_line(self.external_url),
             "alerts": listed,
@@ -134,7 +174,8 @@ def built_in_content(
     if channel == "email":
         details = ("description", "labels", "since", "runbook")
         paragraphs = [
-            line + "".join(f"\n  {name}: {alert[name]}" for name in details if alert[name])
+            line
+            + "".join(f"\n  {name}: {alert[name]}" for name in details if alert[name] not in line)
             for line, alert in zip(lines, alerts, strict=True)
         ]
         body = "\n\n".join(paragraphs) + f"\n{more(len(lines))}\n{variables['url']}"

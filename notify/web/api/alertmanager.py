@@ -5,6 +5,8 @@ apart. So Redis keeps the first message about a set of alerts for the receiver's
 ``duplicate_window``, and equal ones get its texts and ids. While Redis is away, those within one
 period of that length get the same ids if their texts are equal: a page may come twice, and is never
 dropped.
+
+Retries can reorder notifications, so a group's all-clear cancels its earlier pages that still wait.
 """
 
 import hashlib
@@ -12,14 +14,16 @@ import json
 import logging
 import time
 from collections.abc import Mapping
-from typing import Any
+from contextlib import suppress
+from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
 from notify.config.alertmanager import AlertReceiver, AlertRecipient
 from notify.config.api_keys import ApiKey
-from notify.errors import ConfigError, InvalidNotification, NotifyError
+from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable, NotFound, NotifyError
 from notify.intake.accepting import Submission
+from notify.operations.cancel import cancel_one
 from notify.telemetry.logs import recurring
 from notify.web.api.accepting import accept_all, batch_answer, submit_new
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
@@ -29,6 +33,9 @@ from notify.web.api.problems import ProblemError, documented, problem_of
 from notify.web.services import Services, ServicesDep
 
 log = logging.getLogger(__name__)
+
+# How many of a recipient's latest pages about one group an all-clear can cancel.
+_REMEMBERED_PAGES: Final = 100
 
 
 class _ReceiverRoute(KeyedRoute):
@@ -89,9 +96,15 @@ def receive_alerts(
             items.append(_submit_page(services, key, name, receiver, to, variables, occasion))
         except NotifyError as error:
             items.append(problem_of(error))
-    submissions = [each for each in items if isinstance(each, Submission)]
+    pages = [
+        (page, [] if key.test else _remember_page(services, key, name, to, group, page))
+        for to, page in zip(receiver.to, items, strict=True)
+        if isinstance(page, Submission)
+    ]
     # An outage raises many alerts at once, and none of its pages may wait for a rate.
-    accept_all(services, key, submissions, rate_limited=False)
+    accept_all(services, key, [page for page, _ in pages], rate_limited=False)
+    if group.resolved:
+        _cancel_overtaken(services, [id for page, ids in pages if page.error is None for id in ids])
 
     answer = batch_answer(items)
     problems = {number: each.problem for number, each in enumerate(answer.results) if each.problem}
@@ -106,6 +119,41 @@ def receive_alerts(
     elif problems:
         response.status_code = 207 if answer.accepted else 422
     return answer
+
+
+def _remember_page(
+    services: Services,
+    key: ApiKey,
+    name: str,
+    to: AlertRecipient,
+    group: AlertGroup,
+    page: Submission,
+) -> list[str]:
+    """Notes a recipient's page, and returns the ids of their earlier pages about the group.
+
+    Earlier means both received earlier and not about a later event: a copy from another
+    Alertmanager can arrive after the group has started to fire again.
+    """
+    identity = json.dumps([key.name, name, group.group_key, to.channel, to.address])
+    changed_at = group.changed_at()
+    earlier = services.stores.admissions.append_once(
+        f"pages:{hashlib.sha256(identity.encode()).hexdigest()}",
+        json.dumps([page.id, changed_at]),
+        services.settings.channel(to.channel).send.retention,
+        limit=_REMEMBERED_PAGES,
+    )
+    return [id for id, at in map(json.loads, earlier) if id != page.id and at <= changed_at]
+
+
+def _cancel_overtaken(services: Services, ids: list[str]) -> None:
+    """Cancels those of the pages that have not been sent. If Redis fails, they are sent."""
+    ledger, schedules = services.stores.ledger, services.schedules
+    try:
+        for id in ids:
+            with suppress(NotFound):
+                cancel_one(id, ledger, schedules, by="the resolved alert", dry_run=False)
+    except LedgerUnavailable as error:
+        log.warning("earlier pages not cancelled", extra=recurring(problem=str(error)))
 
 
 def _submit_page(

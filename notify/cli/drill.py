@@ -91,8 +91,9 @@ def drill(
     provider once, for the duration of --outage, and allows no duplicates or unknown outcomes.
 
     noisy-receiver makes a tenth of the webhook endpoints ask for backoff, never respond, respond
-    very slowly or disconnect. 99% of the notifications for all other endpoints must arrive within a
-    second.
+    very slowly or disconnect. With a count of 720 or more, it also sends bursts to 30 URLs of one
+    slow host, and of one whose responses never end. 99% of the notifications for all other
+    endpoints must arrive within a second.
 
     outage-replay makes notifications fail for four reasons, then finds and replays those that
     failed because of an outage while urgent ones flow. The replay is killed halfway.

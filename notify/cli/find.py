@@ -12,6 +12,7 @@ from notify.operations.status_report import summary_facts
 from notify.schedules.store import Schedules
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")
+_HELD: Final = ("held_until",)
 _RECEIPT: Final = ("receipt_at", "receipt_says")
 
 
@@ -68,9 +69,13 @@ def find(
         print_json(facts | {"unrecorded": unrecorded})
     else:
         if rows or unrecorded:
-            blank = dict.fromkeys(_COLUMNS + _RECEIPT)
-            shown = [*(blank | each for each in unrecorded), *rows]
-            show_rows(shown, _COLUMNS + (_RECEIPT if receipts else ()), as_json=False)
+            held = _HELD if any("held_until" in each for each in unrecorded) else ()
+            columns = _COLUMNS + held + (_RECEIPT if receipts else ())
+            blank = dict.fromkeys(columns)
+            shown = [blank | each for each in (*unrecorded, *rows)]
+            show_rows(shown, columns, as_json=False)
+            if held:
+                echo("The recipient's throttle holds those with a time under held_until.")
             echo("Times are UTC. notify status ID shows the history of one.")
         else:
             echo("Nothing was found. Before its first attempt, a notification is found by id only.")

@@ -10,6 +10,11 @@ from notify.providers.answers import find, same_code
 from notify.providers.http import Response
 
 
+def has_old_rules(answers: ResponseSpec) -> bool:
+    """Returns whether old rules are configured, which may read any field of a response."""
+    return isinstance(answers, OldAnswers) and bool(answers.rules)
+
+
 def with_old_rules(answers: ResponseSpec, response: Response) -> ResponseSpec:
     """Returns ``answers``; or, if an old rule decides, a table with that decision alone."""
     if not isinstance(answers, OldAnswers) or not answers.rules:

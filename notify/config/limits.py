@@ -115,6 +115,6 @@ class ThrottleSettings(Strict):
 
     per_recipient: tuple[Window, ...] = Field(default=(), max_length=5)
     """Limits on the messages to one recipient, such as [{ messages = 100, per = "1h" }]. Excess
-    messages are delayed without using up a retry."""
+    messages are delayed without using up a retry. Urgent messages are counted separately."""
     same_content: tuple[Window, ...] = Field(default=(), max_length=5)
     """The same limits, for messages to one recipient with identical content."""

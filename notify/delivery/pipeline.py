@@ -199,6 +199,8 @@ class Pipeline:
         if notification.expired(self.now()):
             return EXPIRED
         if wait := self.providers.throttled(notification):
+            seconds = max(wait, delay_for(wait, self._retry_delays))
+            self.ledger.holds.note(envelope, self.now(), seconds)
             return Postponed(wait, "throttled")
         with self.metrics.turn_seconds.labels(*envelope.queue).time():
             while True:

@@ -165,6 +165,7 @@ class Providers:
             notification.digest,
             notification.id,
             settings,
+            urgent=notification.priority == "urgent",
             unless=self._suppression_key(notification),
         )
 

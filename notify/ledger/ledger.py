@@ -42,6 +42,7 @@ from notify.ledger.connection import (
     eviction_policy,
     translated,
 )
+from notify.ledger.holds import ThrottleHolds
 from notify.ledger.records import (
     AttemptRecord,
     LedgerHealth,
@@ -172,6 +173,7 @@ class Ledger:
         replicas: int | None = None,
         max_backlog: int = 0,
     ) -> None:
+        self.holds = ThrottleHolds(redis, prefix=prefix)
         self._redis = redis
         self._replication = Replication(redis, replicas)
         self._prefix = prefix

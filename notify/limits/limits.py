@@ -177,19 +177,22 @@ class Limits:
         id: str,
         settings: ThrottleSettings,
         *,
+        urgent: bool = False,
         unless: str | None = None,
     ) -> float:
         """Counts a notification for its recipient and returns 0, or the seconds to wait.
 
         If any window is full, nothing is counted. An ``id`` is counted only once, so retries and
-        duplicates take no more room.
+        duplicates take no more room. ``urgent`` notifications are counted apart from the others, so
+        that they never wait behind them.
         """
         keys: list[str] = []
         values: list[Any] = [id]
         windows = {(): settings.per_recipient, (digest,): settings.same_content}
         for content, wanted in windows.items():
             if wanted:
-                keys.append(f"{self._prefix}:t:{_hash(channel, recipient, *content)}")
+                key = f"{self._prefix}:t:{_hash(channel, recipient, *content)}"
+                keys.append(f"{key}:urgent" if urgent else key)
                 values.append(len(wanted))
                 values += [n for w in wanted for n in (w.messages, _micros(w.per))]
         if not keys:
@@ -320,9 +323,8 @@ class Limits:
         return [f"{own}:{name}" for name in names]
 
     def _receiver_keys(self, url: str) -> list[str]:
-        """Returns the keys of the URL's server (scheme, host and port) and of the URL itself."""
-        server = "/".join(url.split("/", 3)[:3])
-        return [f"{self._prefix}:r:{_hash(name)}" for name in (server, url)]
+        """Returns the keys of the URL's server and of the URL itself."""
+        return [f"{self._prefix}:r:{_hash(name)}" for name in (server_of(url), url)]
 
     def _states_of(
         self, script: Script, channel: str, names: Iterable[str], values: Sequence[Any]
@@ -333,6 +335,12 @@ class Limits:
             keys += self._keys(account, "breaker", "pace", "normal", "urgent", "mode")
         states = map(read_state, self._run(script, keys, *values))
         return dict(zip(names, states, strict=True))
+
+
+def server_of(url: str) -> str:
+    """Returns the scheme, host and port of a URL in its canonical form, without any login."""
+    scheme, _, rest = url.partition("://")
+    return f"{scheme}://{rest.partition('/')[0].rpartition('@')[2]}"
 
 
 def _hash(*parts: str) -> str:

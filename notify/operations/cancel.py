@@ -157,7 +157,7 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
     does not know the id, and ``LedgerUnavailable``.
     """
     scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
-    if not (scheduled or admission or record):
+    if not (scheduled or admission or record or ledger.holds.get(id)):
         raise NotFound(f"nothing is known of {id}")
     # One that a label has cancelled is still stored, and must not come back if that is lifted.
     stored = [e for e in schedules.read([id]) if e.schedule and e.schedule.origin == "once"]

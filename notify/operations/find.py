@@ -30,7 +30,8 @@ class Found:
     ids: Sequence[str] = ()
     """The notifications that have the text as their id, with or without an application's prefix."""
     unrecorded: Sequence[Story] = ()
-    """Those of them that have no record yet, such as scheduled and queued ones."""
+    """Those of them that have no record yet, such as scheduled and queued ones, and those that the
+    throttle holds for the recipient that the text means."""
     without_redis: bool = False
     """Whether Redis was down, so that only recorded notifications could be found."""
 
@@ -54,6 +55,11 @@ def search(
             ids = [story.id for story in stories if story.state]
         except LedgerUnavailable:
             ids, without_redis = archived_with_prefix(text, stores), True
+    if cursor is None and text and not without_redis:
+        try:
+            stories += _held_for(text, stores, schedules, limit)
+        except LedgerUnavailable:
+            without_redis = True
 
     latest = [record for id in ids if id != text for record in stores.records.get(id)[-1:]]
     prefixed = [record for record in latest if state in (None, record.state)][:limit]
@@ -76,6 +82,16 @@ def search(
         ],
         without_redis=without_redis,
     )
+
+
+def _held_for(text: str, stores: Stores, schedules: Schedules, limit: int) -> list[Story]:
+    """Returns the unclaimed notifications that the throttle has held for this recipient."""
+    ids = [
+        id
+        for recipient in recipients_meant(text, stores.settings)[0]
+        for id in stores.ledger.holds.ids(channel_of(recipient), recipient, limit)
+    ]
+    return [story for id in ids if (story := look_up(id, stores, schedules)).hold]
 
 
 def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -> RecordPage:

@@ -226,6 +226,7 @@ class PersonalData:
         }
         texts = self.archive.scrub(person.is_in, person.without)
         counts |= {f"texts: {name}": number for name, number in texts.items()}
+        self._ledger.holds.erase(person.channel, person.recipient)
         self._suppressions.erase(person.channel, person.recipient)
         shredded = self.archive.vacuum()
         if any(counts.values()) or not report.erasures:

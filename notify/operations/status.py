@@ -16,9 +16,10 @@ from notify.core.status import (
     derive_state,
     may_have_arrived,
 )
-from notify.core.times import in_words
+from notify.core.times import in_words, utc
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.admissions import Admission
+from notify.ledger.holds import ThrottleHold
 from notify.ledger.ledger import selectors, tag
 from notify.operations.cancel import schedule_selectors
 from notify.operations.dead_letters import explain_attempt, letter_history
@@ -56,6 +57,7 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     scheduled = schedules.scheduled(id)
     entry = schedules.read([id])[0] if scheduled else None
     note = stores.ledger.admission(id)
+    hold = stores.ledger.holds.get(id)
     ledger = stores.ledger.record(id)
     unarchived = stores.stream.find(id, ledger.changed_at) if ledger else None
     records = stores.records.get(id)
@@ -65,7 +67,10 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     # The note is outdated if it has just been claimed, or has ended without a claim.
     outdated = note and (ledger or (records and records[-1].changed_at >= note.at))
     admission = None if outdated else note
-    if ledger is None and (scheduled or admission):
+    changes = [each.changed_at for each in (ledger, *records[-1:]) if each]
+    if hold and any(at >= hold.at for at in changes):
+        hold = None
+    if ledger is None and (scheduled or admission or hold):
         # Whatever the archive has is of an earlier use of the id.
         records, rows, receipts = [], [], ()
     generation = _current_generation(ledger, records, rows)
@@ -74,7 +79,7 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
 
     evidence = StatusEvidence(
         scheduled=scheduled["state"] if scheduled else None,
-        accepted=admission is not None,
+        accepted=bool(admission or hold),
         ledger=ledger.progress if ledger else None,
         record=record,
         letter=row.ending if row else None,
@@ -82,12 +87,13 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     )
     cancellation = None
     if derive_state(evidence) in (None, *PENDING_STATES):
-        cancellation = _pending_cancellation(id, stores.ledger, ledger, entry, admission)
+        accepted = admission.at if admission else hold.first_queued if hold else None
+        cancellation = _pending_cancellation(id, stores.ledger, ledger, entry, accepted)
         evidence = replace(evidence, cancelled=cancellation is not None)
     state = derive_state(evidence)
 
     earlier = [each for each in records if each.generation != generation]
-    details = _details(record, ledger, note, entry, row)
+    details = _details(record, ledger, note or hold, entry, row)
     letters = {each.seq: letter_history(each, stores, reveal=False) for each in rows}
     # An attempt without a response can be settled as undelivered, and then has its dead letter.
     denied = state is State.UNDELIVERED and record is not None and record.sent_at is None
@@ -102,6 +108,7 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
         record=record,
         ledger=ledger,
         admission=admission,
+        hold=hold,
         attempts=tuple(
             explain_attempt(each, details.channel, stores.settings)
             for each in _attempts(ledger, [*earlier, record] if record else earlier)
@@ -158,7 +165,7 @@ def _attempts(ledger: Record | None, records: Sequence[NotificationRecord]) -> l
 def _details(
     record: NotificationRecord | None,
     ledger: Record | None,
-    note: Admission | None,
+    note: Admission | ThrottleHold | None,
     entry: Entry | None,
     row: ArchivedLetter | None,
 ) -> Details:
@@ -186,6 +193,8 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
         return "cancelled; it will be archived instead of sent"
     if story.scheduled and not ledger:
         return _SCHEDULED_HEADLINES[story.scheduled["state"]]
+    if until := story.held_until(now):
+        return f"held by its recipient's throttle until {utc(until)} UTC"
     if state is State.QUEUED and ledger:
         return "replayed, and waiting in its queue"
     if state is State.SENDING and ledger and ledger.lease_until and ledger.lease_until < now:
@@ -205,7 +214,7 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
 
 
 def _pending_cancellation(
-    id: str, ledger: Ledger, record: Record | None, entry: Entry | None, admission: Admission | None
+    id: str, ledger: Ledger, record: Record | None, entry: Entry | None, accepted: datetime | None
 ) -> Cancellation | None:
     """Finds a cancellation by what is known of a notification without its message."""
     own = (
@@ -219,8 +228,8 @@ def _pending_cancellation(
             covered &= datetime.fromisoformat(record.first_queued) < each.before
         elif entry:
             covered &= entry.position.watermark < each.before and not each.keep_scheduled
-        elif admission:
-            covered &= admission.at < each.before
+        elif accepted:
+            covered &= accepted < each.before
         if covered:
             return each
     return None

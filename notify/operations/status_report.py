@@ -37,7 +37,9 @@ def possible_queues(story: Story, stores: Stores) -> Queues:
 
 def summary_facts(story: Story) -> dict[str, Any]:
     """The id, the state and the details of a notification, for a row of a list."""
-    return {"id": story.id, "state": story.state or "not found", **asdict(story.details)}
+    facts = {"id": story.id, "state": story.state or "not found", **asdict(story.details)}
+    until = story.held_until(datetime.now(UTC))
+    return facts | {"held_until": until} if until else facts
 
 
 def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[str, Any]:

@@ -2,14 +2,16 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from notify.core.callbacks import CallbackEvent
 from notify.core.receipts import AppliedReceipt
 from notify.core.record import NotificationRecord, State
-from notify.core.status import DEAD_STATES
+from notify.core.status import DEAD_STATES, PENDING_STATES
 from notify.ledger import Cancellation, Record
 from notify.ledger.admissions import Admission
+from notify.ledger.holds import ThrottleHold
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -44,6 +46,8 @@ class Story:
     ledger: Record | None = None
     admission: Admission | None = None
     """The note that it was accepted, until a worker has claimed it."""
+    hold: ThrottleHold | None = None
+    """The latest hold by its recipient's throttle, unless a worker has claimed it since."""
     attempts: tuple[dict[str, Any], ...] = ()
     """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
     receipts: tuple[AppliedReceipt, ...] = ()
@@ -58,6 +62,11 @@ class Story:
     """What ``Schedules.scheduled`` says of it."""
     cancellation: Cancellation | None = None
     """One that will keep it from being sent."""
+
+    def held_until(self, now: datetime) -> datetime | None:
+        """Returns the end of the hold, if its recipient's throttle holds it now."""
+        pending = self.state in PENDING_STATES
+        return self.hold.until if self.hold and pending and self.hold.until > now else None
 
     @property
     def awaits_letter(self) -> bool:

@@ -112,6 +112,7 @@ def _beginning(story: Story) -> Event:
         story.record and story.record.created_at,
         story.ledger and story.ledger.first_queued,
         story.letters and story.letters[0]["first_queued"],
+        story.hold and story.hold.first_queued,
     )
     return Event(at=read_time(next(filter(None, times), None)), title="accepted")
 

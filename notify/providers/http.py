@@ -7,6 +7,7 @@ when a reused connection closes without a response, although the server may have
 import codecs
 import errno
 import json
+import math
 import os
 import re
 import socket
@@ -44,6 +45,11 @@ _MAX_LINES: Final = 500
 # close may or may not have arrived. So we give up idle connections first.
 MAX_IDLE: Final = 4
 _MAX_CONNECTIONS: Final = 4
+# Once the meaning of a response is known, its rest may take so many more seconds. Reading it keeps
+# the connection usable, and the body of a failure is shown to operators.
+_LINGER_AFTER_SUCCESS: Final = 0.1
+_LINGER_AFTER_FAILURE: Final = 1.0
+_STATUS_LINE: Final = re.compile(rb"HTTP/[0-9.]+ +([0-9])")
 # Each write fits one TLS record. The server can read nothing of a partial record, so REQUEST_SIZE
 # is 0 only if the server has received nothing.
 _WRITE_SIZE: Final = 16384
@@ -91,6 +97,8 @@ class Request:
     url: str = field(repr=False)
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     body: bytes = field(default=b"", repr=False)
+    status_decides: bool = False
+    """Whether the response's status and headers say everything, so its body is not waited for."""
 
     @property
     def all_headers(self) -> dict[str, str]:
@@ -246,8 +254,11 @@ class HttpClient:
         if address is not None:
             curl.setopt(pycurl.CONNECT_TO, [f"::{address}:"])
             curl.setopt(pycurl.CONNECTTIMEOUT_MS, _milliseconds(connect_timeout))
+        # libcurl reports progress at least each second; only then does the main thread see Ctrl+C.
+        watched = request.status_decides or current_thread() is main_thread()
+        curl.setopt(pycurl.NOPROGRESS, not watched)
         while True:
-            transfer.begin()
+            transfer.begin(status_decides=request.status_decides)
             curl.setopt(pycurl.TIMEOUT_MS, _milliseconds(ends - monotonic()))
             error = None
             try:
@@ -305,7 +316,10 @@ class _Transfer:
         self._guard = guard
         self.begin()
 
-    def begin(self) -> None:
+    def begin(self, *, status_decides: bool = False) -> None:
+        self._status_decides = status_decides
+        self._status_class = b""
+        self._stop_at = math.inf
         self.body = bytearray()
         self.opened = False
         self.refusal: AddressForbidden | None = None
@@ -369,7 +383,23 @@ class _Transfer:
         self._lines.append(line)
         self._head_size += len(line)
         too_large = self._head_size > _MAX_HEAD or len(self._lines) > _MAX_LINES
+        if self._status_decides:
+            self._note_meaning(line)
         return 0 if too_large else None
+
+    def _note_meaning(self, line: bytes) -> None:
+        """A success is known from its status line; a failure's headers may say when to retry."""
+        if status := _STATUS_LINE.match(line):
+            self._status_class = status[1]
+            # A proxy's response to CONNECT comes before the request.
+            if self._sent and status[1] == b"2":
+                self._stop_at = min(self._stop_at, monotonic() + _LINGER_AFTER_SUCCESS)
+        elif self._sent and self._status_class != b"1" and not line.strip():
+            self._stop_at = min(self._stop_at, monotonic() + _LINGER_AFTER_FAILURE)
+
+    def on_progress(self, expected: int, received: int, *_: int) -> bool:
+        """Returns whether to stop reading a response that has lingered for too long."""
+        return monotonic() > self._stop_at and not 0 < expected <= received
 
     def on_body(self, chunk: bytes) -> int | None:
         self.body += chunk
@@ -393,10 +423,8 @@ class _Handle:
             pycurl.PREREQFUNCTION: self.transfer.before_request,
             pycurl.HEADERFUNCTION: self.transfer.on_header,
             pycurl.WRITEFUNCTION: self.transfer.on_body,
+            pycurl.XFERINFOFUNCTION: self.transfer.on_progress,
         }
-        if current_thread() is main_thread():
-            # libcurl calls it each second, and only then does Python see Ctrl+C.
-            callbacks |= {pycurl.NOPROGRESS: 0, pycurl.XFERINFOFUNCTION: lambda *_: None}
         for option, value in (*options.items(), *callbacks.items()):
             self.curl.setopt(option, value)
 

@@ -17,13 +17,14 @@ from time import monotonic
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
-from notify.compat.providers import with_old_rules
+from notify.compat.providers import has_old_rules, with_old_rules
 from notify.config.profiles import (
     OF_RECIPIENT,
     PLACEHOLDER,
     PLACEHOLDERS,
     RECEIPT_URL,
     TOKEN,
+    ResponseSpec,
     TextSpec,
 )
 from notify.config.providers import HTTP, ProfileProvider
@@ -237,6 +238,7 @@ class RequestComposer:
         self._matches = settings.matches
         self._cannot_send = settings.cannot_send
         self._profile = settings.profile
+        self._status_decides = not _reads_body(settings.all_answers)
         self._clock = clock
         self._configured = settings.given
         self._used_placeholders = settings.profile.placeholders()
@@ -287,6 +289,7 @@ class RequestComposer:
             url=add_query(fill_url(self._url, values), _fill_pairs(request.query, values)),
             headers={**({"Content-Type": content_type} if body else {}), **self._headers(values)},
             body=body,
+            status_decides=self._status_decides,
         )
         if request.signer is not None:
             signing = SigningContext(id=notification.id, now=now, keys=self._keys)
@@ -370,6 +373,11 @@ class RequestComposer:
             size, limit, unit = len(text.encode()), rules.max_bytes, "bytes"
         problem = f"the text has {size} {unit}; {self._profile.name} takes {limit}"
         raise PermanentFailure(Reason.INVALID, problem)
+
+
+def _reads_body(answers: ResponseSpec) -> bool:
+    paths = answers.id, answers.code, answers.message, answers.retry_after
+    return answers.format == "text" or any(paths) or has_old_rules(answers)
 
 
 def _fits(text: str, rules: TextSpec) -> bool:

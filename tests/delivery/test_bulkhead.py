@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from notify.delivery.receivers import QUICK, Bulkhead, ThreadSlot
+from notify.delivery.bulkhead import QUICK, Bulkhead, ThreadSlot
 
 A, B = "https://a.example/hook", "https://b.example/hook"
 
@@ -96,3 +96,75 @@ def test_what_is_put_off_comes_back_one_after_the_other(clock: Clock) -> None:
     clock.now += 30
     assert bulkhead.held(A) == 0
     assert bulkhead.postpone(B) < 1
+
+
+def paths(host: str, count: int = 30) -> list[str]:
+    return [f"https://{host}.example/{n}" for n in range(count)]
+
+
+def trust(bulkhead: Bulkhead, *urls: str) -> None:
+    """Lets each URL respond quickly until it has its full share."""
+    for url in urls * 30:
+        bulkhead.leave(bulkhead.enter(url), 0.01)
+
+
+def filled_all(bulkhead: Bulkhead, urls: list[str]) -> list[ThreadSlot]:
+    return [slot for url in urls for slot in filled(bulkhead, url)]
+
+
+@pytest.mark.parametrize(("trusted", "taken"), [(False, 16), (True, 24)])
+def test_many_urls_of_one_host_leave_threads_for_other_hosts(clock, trusted, taken):
+    bulkhead = Bulkhead(32, clock)
+    if trusted:
+        trust(bulkhead, *paths("a"))
+    slots = [slot for url in paths("a") * 3 if (slot := bulkhead.enter(url, timeout=0.0))]
+    assert len(slots) == taken
+    clock.now += 2
+    assert not filled_all(bulkhead, paths("a", 60)[30:])
+    assert len(filled(bulkhead, B)) == 2
+
+
+def test_logins_in_urls_do_not_make_more_hosts(clock):
+    urls = [f"https://user{n}:secret@a.example/" for n in range(30)]
+    assert len(filled_all(Bulkhead(32, clock), urls)) == 16
+
+
+def test_slow_urls_are_limited_per_host_and_in_total(clock):
+    bulkhead = Bulkhead(32, clock)
+    hosts = [paths(name) for name in "cde"]
+    for url in [url for urls in hosts for url in urls] * 2:
+        bulkhead.leave(bulkhead.enter(url), 5.0)
+    assert [len(filled_all(bulkhead, urls)) for urls in hosts] == [8, 8, 0]
+    assert len(filled(bulkhead, "https://c.example/healthy")) == 2
+
+
+@pytest.mark.parametrize("other", ["https://a.example/other", B])
+@pytest.mark.parametrize("trusted", [False, True])
+def test_one_stuck_url_starves_neither_its_own_host_nor_another(clock, other, trusted):
+    bulkhead = Bulkhead(32, clock)
+    trust(bulkhead, A, *([other] if trusted else []))
+    assert len(filled(bulkhead, A)) == 24
+    clock.now += 10
+    assert len(filled(bulkhead, other)) >= 2
+    assert not filled(bulkhead, A)
+
+
+def test_trusted_hosts_that_get_stuck_one_by_one_leave_threads_for_one_that_responds(clock):
+    bulkhead = Bulkhead(32, clock)
+    stuck = [f"https://{n}.example/" for n in range(60)]
+    trust(bulkhead, B, *stuck)
+    taken = 0
+    for url in stuck:
+        clock.now += 0.2
+        taken += bulkhead.enter(url, timeout=0.0) is not None
+        bulkhead.leave(bulkhead.enter(B, timeout=0.0), 0.01)
+    assert taken == 24
+
+
+def test_the_last_threads_do_not_wait_behind_stuck_sends(clock):
+    bulkhead = Bulkhead(32, clock)
+    trust(bulkhead, A)
+    filled(bulkhead, A)
+    clock.now += 0.5
+    # This clock stands still, so a thread that waited would never return.
+    assert bulkhead.enter(A) is None

@@ -17,22 +17,27 @@ def test_a_tenth_of_the_receivers_has_trouble_of_each_kind_and_all_get_both_prio
     items = traffic(plan)
     receivers = {(item.receiver, item.misbehaviour) for item in items}
     assert Counter(misbehaviour for _, misbehaviour in receivers) == {
-        "": 36,
         **dict.fromkeys(MISBEHAVIOURS, 1),
+        **{"": 45, "crowd": 30, "endless": 30},
     }
-    assert Counter((i.receiver, i.priority) for i in items).most_common()[-1][1] == 10
+    steady = {(i.receiver, i.priority) for i in items if i.misbehaviour not in ("crowd", "endless")}
+    assert len(steady) == 100
+    assert Counter(i.priority for i in items if i.misbehaviour == "crowd") == {
+        "normal": 90,
+        "urgent": 90,
+    }
 
 
 def test_only_those_for_others_are_timed_from_the_first_publish_to_the_first_arrival() -> None:
-    plan = DrillPlan(name="noisy-receiver", count=12, every=1.0, rate=50.0, seed=1, run="r")
+    plan = DrillPlan(name="noisy-receiver", count=14, every=1.0, rate=50.0, seed=1, run="r")
     items = traffic(plan)
     ids = [item.id for item in items]
     faults = [Fault(kind=FaultKind.NOISY_RECEIVERS, at=9.0, struck=10.0, until=12.0)]
-    begun = dict.fromkeys(ids, 10.0) | {ids[9]: 9.5}
-    arrivals = [Arrival(id=id, at=10.5, accepted=True) for id in ids[:11]]
+    begun = dict.fromkeys(ids, 10.0) | {ids[11]: 9.5}
+    arrivals = [Arrival(id=id, at=10.5, accepted=True) for id in ids[:13]]
     arrivals += [
-        Arrival(id=ids[8], at=10.25, accepted=False),
-        Arrival(id=ids[10], at=19.0, accepted=True),
+        Arrival(id=ids[10], at=10.25, accepted=False),
+        Arrival(id=ids[12], at=19.0, accepted=True),
     ]
     latencies = latencies_of_others(items, begun, arrivals, faults)
     assert latencies == {"others, urgent": [0.25, 0.5], "others, normal": [float("inf")]}

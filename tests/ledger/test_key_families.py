@@ -11,6 +11,7 @@ import pytest
 import notify
 from notify.config import BreakerSettings, LimitSettings, RedisSettings, load_settings
 from notify.config.limits import ThrottleSettings, Window
+from notify.core.message import Envelope
 from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason, TemporaryFailure
 from notify.core.receipts import DeliveryReceipt, ReceiptState
@@ -97,6 +98,7 @@ def fill_every_family(stores, driver):
     stores.limits.set_mode(ACCOUNT, "disabled", by="ada")
     throttle = ThrottleSettings(per_recipient=(Window(messages=1, per=600),))
     stores.limits.throttle("sms", sms().recipient, "d1", OWNER, throttle)
+    stores.ledger.holds.note(Envelope(notification=sms(id=OWNER), first_queued=now), now, 600)
     silence = stores.limits.report_receiver_command(URL, "silent")
     driver.raw.eval(silence.script, *silence.args[2:])
 

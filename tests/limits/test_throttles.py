@@ -179,3 +179,16 @@ def test_it_throttles_like_the_model(
             assert limits.throttle("sms", recipient, digest, id, wanted) == expected
     finally:
         limits.close()
+
+
+def test_urgent_notifications_have_a_count_of_their_own(driver: LimitsDriver) -> None:
+    def urgent(id: str, digest: str) -> float:
+        return driver.limits.throttle("sms", ADA, digest, id, HOURLY, urgent=True)
+
+    assert [throttle(driver, id) for id in "abc"] == [0, 0, 10]
+    assert [urgent("d", "a"), urgent("e", "a"), urgent("f", "f"), urgent("g", "g")] == [
+        0,
+        30,
+        0,
+        10,
+    ]

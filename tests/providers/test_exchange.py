@@ -96,6 +96,21 @@ def test_a_success_counts_whatever_follows_its_status(
     assert "/hook" not in "".join(r.getMessage() for r in caplog.records if r.levelno > 10)
 
 
+@pytest.mark.parametrize("head", [b"200 OK\r\n\r\n", b"200 OK\r\nX-Slow: ", b"400 No\r\n\r\n"])
+@pytest.mark.parametrize("piece", [b"x", b""])
+def test_a_response_is_not_read_to_its_end_once_its_meaning_is_known(hooks, head, piece):
+    def serve(connection):
+        read_request(connection)
+        connection.sendall(b"HTTP/1.1 " + head)
+        while not peer.closing.wait(0.05):
+            connection.sendall(piece)
+
+    # The response never ends, and the deadline is beyond the timeout of the test.
+    with Peer(serve) as peer:
+        outcome = hooks.attempt(hook(peer.url), deadline=3600).outcome
+    assert outcome.code == head[:3].decode()
+
+
 def test_endless_headers_do_not_hold_us(hooks: Provider) -> None:
     def serve(connection: socket.socket) -> None:
         read_request(connection)

@@ -17,6 +17,7 @@ from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, FaultKind, P
 from notify.testing.drill.traffic import (
     BUSY,
     MISBEHAVIOURS,
+    ON_HEALTHY_HOST,
     RESET,
     Misbehaviour,
     TrafficItem,
@@ -171,7 +172,7 @@ class DrillGateways:
 
     The main sandbox takes the faults, and keeps its ports and its record when it is reopened.
     If ``spare`` names a record, a second sandbox plays the spare providers: it refuses the same
-    recipients, and no fault touches it. Each misbehaving receiver has a sandbox of its own.
+    recipients, and no fault touches it. Misbehaving receivers have sandboxes of their own.
     """
 
     def __init__(
@@ -193,6 +194,8 @@ class DrillGateways:
         self.sandbox = Sandbox(record, host=host)
         self.spare = Sandbox(spare) if spare else None
         misbehaviours = dict.fromkeys(item.misbehaviour for item in items if item.misbehaviour)
+        misbehaviours.pop(ON_HEALTHY_HOST, None)
+        self._bad_paths = {i.address for i in items if i.misbehaviour == ON_HEALTHY_HOST}
         self.noisy = {each: Sandbox(noisy_record(record, each)) for each in misbehaviours}
 
     def __enter__(self) -> Self:
@@ -267,11 +270,15 @@ class DrillGateways:
         """Make each noisy receiver fail in its own way."""
         for misbehaviour, sandbox in self.noisy.items():
             sandbox.script(EVERYONE, then=MISBEHAVIOURS[misbehaviour])
+        for path in self._bad_paths:
+            self.sandbox.script(path, then=MISBEHAVIOURS[ON_HEALTHY_HOST])
 
     def repair_receivers(self) -> None:
         """Make the noisy receivers accept again."""
         for sandbox in self.noisy.values():
             sandbox.script(EVERYONE)
+        for path in self._bad_paths:
+            self.sandbox.script(path)
 
     def received(self) -> list[Received]:
         """Return every request so far: the main sandbox's, then those of the others."""

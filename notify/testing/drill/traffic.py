@@ -25,7 +25,7 @@ from notify.testing.drill.plan import DrillPlan
 from notify.testing.sandbox import Answer
 
 Fate = Literal["accepted", "refused", "fails first", "too late", "cut"]
-Misbehaviour = Literal["", "patience", "silence", "drip", "reset"]
+Misbehaviour = Literal["", "patience", "silence", "drip", "reset", "one-path", "crowd", "endless"]
 
 TIMED_PRIORITIES: Final = ("urgent", "normal")
 """The priorities whose latency a drill measures."""
@@ -34,15 +34,29 @@ _SHORTEST_DELAY: Final = 0.05
 
 BUSY: Final = Answer(status=503, smtp_stage="rcpt", smtp_reply="451 4.3.0 try again later")
 RESET: Final = Answer(reset="after")
-# How each misbehaving receiver answers; none of them accepts a request.
+# How each misbehaving receiver answers. Only "endless" accepts a request; its body never ends.
 MISBEHAVIOURS: Final[Mapping[Misbehaviour, Answer]] = {
     "patience": Answer(status=429, retry_after="30"),
     "silence": Answer(status=503, delay=3600.0),
     "drip": Answer(status=503, drip=1.0),
     "reset": Answer(status=503, reset="after"),
+    "one-path": Answer(status=503, drip=1.0),
+    "crowd": Answer(status=503, drip=0.2),
+    "endless": Answer(headers={"content-length": "1000000"}),
 }
-# So many receivers of webhooks that a tenth of them misbehave.
-_RECEIVERS: Final = 10 * len(MISBEHAVIOURS)
+ON_HEALTHY_HOST: Final = "one-path"
+"""This receiver is a path of the healthy receivers' server. Each other kind has its own server."""
+# These servers have many URLs, and get bursts: by the share of the traffic that precedes each.
+_BURSTS: Final[Mapping[float, tuple[Misbehaviour, str]]] = {
+    0.25: ("crowd", "normal"),
+    0.45: ("crowd", "urgent"),
+    0.65: ("endless", "normal"),
+}
+_BURST_URLS: Final = 30
+_BURST_SIZE: Final = 90
+_STEADY: Final = [each for each in MISBEHAVIOURS if each not in dict(_BURSTS.values())]
+# So many receivers of steady traffic that a tenth of them misbehave.
+_RECEIVERS: Final = 10 * len(_STEADY)
 
 # Of each ten that die in an outage: six meet a provider that is down, two a refusal, one would come
 # too late, and of one nobody knows what the provider did with it.
@@ -99,7 +113,7 @@ class TrafficItem:
     receiver: int | None = None
     """The number of a shared webhook receiver; None gives the item a receiver of its own."""
     misbehaviour: Misbehaviour = ""
-    """How its receiver misbehaves; such a receiver is a separate sandbox."""
+    """How its receiver misbehaves."""
     case: ReceiptCase | None = None
 
     @property
@@ -133,14 +147,7 @@ def traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
     """Return the drill's notifications in the order of publishing."""
     numbers, drill, items = range(plan.count), plan.drill, []
     if drill.noisy:
-        # Each receiver in turn gets an urgent webhook, then a normal one.
-        misbehaving = dict(enumerate(MISBEHAVIOURS))
-        for number, priority in zip(numbers, cycle(TIMED_PRIORITIES)):
-            receiver = number // len(TIMED_PRIORITIES) % _RECEIVERS
-            item = _item(plan, number, "webhook", priority, "accepted")
-            items.append(
-                replace(item, receiver=receiver, misbehaviour=misbehaving.get(receiver, ""))
-            )
+        items += _noisy_traffic(plan)
     elif drill.receipts:
         for number, (priority, case) in zip(numbers, cycle(product(PRIORITIES, RECEIPT_CASES))):
             items.append(replace(_item(plan, number, "sms", priority, "accepted"), case=case))
@@ -160,6 +167,22 @@ def traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:
                 fate = "accepted"
             items.append(_item(plan, number, channel, priority, fate))
     return tuple(items)
+
+
+def _noisy_traffic(plan: DrillPlan) -> list[TrafficItem]:
+    """Each receiver in turn gets an urgent webhook, then a normal one, except during the bursts."""
+    misbehaving, items = dict(enumerate(_STEADY)), []
+    for number, priority in zip(range(plan.count), cycle(TIMED_PRIORITIES)):
+        receiver = number // len(TIMED_PRIORITIES) % _RECEIVERS
+        item = _item(plan, number, "webhook", priority, "accepted")
+        items.append(replace(item, receiver=receiver, misbehaviour=misbehaving.get(receiver, "")))
+    size = _BURST_SIZE if plan.count >= 8 * _BURST_SIZE else 0
+    for share, (misbehaviour, priority) in _BURSTS.items():
+        first = int(share * plan.count)
+        for number in range(first, first + size):
+            item = _item(plan, number, "webhook", priority, "accepted")
+            items[number] = replace(item, receiver=number % _BURST_URLS, misbehaviour=misbehaviour)
+    return items
 
 
 def urgent_traffic(plan: DrillPlan) -> tuple[TrafficItem, ...]:

@@ -174,6 +174,8 @@ def _status(story: Story) -> NotificationStatus:
     facts = asdict(record) if record else {}
     if note:
         facts = {"created_at": note.at, "changed_at": note.at, "send_at": note.send_at}
+    elif story.hold and not ledger:
+        facts = {"created_at": story.hold.first_queued, "changed_at": story.hold.at}
     elif ledger and facts.get("state") != story.state:
         facts |= {
             "created_at": ledger.first_queued or facts.get("created_at"),

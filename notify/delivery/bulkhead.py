@@ -1,0 +1,290 @@
+"""The bulkhead: shares the threads of one queue among webhook endpoints. No I/O.
+
+An endpoint that does not respond keeps a thread busy until the deadline of the send. So there are
+limits on three levels: for each URL, for each host, and in total. The worse an endpoint has
+responded lately, the lower the limits that apply to it. With 32 threads:
+
+    sends in flight            silent   or slow   or unknown   or quick
+    to one URL                      1         8            2         24
+    to one host                     8         8           16         24
+    in total                        8        16           24         32
+
+A URL starts with 2 and gains one with each response. A send that has taken more than a second
+counts as slow from then on. If a single URL or a single host has used up a limit, the
+others still share 4 more threads, unless they are slow or silent themselves.
+"""
+
+import threading
+import time
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import Final
+
+from notify.limits.limits import server_of
+
+# A response within so many seconds is quick. No thread waits longer than that for a slot.
+QUICK: Final = 1.0
+# A limit under which no send has begun for so long is stuck, unless its host is usually this slow.
+_STUCK_AFTER: Final = 0.4
+# While slow sends are at their limit, only a URL that responded this recently counts as quick.
+_RECENT: Final = 3.0
+# How soon a waiting thread notices that other hosts have freed slots.
+_POLL_INTERVAL: Final = 0.05
+# Postponed notifications return one by one: at least so far apart, and all within this time.
+_SHORTEST_GAP: Final = 0.01
+_LONGEST_SPREAD: Final = 300.0
+# When the bulkhead knows so many URLs, it forgets those that are idle.
+_MAX_RECEIVERS: Final = 4096
+
+
+class Responsiveness(IntEnum):
+    """How a URL has responded lately, worst first. It is the index of its limits."""
+
+    SILENT = 0
+    """It gave no response, here or to another worker."""
+    SLOW = 1
+    """It responded slowly more than once, or a send to it is overdue."""
+    UNKNOWN = 2
+    QUICK = 3
+
+
+@dataclass(slots=True)
+class _Limit:
+    """Counts sends in flight by member: by URL for a host, and by host for the totals."""
+
+    most: int
+    sending: int = 0
+    members: Counter[str] = field(default_factory=Counter)
+    last_added: float = 0.0
+
+    def add(self, member: str, started: float) -> None:
+        self.sending += 1
+        self.members[member] += 1
+        self.last_added = max(self.last_added, started)
+
+    def remove(self, member: str) -> None:
+        self.sending -= 1
+        self.members[member] -= 1
+        if not self.members[member]:
+            del self.members[member]
+
+    def largest_besides(self, member: str) -> int:
+        """Returns the count of the largest member, or 0 if none is larger than ``member``."""
+        largest = max(self.members.values(), default=0)
+        return largest if largest > self.members[member] else 0
+
+
+@dataclass(slots=True)
+class _Host:
+    name: str
+    limits: Sequence[_Limit]
+    freed: threading.Condition
+    latency: float = 0.0
+    """How long its last quick response took."""
+
+
+@dataclass(slots=True)
+class ReceiverStats:
+    """What a worker knows of one URL. Times are seconds, instants by the bulkhead's clock."""
+
+    url: str
+    host: _Host
+    share: int
+    """The most sends at once."""
+    sending: int = 0
+    waiting: int = 0
+    latency: float | None = None
+    """How long its last response took, or its last silence lasted."""
+    slow: int = 0
+    """How many responses in a row were not quick."""
+    responded_at: float = 0.0
+    last_heard: float = 0.0
+    """When it last responded, or was first sent to after being idle, whichever is later."""
+    held_until: float = 0.0
+    """Nothing is sent before that."""
+    back_at: float = 0.0
+    """When the last postponed notification returns."""
+
+
+@dataclass(kw_only=True, slots=True, eq=False)
+class ThreadSlot:
+    """A thread that is lent to a URL. It counts in the limits from ``responsiveness`` upwards."""
+
+    receiver: ReceiverStats
+    responsiveness: Responsiveness
+    started: float
+
+
+class Bulkhead:
+    """Hands out the slots of ``threads`` threads. Thread-safe."""
+
+    def __init__(self, threads: int, clock: Callable[[], float] = time.monotonic) -> None:
+        self._spare = max(1, threads // 8)
+        self._quarter = quarter = max(1, threads // 4)
+        self._three_quarters = max(1, threads - quarter)
+        half = max(1, threads // 2)
+        self._host_limits = quarter, quarter, half, self._three_quarters
+        self._totals = [_Limit(most) for most in (quarter, half, self._three_quarters, threads)]
+        self._clock = clock
+        self._lock = threading.Lock()
+        self._receivers: dict[str, ReceiverStats] = {}
+        self._hosts: dict[str, _Host] = {}
+        # The slots that do not count as slow yet, oldest first.
+        self._young: OrderedDict[ThreadSlot, None] = OrderedDict()
+        self._waiting = 0
+
+    def enter(self, url: str, *, silent: bool = False, timeout: float = QUICK) -> ThreadSlot | None:
+        """Returns a slot, or None if none is free within ``timeout`` seconds.
+
+        No thread waits for a ``silent`` URL. For a slow one, or behind sends that are stuck,
+        threads wait only while a quarter of them stays free for other notifications.
+        """
+        with self._lock:
+            receiver = self._receiver(url)
+            give_up = self._clock() + timeout
+            while True:
+                now = self._clock()
+                self._demote_overdue(now)
+                responsiveness = self._responsiveness(receiver, now, silent=silent)
+                full_since = self._full_since(receiver, responsiveness)
+                if full_since is None:
+                    break
+                stuck = now - full_since > max(_STUCK_AFTER, 1.5 * receiver.host.latency)
+                doubtful = stuck or responsiveness is Responsiveness.SLOW
+                if silent or now >= give_up or (doubtful and not self._can_spare_a_thread()):
+                    return None
+                self._wait(receiver, min(_POLL_INTERVAL, give_up - now))
+            if not receiver.sending:
+                receiver.last_heard = now
+            receiver.sending += 1
+            slot = ThreadSlot(receiver=receiver, responsiveness=responsiveness, started=now)
+            for limit, member in self._limits(receiver, responsiveness):
+                limit.add(member, now)
+            if responsiveness > Responsiveness.SLOW:
+                self._young[slot] = None
+            return slot
+
+    def leave(
+        self, slot: ThreadSlot, latency: float | None = None, *, silent: bool = False
+    ) -> None:
+        """Frees a slot. ``latency`` is how long the send took, or None if there was none."""
+        receiver = slot.receiver
+        with self._lock:
+            receiver.sending -= 1
+            self._young.pop(slot, None)
+            for limit, member in self._limits(receiver, slot.responsiveness):
+                limit.remove(member)
+            if latency is not None:
+                receiver.latency = latency
+                if silent:
+                    receiver.share = 1
+                else:
+                    self._note_response(receiver, latency)
+            receiver.host.freed.notify()
+
+    def postpone(self, url: str, least: float = 0.0) -> float:
+        """Returns the delay for one more notification, which is at least ``least`` seconds.
+
+        The delays are staggered, so that notifications return about as fast as the URL takes them.
+        """
+        with self._lock:
+            receiver, now = self._receiver(url), self._clock()
+            latency = QUICK if receiver.latency is None else receiver.latency
+            gap = max(_SHORTEST_GAP, latency / receiver.share)
+            next_one = max(receiver.back_at, now + least) + gap
+            receiver.back_at = min(next_one, now + least + _LONGEST_SPREAD)
+            receiver.held_until = now + least
+            return receiver.back_at - now
+
+    def held(self, url: str) -> float:
+        """Returns how many seconds are left of the hold that ``postpone`` was last given."""
+        with self._lock:
+            receiver = self._receivers.get(url)
+            return max(0.0, receiver.held_until - self._clock()) if receiver else 0.0
+
+    def _responsiveness(
+        self, receiver: ReceiverStats, now: float, *, silent: bool
+    ) -> Responsiveness:
+        if silent:
+            return Responsiveness.SILENT
+        # A single slow response may be the fault of this machine, which would hit all URLs.
+        if receiver.slow > 1 or (receiver.sending and now - receiver.last_heard > QUICK):
+            return Responsiveness.SLOW
+        if receiver.latency is None:
+            return Responsiveness.UNKNOWN
+        # When many URLs stop responding at once, their earlier responses prove nothing.
+        slow = receiver.host.limits[Responsiveness.SLOW], self._totals[Responsiveness.SLOW]
+        if now - receiver.responded_at > _RECENT and any(s.sending >= s.most for s in slow):
+            return Responsiveness.UNKNOWN
+        return Responsiveness.QUICK
+
+    def _full_since(self, receiver: ReceiverStats, responsiveness: Responsiveness) -> float | None:
+        """Returns None if there is room, or else when the limit in the way last made progress."""
+        if receiver.sending >= receiver.share:
+            return receiver.last_heard
+        host = receiver.host
+        for level in range(responsiveness, len(Responsiveness)):
+            own, total = host.limits[level], self._totals[level]
+            for limit, member in ((own, receiver.url), (total, host.name)):
+                if limit.sending < limit.most:
+                    continue
+                largest = max(limit.largest_besides(member), own.largest_besides(receiver.url))
+                spared = largest and limit.sending - largest < self._spare
+                if not spared or responsiveness <= Responsiveness.SLOW:
+                    return limit.last_added
+        return None
+
+    def _limits(
+        self, receiver: ReceiverStats, worst: Responsiveness, below: int | None = None
+    ) -> list[tuple[_Limit, str]]:
+        """Returns the limits in which a send counts, each with the member that it counts for."""
+        host = receiver.host
+        own = [(limit, receiver.url) for limit in host.limits[worst:below]]
+        return own + [(limit, host.name) for limit in self._totals[worst:below]]
+
+    def _demote_overdue(self, now: float) -> None:
+        while self._young and now - (slot := next(iter(self._young))).started > QUICK:
+            del self._young[slot]
+            lower = self._limits(slot.receiver, Responsiveness.SLOW, below=slot.responsiveness)
+            for limit, member in lower:
+                limit.add(member, slot.started)
+            slot.responsiveness = Responsiveness.SLOW
+
+    def _can_spare_a_thread(self) -> bool:
+        taken = self._totals[Responsiveness.QUICK].sending + self._waiting
+        return self._waiting < self._quarter and taken < self._three_quarters
+
+    def _wait(self, receiver: ReceiverStats, seconds: float) -> None:
+        self._waiting += 1
+        receiver.waiting += 1
+        receiver.host.freed.wait(seconds)
+        receiver.waiting -= 1
+        self._waiting -= 1
+
+    def _note_response(self, receiver: ReceiverStats, latency: float) -> None:
+        receiver.responded_at = receiver.last_heard = self._clock()
+        if latency > QUICK:
+            receiver.slow += 1
+            receiver.share = min(receiver.share + 1, self._quarter)
+        else:
+            receiver.slow, receiver.host.latency = 0, latency
+            receiver.share = min(receiver.share + 1, self._three_quarters)
+
+    def _receiver(self, url: str) -> ReceiverStats:
+        found = self._receivers.get(url)
+        if found is None:
+            if len(self._receivers) >= _MAX_RECEIVERS:
+                busy = [each for each in self._receivers.values() if each.sending or each.waiting]
+                self._receivers = {each.url: each for each in busy}
+                self._hosts = {each.host.name: each.host for each in busy}
+            host = self._host(server_of(url))
+            found = self._receivers[url] = ReceiverStats(url, host, share=min(2, self._quarter))
+        return found
+
+    def _host(self, name: str) -> _Host:
+        if name not in self._hosts:
+            limits = [_Limit(most) for most in self._host_limits]
+            self._hosts[name] = _Host(name, limits, threading.Condition(self._lock))
+        return self._hosts[name]

@@ -33,6 +33,7 @@ from notify.config.profiles import (
     mail_profile_named,
     profile_named,
 )
+from notify.config.senders import SenderPatterns, allows_sender
 from notify.config.types import (
     CertificateFile,
     Duration,
@@ -49,6 +50,7 @@ from notify.config.types import (
 )
 from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import NULL_RECIPIENTS
+from notify.core.email_features import FEATURES, features_of
 from notify.core.notification import Notification
 from notify.core.outcomes import no_provider_can_send
 
@@ -57,7 +59,10 @@ ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
 TopicArn = Annotated[str, Field(pattern=r"^arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[\w-]+$")]
 
 
+IgnorableFeature = Literal["recipient_name", "reply_to", "headers", "unsubscribe", "attachments"]
+
 GROUP = "notify.providers"
+_TEXT_PLACEHOLDERS = {"body": ("body", "text", "message"), "html": ("html",)}
 
 
 class AnyProvider(Strict):
@@ -73,6 +78,10 @@ class AnyProvider(Strict):
     countries: tuple[CountryCode, ...] | None = Field(default=None, min_length=1)
     """For SMS: the country codes that the provider sends to, such as ["+86"]. Other numbers go to
     the next provider. Without this key, it sends to all countries."""
+    senders: SenderPatterns | None = None
+    """For email: the senders that the provider accepts besides its own, written like
+    senders.allowed. An email from another sender goes to the next provider. Without this key, it
+    accepts all."""
     limits: LimitSettings = LimitSettings()
     breaker: BreakerSettings = BreakerSettings()
 
@@ -112,7 +121,18 @@ class AnyProvider(Strict):
         """
         if self.countries and not notification.recipient.startswith(self.countries):
             return f"sends only to {', '.join(self.countries)}"
+        if features := features_of(notification):
+            if missing := [each for each in features if each not in self.carried]:
+                return f"cannot carry {', '.join(sorted(missing))}"
+            sender, allowed = notification.sender, self.senders
+            if sender is not None and allowed is not None and not allows_sender(allowed, sender):
+                return "does not list this sender"
         return None
+
+    @cached_property
+    def carried(self) -> frozenset[str]:
+        """The ``FEATURES`` that an email may use if it is to go through this provider."""
+        return frozenset()
 
     def _check_receipt_key(self, name: str) -> None:
         spec = self.receipt_spec
@@ -140,6 +160,9 @@ class ProfileProvider(AnyProvider):
     """Whether the provider deduplicates messages by id. The default comes from the profile."""
     answers: ResponseSpec = ResponseSpec()
     """Additions and overrides for how the profile reads responses."""
+    ignores: tuple[IgnorableFeature, ...] = ()
+    """For email: what may be dropped if the profile cannot carry it, such as ["unsubscribe"] for a
+    provider that adds its own link. Otherwise such an email goes to the next provider."""
     url_file: SecretFile | None = None
     """A file with the URL to which requests go, instead of the recipient's URL."""
     allow: Networks = ()
@@ -241,7 +264,23 @@ class ProfileProvider(AnyProvider):
         for code in () if self.countries else self.profile.ambiguous_countries:
             if notification.recipient.startswith(code):
                 return f"could misread a {code} number, unless countries lists {code}"
+        if notification.channel == "email" and not any(
+            getattr(notification, name) for name in self._carried_texts
+        ):
+            return f"cannot carry {'body' if notification.body else 'html'}"
         return super().cannot_send(notification)
+
+    @cached_property
+    def carried(self) -> frozenset[str]:
+        return frozenset(self.ignores)
+
+    @cached_property
+    def _carried_texts(self) -> list[str]:
+        """An email's ``body`` and ``html`` are alternatives, so it needs only one of these."""
+        used = self.profile.placeholders()
+        carried = [name for name, names in _TEXT_PLACEHOLDERS.items() if not used.isdisjoint(names)]
+        # A profile with neither sends other content on purpose.
+        return carried or [*_TEXT_PLACEHOLDERS]
 
     @property
     def all_answers(self) -> ResponseSpec:
@@ -399,6 +438,10 @@ class SmtpProvider(AnyProvider):
         return self
 
     @cached_property
+    def carried(self) -> frozenset[str]:
+        return frozenset(FEATURES)
+
+    @cached_property
     def receipt_spec(self) -> ReceiptSpec | None:
         return self.receipts.receipts if self.receipts else None
 
@@ -429,6 +472,11 @@ def load_class(name: str) -> Callable[..., Any]:
     if not callable(send):
         raise ValueError("has no method send(notification, *, deadline)")
     _check_call(send, "send must take a notification and deadline=", None, None, deadline=1.0)
+    carries = getattr(found, "email_features", ())
+    if not isinstance(carries, tuple | list | set | frozenset) or any(
+        each not in FEATURES for each in carries
+    ):
+        raise ValueError(f"email_features must be a tuple of some of {', '.join(FEATURES)}")
     return found
 
 
@@ -465,6 +513,12 @@ class PythonProvider(AnyProvider):
     @cached_property
     def matches(self) -> Sequence[Match]:
         return self.match
+
+    @cached_property
+    def carried(self) -> frozenset[str]:
+        """A class that declares nothing is given what classes have always been given."""
+        declared = getattr(load_class(self.class_name), "email_features", None)
+        return frozenset(("attachments", "unsubscribe") if declared is None else declared)
 
 
 Provider = Annotated[ProfileProvider | SmtpProvider | PythonProvider, Field(discriminator="type")]

@@ -4,7 +4,11 @@ An email is sent once, to its recipient and all remaining copies together. Its s
 recipient, and each copy has a state of its own.
 """
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from typing import Any, Final
+
+_STORED: Final = ("kind", "recipient", "recipient_key", "reason", "code")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -19,3 +23,31 @@ class LeftOut:
     reason: str
     code: str = ""
     suppress: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CopyRecord:
+    """One copy in a notification's record. Like the record, it holds no address in the clear.
+
+    ``kind`` is ``cc`` or ``bcc``. ``recipient`` is masked, and ``recipient_key`` is its digest.
+    ``reason`` and ``code`` are set if the copy was left out.
+    """
+
+    kind: str
+    recipient: str
+    recipient_key: str
+    reason: str | None = None
+    code: str | None = None
+
+    @property
+    def is_left_out(self) -> bool:
+        return self.reason is not None
+
+
+def encode_copies(copies: Iterable[CopyRecord]) -> list[list[Any]]:
+    """Returns the stored form, in which later releases may only append to each list."""
+    return [[getattr(each, name) for name in _STORED] for each in copies]
+
+
+def decode_copies(stored: Iterable[Sequence[Any]]) -> tuple[CopyRecord, ...]:
+    return tuple(CopyRecord(**dict(zip(_STORED, each, strict=False))) for each in stored)

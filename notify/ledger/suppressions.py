@@ -13,6 +13,7 @@ from typing import Any, Final, cast
 
 from notify.config import EndpointSettings
 from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.copies import LeftOut
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
@@ -138,6 +139,11 @@ class SuppressionList:
         if notification.channel != _WEBHOOK:
             return ()
         return (self._command(_END_STREAK, notification.channel, notification.recipient),)
+
+    def left_out_command(self, channel: str, copy: LeftOut, provider: str) -> Command[Any]:
+        """Returns the command that suppresses a copy's address, which a provider has refused."""
+        entry = str(copy.reason)[:32], provider[:32], copy.code[:64]
+        return self._command(_ADD, channel, copy.address, copy.address, *entry, 0)
 
     def record_failure(
         self, notification: Notification, failure: DeliveryFailure, provider: str

@@ -8,7 +8,7 @@ import hashlib
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from email.contentmanager import raw_data_manager
 from email.header import Header
@@ -16,7 +16,7 @@ from email.message import MIMEPart
 from email.policy import Compat32
 from email.utils import format_datetime
 from email.utils import quote as quote_string
-from typing import Final, Protocol
+from typing import Final, Protocol, Self
 from urllib.parse import quote
 
 import idna
@@ -110,6 +110,17 @@ class Email:
     def copies(self) -> tuple[str, ...]:
         """The addresses that get the email in addition to the recipient."""
         return tuple(each.address for each in (*self.cc, *self.bcc))
+
+    def with_ascii_copies(self) -> Self:
+        """Leaves out the copies that need SMTPUTF8, for a provider that lacks it."""
+        others = [each for each in self.copies if not each.isascii()]
+        refused = [LeftOut(address=each, reason=Reason.RECIPIENT_REFUSED) for each in others]
+        return replace(
+            self,
+            cc=tuple(each for each in self.cc if each.address.isascii()),
+            bcc=tuple(each for each in self.bcc if each.address.isascii()),
+            left_out=(*self.left_out, *refused),
+        )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

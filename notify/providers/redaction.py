@@ -15,7 +15,9 @@ from functools import cache
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, quote_plus, unquote, urlsplit
 
+from notify.core.email_fields import Mailbox
 from notify.core.notification import Notification
+from notify.recipients import canonical
 
 _MAX_INPUT: Final = 2000
 MAX_EXCERPT: Final = 300
@@ -53,29 +55,41 @@ class PrivateData:
 
 def private_to(notification: Notification, secrets: Iterable[str] = ()) -> PrivateData:
     """Collect a notification's recipient and content, and its provider's secrets."""
-    texts = (
+    texts: tuple[str | None, ...] = (
         notification.subject,
         notification.body,
         notification.html,
         notification.unsubscribe,
         *(each.name for each in notification.attachments),
     )
-    # A local part that is a single word is private, unless a reply may use that word without
-    # meaning the recipient: a common word, or any word of three letters.
-    local, at, _ = notification.recipient.rpartition("@")
-    ordinary = (
-        local.isascii() and len(local) <= _MIN_LENGTH
-    ) or local.lower() in _COMMON_WORDS.split()
+    addresses = [notification.recipient]
+    if notification.email_fields:
+        others = (notification.reply_to, *notification.cc, *notification.bcc)
+        mailboxes = [Mailbox.parse(each) for each in others if each]
+        addresses += [each.address for each in mailboxes]
+        # A server gets each address with its domain in ASCII.
+        addresses += [canonical("email", each.address) for each in mailboxes]
+        names = [notification.recipient_name, *(each.name for each in mailboxes)]
+        texts += (*names, *notification.headers.values())
     leaves = list(_leaves(notification.data))
     return PrivateData(
-        secrets=(*secrets, *identifiers(notification.recipient)),
+        secrets=(*secrets, *(part for each in addresses for part in identifiers(each))),
         texts=(
             *(text for text in texts if text),
             *leaves[:_MAX_LEAVES],
             "\n".join(leaves[_MAX_LEAVES:]),
         ),
-        words=(local,) if at and local.isalpha() and not ordinary else (),
+        words=tuple(filter(None, map(_private_word, addresses))),
     )
+
+
+def _private_word(address: str) -> str | None:
+    """Return a local part that is a single word, unless a reply may use that word without meaning
+    the recipient: a common word, or any word of three letters."""
+    local, at, _ = address.rpartition("@")
+    is_short = local.isascii() and len(local) <= _MIN_LENGTH
+    is_ordinary = is_short or local.lower() in _COMMON_WORDS.split()
+    return local if at and local.isalpha() and not is_ordinary else None
 
 
 def excerpt(answer: bytes, private: PrivateData) -> str:

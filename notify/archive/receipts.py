@@ -18,7 +18,7 @@ from notify.archive.database import chunks, insert_rows
 from notify.archive.letters import DELIVERED, DISMISSED, OPEN
 from notify.archive.schema import DEAD_LETTERS, RECEIPTS
 from notify.core.outcomes import Reason
-from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.receipts import OPTIONAL_FIELDS, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import generation_of, settle, suppresses
 
@@ -49,7 +49,8 @@ def insert_receipts(
             for name, value in asdict(receipt).items()
         }
         row |= {name: micros(row[name]) for name in _TIMES}
-        event = ascii([row[name] for name in _IDENTITY])
+        optional = [(name, row[name]) for name in OPTIONAL_FIELDS if row[name]]
+        event = ascii([row[name] for name in _IDENTITY] + optional)
         identity = hashlib.sha256(event.encode()).hexdigest()[:32]
         flags = {"unmatched": True, "stray": False, "due": False}
         rows.setdefault(identity, {"identity": identity, **row, **flags})
@@ -91,7 +92,9 @@ def match_receipts(
     changed, matches = [], []
     for (id, generation), receipts in found.items():
         before = known[id][generation]
-        after = settle(before, receipts.values())
+        in_parts = any(each.part for each in receipts.values())
+        earlier = _matched_receipts(connection, before) if in_parts else []
+        after = settle(before, [*earlier, *receipts.values()])
         if after != before:
             changed.append(after)
         closes = after.state is State.DELIVERED and after.sent_at is None
@@ -108,6 +111,12 @@ def match_receipts(
         match = update(RECEIPTS).where(columns.identity == bindparam("key"))
         connection.execute(match.values(unmatched=False, stray=False), matches)
     return changed
+
+
+def _matched_receipts(connection: Connection, record: NotificationRecord) -> list[DeliveryReceipt]:
+    columns = RECEIPTS.c
+    own = columns.id == record.id, columns.generation == record.generation, ~columns.unmatched
+    return [*map(receipt_from_row, connection.execute(select(RECEIPTS).where(*own)))]
 
 
 def release_receipts(connection: Connection, record: NotificationRecord) -> None:

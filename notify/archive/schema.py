@@ -151,6 +151,7 @@ NOTIFICATIONS: Final = Table(
     Column("code", Text),
     Column("labels", Text, nullable=False),
     Column("attempts", Text, nullable=False),
+    Column("parts", Integer),
     Index("notifications_id", "id", "generation", unique=True),
     Index("notifications_recipient_key", "recipient_key", "created_at"),
     Index(
@@ -227,6 +228,9 @@ RECEIPTS: Final = Table(
     Column("stray", Boolean, nullable=False),
     # Whether the ledger or the suppression list has yet to learn of it.
     Column("due", Boolean, nullable=False),
+    Column("recipient_key", Text, nullable=False, server_default=""),
+    Column("part", Text, nullable=False, server_default=""),
+    Column("parts", Integer),
     Index("receipts_id", "id"),
     _receipts_index("unmatched", "provider_id"),
     _receipts_index("unmatched", "stray", "received_at"),

@@ -63,6 +63,9 @@ class ReceiptArchive:
         for each in receipts:
             provider = clean(each.provider, 32)
             self._metrics.receipts.labels(channel_label(each.channel), provider, each.state).inc()
+            if each.state is ReceiptState.UNLISTED:
+                fields = recurring(provider=provider, status=clean(each.code, 64))
+                log.warning("receipt has an unknown status", extra=fields)
         return new
 
     def carry_out(self) -> bool:

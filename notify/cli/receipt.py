@@ -1,4 +1,4 @@
-"""``notify receipt``: takes the delivery receipts that do not come over HTTP."""
+"""``notify receipt``: accepts the delivery receipts that do not arrive over HTTP."""
 
 import os
 import sys
@@ -11,7 +11,7 @@ from notify.broker.topology import RECEIPTS
 from notify.cli.context import Context, echo, pass_context
 from notify.core.receipts import encode_receipt
 from notify.errors import ForgedReceipt, InvalidInput, NotifyError
-from notify.providers.bounces import read_bounce
+from notify.providers.bounces import read_bounces
 
 # In bytes. The report and the returned headers come before the returned content.
 _MAX_READ: Final = 1_000_000
@@ -19,13 +19,13 @@ _MAX_READ: Final = 1_000_000
 
 @click.group()
 def receipt() -> None:
-    """Receive a bounce from a mail server."""
+    """Receive a bounce or a complaint from a mail server."""
 
 
 @receipt.command()
 @pass_context
 def mail(context: Context) -> None:
-    """Queue the bounce (RFC 3464) on standard input as a receipt.
+    """Queue the bounce or complaint on standard input as a receipt.
 
     The exit codes suit a Postfix or Exim pipe. The code is 75 if RabbitMQ is down or the
     configuration is invalid, so that the mail server retries. It is 0 even for an email that is not
@@ -35,12 +35,14 @@ def mail(context: Context) -> None:
     while sys.stdin.buffer.read(_MAX_READ):  # a broken pipe could count as a failed delivery
         pass
     try:
-        bounce = read_bounce(content, context.settings, datetime.now(UTC))
-        context.stores.publisher.publish(RECEIPTS, encode_receipt(bounce))
+        receipts = read_bounces(content, context.settings, datetime.now(UTC))
+        for each in receipts:
+            context.stores.publisher.publish(RECEIPTS, encode_receipt(each))
     except (InvalidInput, ForgedReceipt) as error:
         echo(f"ignored: {error}")
     except NotifyError as error:
         echo(f"notify: {error}", err=True)
         sys.exit(os.EX_TEMPFAIL)
     else:
-        echo(": ".join(filter(None, (bounce.id, bounce.state, bounce.code, bounce.detail))))
+        for each in receipts:
+            echo(": ".join(filter(None, (each.id, each.state, each.code, each.detail))))

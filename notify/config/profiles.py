@@ -80,6 +80,8 @@ def _listed(value: Any) -> Any:
 Scalar = Annotated[bool | int | float | str, BeforeValidator(_scalar)]
 # Paths into the JSON of an answer, such as "messages.0.id"; the first that is there counts.
 Paths = Annotated[tuple[Annotated[str, Field(min_length=1)], ...], BeforeValidator(_listed)]
+# Values that an event must have, by their paths.
+EventValues = Annotated[dict[str, Scalar], Field(min_length=1)]
 
 
 class Match(Strict):
@@ -295,6 +297,8 @@ class ResponseSpec(Strict):
     """"json" or "text"."""
     id: str | None = Field(default=None, min_length=1)
     """The JSON path of the provider's message id."""
+    parts: Paths = ()
+    """The JSON path of the number of parts of a long SMS, if each part gets its own receipt."""
     code: Paths = ()
     """The JSON path of the provider's code. With the format "text", the whole body is the code."""
     message: Paths = ()
@@ -331,16 +335,33 @@ class ReceiptSpec(Strict):
     secret: Named | None = None
     # Appended to {receipt_url}.
     url_suffix: str = Field(default="", pattern=r"^([&#][!-~]+)?$")
+    # Where the events are in a body; "*" stands for every item of a list.
+    events: Paths = ()
+    # Lists with one item for each recipient. The event is read once for each item.
+    per_recipient: Paths = ()
     id: Paths = ()
     generation: Paths = ()
     provider_id: Paths = ()
+    # The email address that the event is about.
+    recipient: Paths = ()
+    # What tells the parts of a long SMS apart, and their number.
+    part: Paths = ()
+    parts: Paths = ()
     state: Paths = Field(min_length=1)
     code: Paths = ()
+    # The enhanced status code of a mail server's reply, which is in ``message``.
+    status: Paths = ()
     message: Paths = ()
     at: Paths = ()
     # Of times without an offset.
     zone: Zone = "UTC"
     states: dict[ReceiptState, tuple[Scalar, ...]] = Field(min_length=1)
+    # Statuses, or values by their paths, of the events that are dropped.
+    ignored: tuple[EventValues | Scalar, ...] = ()
+    # Bounces with these values and without a failure status are automatic replies.
+    auto_replies: tuple[EventValues, ...] = ()
+    # The codes that only classify a mail server's reply. If the event quotes it, the reply decides.
+    bounce_classes: tuple[Scalar, ...] = ()
     # Instead of answers.codes, for a vendor whose receipts have codes of their own.
     codes: tuple[CodeRule, ...] | None = None
     # What the vendor wants to read: a text, or a table that is sent as JSON.
@@ -349,8 +370,11 @@ class ReceiptSpec(Strict):
     @model_validator(mode="after")
     def _check(self) -> Self:
         words = [str(word) for listed in self.states.values() for word in listed]
+        words += [str(each) for each in self.ignored if not isinstance(each, dict)]
         if twice := [word for word in words if words.count(word) > 1]:
             raise ValueError(f"states: {twice[0]} is listed twice")
+        if self.parts and not self.part:
+            raise ValueError("parts: needs part, which tells the parts apart")
         signed = {"twilio": "form", "vonage": "any", "secret": self.format}.get(self.check, "json")
         if self.format != signed:
             raise ValueError(f"format: check {self.check} goes with {signed}")
@@ -363,9 +387,11 @@ class MailProfile(Strict):
     name: str
     title: str
     source: Page
-    # Added to each mail, for the vendor to give back in its receipts.
+    # Added to each email, for the vendor to return in its receipts or to recognize a duplicate.
     headers: dict[
-        Annotated[str, Field(pattern=r"^X-[A-Za-z0-9-]{1,62}$")],
+        Annotated[
+            str, Field(pattern=r"^(X-[A-Za-z0-9-]{1,62}|[A-Za-z0-9-]{0,40}Idempotency-Key)$")
+        ],
         Annotated[str, Field(pattern=r"^[ -~]+$")],
     ] = Field(default_factory=dict)
     # A header with a longer value is left out, or the vendor would refuse the mail.

@@ -77,11 +77,15 @@ PROVIDER_FAULTS: Final = frozenset(
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Receipt:
-    """A provider took responsibility for the message."""
+    """A provider took responsibility for the message.
+
+    ``parts`` is the number of parts of an SMS, if the provider reports on each of them.
+    """
 
     provider: str
     provider_id: str = ""
     code: str = ""
+    parts: int | None = None
 
 
 class DeliveryFailure(Exception):

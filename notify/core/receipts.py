@@ -1,4 +1,4 @@
-"""Delivery receipts: what a provider says about a notification after it has taken it."""
+"""Delivery receipts: what a provider says about a notification after accepting it."""
 
 import json
 from dataclasses import asdict, dataclass
@@ -11,6 +11,8 @@ from notify.core.untrusted_json import read_json
 from notify.errors import MessageError
 
 VERSION: Final = 1
+# These fields are published, and identify a receipt, only when they are set.
+OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts")
 
 
 class ReceiptState(StrEnum):
@@ -21,6 +23,8 @@ class ReceiptState(StrEnum):
     UNDELIVERED = "undelivered"
     OPTED_OUT = "opted_out"
     """The recipient has complained or unsubscribed, which says nothing about the delivery."""
+    UNLISTED = "unlisted"
+    """The provider's profile does not list this status, which is in the receipt's ``code``."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -30,7 +34,10 @@ class DeliveryReceipt:
     It names its notification by our ``id``, by ``provider_id``, or by both. ``generation`` is known
     if the request carried it to the provider. ``at`` is the provider's time of the event, or else
     ``received_at``. ``reason`` and ``suppress`` are what the provider's profile says of ``code``;
-    ``detail`` is a redacted excerpt.
+    ``detail`` explains it.
+
+    ``recipient_key`` is the digest of the email address that the event names. ``part`` identifies
+    the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
     """
 
     channel: str
@@ -45,6 +52,9 @@ class DeliveryReceipt:
     reason: str = ""
     detail: str = ""
     suppress: bool = False
+    recipient_key: str = ""
+    part: str = ""
+    parts: int | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -64,8 +74,9 @@ _TYPES: Final = get_type_hints(DeliveryReceipt)
 
 def encode_receipt(receipt: DeliveryReceipt) -> Message:
     """Builds the message for the exchange ``notify.receipts``."""
+    values = {k: v for k, v in asdict(receipt).items() if v or k not in OPTIONAL_FIELDS}
     return Message(
-        body=json.dumps({"v": VERSION, **asdict(receipt)}, default=datetime.isoformat).encode(),
+        body=json.dumps({"v": VERSION, **values}, default=datetime.isoformat).encode(),
         headers={},
         properties={"content_type": CONTENT_TYPE, "delivery_mode": 2, "type": "notify.receipt"},
         routing_key=f"{receipt.channel}.{receipt.provider}",
@@ -88,8 +99,9 @@ def decode_receipt(body: bytes) -> DeliveryReceipt:
         if not all(isinstance(value, _TYPES[name]) for name, value in known.items()):
             raise ValueError
         receipt = DeliveryReceipt(**known)
-        if isinstance(receipt.generation, bool) or not 0 <= (receipt.generation or 0) < 2**31:
-            raise ValueError
+        for number in (receipt.generation, receipt.parts):
+            if isinstance(number, bool) or not 0 <= (number or 0) < 2**31:
+                raise ValueError
     except (KeyError, OverflowError, TypeError, ValueError):
         raise MessageError(f"it is not a receipt of version {VERSION}") from None
     return receipt

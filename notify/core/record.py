@@ -38,7 +38,8 @@ class NotificationRecord:
 
     ``recipient`` is masked, and ``recipient_key`` is the digest by which it is found. ``reason``
     and ``code`` say why it did not arrive. ``attempts`` are the failed ones, as the ledger stores
-    them. ``callback`` names the application that is told of each change.
+    them. ``callback`` names the application that is told of each change. ``parts`` is the number
+    of parts into which the provider split an SMS, if its response said so.
     """
 
     id: str
@@ -59,3 +60,4 @@ class NotificationRecord:
     reason: str | None = None
     code: str | None = None
     attempts: tuple[dict[str, Any], ...] = ()
+    parts: int | None = None

@@ -1,5 +1,6 @@
 """What receipts mean for a notification: which generation they belong to, and its state. Pure."""
 
+from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -44,17 +45,27 @@ def _was_offered(record: NotificationRecord, provider: str) -> bool:
 def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> NotificationRecord:
     """Returns the record after these receipts of its generation, whatever their order and repeats.
 
-    The final state that came first stays, except that a mail can bounce after it was delivered.
+    The final state that came first stays, except that an email can bounce after it was delivered.
     Every provider that was tried can prove a delivery, even one that answered with an error. Only
     the one that had the notification in the end can deny it.
+
+    A long SMS is delivered when all its parts are, so ``receipts`` must include the earlier
+    receipts of its parts. If their number is unknown, the first part counts until another fails.
     """
+    arrived: dict[str, set[str]] = defaultdict(set)  # the delivered parts, by provider
     for receipt in sorted(receipts, key=lambda r: (r.received_at, r.at, r.state, r.code)):
+        parts = receipt.parts or (record.parts if receipt.provider == record.provider else None)
         if receipt.state is ReceiptState.DELIVERED:
+            arrived[receipt.provider].add(receipt.part)
             counts = record.state not in (State.DELIVERED, State.UNDELIVERED)
+            counts &= not receipt.part or len(arrived[receipt.provider]) >= (parts or 1)
             reason, code = None, None
         elif receipt.state is ReceiptState.UNDELIVERED:
-            bounces = record.state is State.DELIVERED and record.channel == "email"
-            counts = bounces or record.state in (State.SENT, State.UNKNOWN)
+            others = arrived[receipt.provider]
+            another_part = bool(receipt.part and others) and receipt.part not in others
+            overturns = record.channel == "email" or (another_part and not parts)
+            counts = record.state in (State.SENT, State.UNKNOWN)
+            counts |= record.state is State.DELIVERED and overturns
             counts &= record.provider in (None, receipt.provider)
             reason, code = receipt.reason or Reason.REFUSED.value, receipt.code or None
         else:
@@ -76,7 +87,9 @@ def contradicts(receipt: DeliveryReceipt, state: State) -> bool:
     """Whether a receipt says the opposite of the state of its generation."""
     if receipt.state is ReceiptState.UNDELIVERED:
         return state in (State.SENT, State.DELIVERED)
-    return receipt.state is ReceiptState.DELIVERED and state is State.UNDELIVERED
+    # One part of an undelivered SMS may well have arrived.
+    whole = receipt.state is ReceiptState.DELIVERED and not receipt.part
+    return whole and state is State.UNDELIVERED
 
 
 def suppresses(receipt: DeliveryReceipt, state: State) -> bool:

@@ -29,6 +29,8 @@ from notify.providers.http import Response
 PROVIDER_ID: Final = re.compile(r"[ -~]{1,64}")
 # Numeric codes that arrive as strings.
 _NUMBER: Final = re.compile(r"-?[0-9]{1,32}")
+_PARTS: Final = re.compile(r"[1-9][0-9]{0,2}")
+_MAX_PARTS: Final = 255
 _WHOLE_NUMBER: Final = re.compile(r"(-?[0-9]+)\.0+")
 # The longest code that is stored with a failure. Tencent's have up to 71 characters.
 MAX_CODE_LENGTH: Final = 96
@@ -73,6 +75,7 @@ class ParsedBody:
     message: str = ""
     id: str = ""
     wait: str = ""
+    parts: int | None = None
 
 
 def classify(
@@ -247,7 +250,15 @@ def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
         message=message if isinstance(message, str) else "",
         id=id if PROVIDER_ID.fullmatch(id) else "",
         wait=str(wait) if isinstance(wait, str | int | float) else "",
+        parts=read_parts(value, answers.parts),
     )
+
+
+def read_parts(value: Any, paths: Sequence[str]) -> int | None:
+    """Return the number of parts of an SMS that is at one of the paths, if it is possible."""
+    found = first(value, paths)
+    text = str(found) if isinstance(found, int | str) else ""
+    return int(text) if _PARTS.fullmatch(text) and int(text) <= _MAX_PARTS else None
 
 
 def find(value: Any, path: str) -> Any:

@@ -1,89 +1,114 @@
-"""Reads a bounce that came by mail (RFC 3464; RFC 6533 beyond ASCII) as a delivery receipt. Pure.
+"""Reads a bounce or a complaint that arrived by email as delivery receipts. Pure.
 
-Anybody can send such a mail, and ids such as ``order-7`` are easy to guess. So a bounce counts only
-if the headers that it returns have the token of that very notification, which nobody has seen but
-its recipient and the servers on the way.
+The formats are delivery status notifications (RFC 3464, and RFC 6533 for UTF-8), plain-text bounces
+and feedback reports (RFC 5965).
+
+Anyone can send such an email, and ids such as ``order-7`` are easy to guess. So it counts only if
+the headers that it returns have that notification's token, which only its recipients and the
+servers on the way have seen.
 """
 
+import re
 from dataclasses import replace
 from datetime import datetime
-from email import message_from_bytes
-from email.message import Message
-from typing import Final, cast
+from typing import Final
 
 from notify.config import Settings
+from notify.config.profiles import ReceiptSpec
 from notify.config.receipts import ReceiptScope
-from notify.core.receipts import DeliveryReceipt
+from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import ForgedReceipt, InvalidInput
-from notify.providers.receipts import read_receipt
+from notify.providers.plain_bounces import read_plain_bounce
+from notify.providers.receipts import bare_address, read_receipt
+from notify.providers.returned_mail import Fields, ReturnedMail, decoded, read_returned_mail
+from notify.providers.smtp_reports import AFTER_RCPT
+from notify.recipients import canonical, digest
 
-_STATUS: Final = "message/delivery-status"
-_RETURNED: Final = (
-    *("message/rfc822", "text/rfc822-headers"),
-    *("message/global", "message/global-headers"),
-)
+_MAX_REPORTS: Final = 100
+_KEYWORD: Final = re.compile(r"[a-z-]*")
 
 
-def read_bounce(mail: bytes, settings: Settings, now: datetime) -> DeliveryReceipt:
-    """Returns what a delivery status notification says of the recipient of our mail.
+def read_bounces(mail: bytes, settings: Settings, now: datetime) -> list[DeliveryReceipt]:
+    """Returns a receipt for each address that a bounce or a complaint reports on.
 
-    Raises ``InvalidInput`` for any other mail, ``ForgedReceipt``, or ``ConfigError`` if the file of
-    the channel is invalid.
+    Raises ``InvalidInput`` for any other email, ``ForgedReceipt``, or ``ConfigError`` if the
+    channel's file is invalid.
     """
-    reports, headers = _read_report(mail)
+    returned = read_returned_mail(mail)
+    reports = _reports(returned)
+    if not reports:
+        raise InvalidInput("it is neither a bounce nor a complaint")
+    scope, spec = _authorize(returned.original, settings)
+
+    addressed = _addresses(returned.original, "to", "cc")
+    subject = decoded(returned.original.get("subject", ""))
+    # Only the text for people says which command the server refused.
+    stage = "after end of DATA: " if AFTER_RCPT.search(returned.text) else ""
+    receipts = []
+    for report in reports[:_MAX_REPORTS]:
+        reply = report.get("diagnostic-code", "")
+        reply = stage + (reply.replace(subject, " ") if subject else reply)
+        receipt = read_receipt(report | {"diagnostic-code": reply}, spec, scope, now)
+        if not isinstance(receipt, DeliveryReceipt):
+            continue
+        if receipt.state is not ReceiptState.OPTED_OUT and not _is_about(report, addressed):
+            # An alias is not dead just because it forwards to an address that is.
+            receipt = replace(receipt, suppress=False)
+            if addressed & _addresses(report, "original-recipient"):
+                alias = bare_address(report["original-recipient"])
+                receipt = replace(receipt, recipient_key=digest("email", alias))
+        receipts.append(receipt)
+    if not receipts:
+        raise InvalidInput("its type of feedback is not a complaint")
+    return receipts
+
+
+def _reports(mail: ReturnedMail) -> list[Fields]:
+    """Returns the fields about each recipient, with the keyword that says what happened."""
+    reports = []
+    for fields in mail.reports:
+        if "feedback-type" in fields:
+            address = fields.get("original-rcpt-to") or fields.get("removal-recipient", "")
+            kind = _keyword(fields["feedback-type"])
+            reports.append({"feedback-type": kind, "final-recipient": address})
+        elif "action" in fields:
+            address = fields.get("final-recipient") or fields.get("original-recipient", "")
+            action = _keyword(fields["action"])
+            reports.append(fields | {"action": action, "final-recipient": address})
+    senders = _addresses(mail.original, "from", "sender", "reply-to", "return-path")
+    return reports or read_plain_bounce(mail, senders | _addresses(mail.headers, "to"))
+
+
+def _authorize(original: Fields, settings: Settings) -> tuple[ReceiptScope, ReceiptSpec]:
+    """Returns what the token in the returned headers was made for."""
     id, generation, token = (
-        headers.get(f"x-notification-{name}", "") for name in ("id", "generation", "token")
+        original.get(f"x-notification-{name}", "").partition(" ")[0]
+        for name in ("id", "generation", "token")
     )
     if not (id and token):
-        raise InvalidInput('it returns no headers of a mail that was sent with receipts = "dsn"')
+        raise InvalidInput('it returns no headers of an email that was sent with receipts = "dsn"')
     settings.raise_if_invalid("email")
     channel = settings.channels.get("email")
     for provider in channel.providers if channel else ():
         spec, scope = provider.receipt_spec, ReceiptScope("email", provider.name, id, generation)
         if spec and spec.format == "dsn" and settings.receipts.allows(scope, token):
-            break
-    else:
-        raise ForgedReceipt("token")
-
-    recipient = _address(headers.get("to", ""))
-    own = [each for each in reports if _address(each.get("final-recipient", "")) == recipient]
-    report = (own or reports)[0]
-    # RFC 3464, 2.1.1 and 2.3.3: an action is in any case, and a comment may follow it.
-    action = report["action"].partition("(")[0].strip().lower()
-    receipt = read_receipt(report | {"action": action}, spec, scope, now)
-    if not isinstance(receipt, DeliveryReceipt):
-        raise InvalidInput("its action is unknown")
-    # An alias is not dead just because it forwards to an address that is.
-    return receipt if own else replace(receipt, suppress=False)
+            return scope, spec
+    raise ForgedReceipt("token")
 
 
-def _read_report(mail: bytes) -> tuple[list[dict[str, str]], dict[str, str]]:
-    """Returns the fields about each recipient, and the headers of the returned mail."""
-    # The standard library splits only the older of the two types into its groups of fields.
-    mail = mail.replace(b"message/global-delivery-status", _STATUS.encode())
-    try:
-        parts = list(message_from_bytes(mail).walk())
-        statuses = [part for part in parts if part.get_content_type() == _STATUS]
-        groups = map(_fields, statuses[0].walk() if statuses else ())
-        reports = [fields for fields in groups if "action" in fields]
-        returned = next((part for part in parts if part.get_content_type() in _RETURNED), Message())
-        if returned.is_multipart():
-            original = cast(Message, returned.get_payload(0))
-        else:
-            original = message_from_bytes(cast(bytes, returned.get_payload(decode=True) or b""))
-    except Exception:
-        # The parser has no error of its own for hostile input, such as a thousand nested parts.
-        raise InvalidInput("it cannot be read as a mail") from None
-    if not reports:
-        raise InvalidInput("it is no delivery status notification")
-    return reports, _fields(original)
+def _keyword(value: str) -> str:
+    """RFC 3464, 2.1.1 and 2.3.3: a keyword may be in any case, and a comment may follow it."""
+    found = _KEYWORD.match(value.lower())
+    return found[0] if found else ""
 
 
-def _fields(part: Message) -> dict[str, str]:
-    """Returns the unfolded headers, by their names in lower case."""
-    return {name.lower(): " ".join(value.split()) for name, value in part.raw_items()}
+def _addresses(headers: Fields, *names: str) -> set[str]:
+    """Returns the canonical addresses in these headers."""
+    entries = ",".join(headers.get(name, "")[:20_000] for name in names).split(",")
+    return {canonical("email", each) for each in map(bare_address, entries) if each}
 
 
-def _address(text: str) -> str:
-    """Returns the address in ``rfc822; ada@example.com`` or ``<ada@example.com>``."""
-    return text.rpartition(";")[2].rpartition("<")[2].strip(" >").lower()
+def _is_about(report: Fields, addressed: set[str]) -> bool:
+    """Whether the address that failed is one to which the original was addressed."""
+    named = _addresses(report, "final-recipient")
+    return bool(named & addressed) if named else len(addressed) == 1

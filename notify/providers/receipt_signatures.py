@@ -88,11 +88,15 @@ def _vonage(request: VendorRequest, key: str) -> bool:
 
 
 def _mailgun(request: VendorRequest, key: str) -> bool:
-    """Checks an HMAC-SHA256 of a timestamp and a nonce. It does not cover the event."""
+    """Checks an HMAC-SHA256 of a timestamp and a nonce. It does not cover the event.
+
+    A subaccount's events also have a ``parent-signature``, made with the main account's key.
+    """
     signature = find(request.content("json"), "signature")
     text = f"{find(signature, 'timestamp')}{find(signature, 'token')}"
     digest = hmac.digest(key.encode(), text.encode(), "sha256")
-    return _same(digest.hex(), find(signature, "signature"))
+    names = ("signature", "parent-signature")
+    return any(_same(digest.hex(), find(signature, name)) for name in names)
 
 
 def _standard_webhooks(request: VendorRequest, key: str) -> bool:

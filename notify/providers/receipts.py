@@ -24,17 +24,28 @@ from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.untrusted_json import read_json
 from notify.errors import ForgedReceipt, InvalidInput, Unavailable
-from notify.providers.answers import PROVIDER_ID, ParsedBody, find, first, lookup, same_code
-from notify.providers.explanations import enhanced_code, enhanced_meaning
+from notify.providers.answers import (
+    PROVIDER_ID,
+    ParsedBody,
+    find,
+    first,
+    lookup,
+    read_parts,
+    same_code,
+)
 from notify.providers.http import HttpClient, Request
+from notify.providers.receipt_events import has_values, split_events
 from notify.providers.receipt_signatures import CHECKS, VendorRequest
-from notify.providers.smtp_replies import SmtpStage, refusal
+from notify.providers.smtp_reports import judge_report
+from notify.recipients import digest
 
-_MAX_EVENTS: Final = 5000
 _GENERATION: Final = re.compile(r"[1-9][0-9]{0,8}")
-# An unlisted code is kept unless it could be a phone number, an address or a sentence.
-_CODE: Final = re.compile(r"(?!.*[0-9]{7})[A-Za-z0-9_.:-]{1,32}")
+# An unlisted code or status is kept unless it could be a phone number, an address or a sentence.
+_CODE: Final = re.compile(
+    r"(?=.{1,64}$)(?!.*(?:[0-9][ -]?){7})[\w.:-]+(?: [\w.:-]+){0,2}", re.ASCII
+)
 _ONE_LINE: Final = re.compile(r"[ -~]{1,64}")
+_ADDRESS: Final = re.compile(r"[^\r\n]{3,500}")
 _ANY_TEXT: Final = re.compile(r".*", re.DOTALL)
 _EARLIEST: Final = datetime(2000, 1, 1, tzinfo=UTC)
 # SNS waits 15 seconds for our answer.
@@ -44,8 +55,8 @@ _SUBSCRIBE_TIMEOUT: Final = 10.0
 class IgnoredEvent(StrEnum):
     """Why an authentic event is no receipt."""
 
-    UNLISTED = "unlisted"
-    """The profile does not list its state, such as the opening of a mail."""
+    IGNORED = "ignored"
+    """The profile lists it as ``ignored``, like the opening of an email."""
     UNIDENTIFIED = "unidentified"
     """It names no notification, or another one than its URL was made for."""
 
@@ -92,11 +103,9 @@ def read_events(request: VendorRequest, provider: AnyProvider, spec: ReceiptSpec
     except ValueError:
         raise InvalidInput(f"the body cannot be read as {spec.format}") from None
     if spec.format == "sns" and isinstance(provider, SmtpProvider):
-        return _open_sns(content, provider.receipts_topics)
-    events = content if isinstance(content, list) else [content]
-    if len(events) > _MAX_EVENTS or not all(isinstance(event, dict) for event in events):
-        raise InvalidInput(f"the body must be an object, or at most {_MAX_EVENTS} of them")
-    return events
+        opened = _open_sns(content, provider.receipts_topics)
+        content = [each for each in opened if isinstance(each, dict)]
+    return split_events(content, spec)
 
 
 def _open_sns(envelope: Any, topics: tuple[str, ...]) -> list[Any]:
@@ -130,10 +139,11 @@ def read_receipt(
 ) -> DeliveryReceipt | IgnoredEvent:
     """Translates one event, which may be any JSON value."""
     word = first(event, spec.state)
+    for each in spec.ignored:
+        if has_values(event, each) if isinstance(each, dict) else same_code(word, each):
+            return IgnoredEvent.IGNORED
     states = (s for s, words in spec.states.items() if any(same_code(word, w) for w in words))
-    state = next(states, None)
-    if state is None:
-        return IgnoredEvent.UNLISTED
+    state = next(states, ReceiptState.UNLISTED)
 
     id = _text(event, spec.id, ID_PATTERN)
     generation = _text(event, spec.generation, _GENERATION)
@@ -146,9 +156,18 @@ def read_receipt(
     if not id and not provider_id:
         return IgnoredEvent.UNIDENTIFIED
 
+    address = bare_address(_text(event, spec.recipient, _ADDRESS))
     failure = DeliveryFailure(Reason.REFUSED)
-    if state is not ReceiptState.DELIVERED:
-        failure = _read_failure(event, spec, scope.channel)
+    if state is ReceiptState.UNLISTED:
+        failure.code = _text(event, spec.state, _CODE)
+        failure.detail = "the provider's profile does not list this status"
+    elif state is not ReceiptState.DELIVERED:
+        reply = _read_reply(event, spec, address) if scope.channel == "email" else None
+        failure = _read_failure(event, spec, reply)
+        automatic = any(has_values(event, each) for each in spec.auto_replies)
+        if automatic and state is ReceiptState.UNDELIVERED and not (reply and reply.code):
+            state = ReceiptState.PENDING
+            failure = DeliveryFailure(Reason.REFUSED, "an automatic reply, such as out of office")
     undelivered = state is ReceiptState.UNDELIVERED
     return DeliveryReceipt(
         channel=scope.channel,
@@ -163,25 +182,34 @@ def read_receipt(
         reason=failure.reason.value if undelivered else "",
         detail=failure.detail,
         suppress=state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress),
+        recipient_key=digest(scope.channel, address) if address else "",
+        part=_text(event, spec.part, PROVIDER_ID),
+        parts=read_parts(event, spec.parts),
     )
 
 
-def _read_failure(event: Any, spec: ReceiptSpec, channel: str) -> DeliveryFailure:
-    """Explains an event's code: by the profile, or else like the reply of a mail server."""
+def bare_address(text: str) -> str:
+    """Returns the address in ``rfc822; ada@example.com`` or ``Ada <ada@example.com>``, or ""."""
+    address = text.rpartition("<")[2].partition(">")[0].rpartition(";")[2].strip()
+    return address if "@" in address else ""
+
+
+def _read_reply(event: Any, spec: ReceiptSpec, address: str) -> DeliveryFailure | None:
+    """Judges the mail server's reply that an event quotes, if it quotes one."""
+    status = _text(event, spec.status, _ONE_LINE) or _text(event, spec.code, _ONE_LINE)
+    return judge_report(_text(event, spec.message, _ANY_TEXT), status=status, recipient=address)
+
+
+def _read_failure(event: Any, spec: ReceiptSpec, reply: DeliveryFailure | None) -> DeliveryFailure:
+    """Explains an event's code by the profile, or by the mail server's ``reply``."""
     code, message = _text(event, spec.code, _ONE_LINE), _text(event, spec.message, _ANY_TEXT)
-    if rule := lookup(spec.codes or (), None, ParsedBody(code=code, message=message)):
-        reason = rule.reason or next(iter(REASONS[rule.outcome]), Reason.REFUSED)
-        return DeliveryFailure(reason, rule.means, code=code, suppress=rule.action == "suppress")
-    # The quoted reply is often more exact than the reported status, which Exim gives as 5.0.0.
-    status = enhanced_code(message) or enhanced_code(code)
-    if channel == "email" and status.startswith("4"):
-        return DeliveryFailure(Reason.RECIPIENT_UNAVAILABLE, enhanced_meaning(status), code=status)
-    if channel == "email" and status.startswith("5"):
-        reply = refusal(SmtpStage.RCPT, 550, f"{status} {message}")
-        # Sendmail reports any 553 as 5.1.3, a bad address, even one that is about a blocklist.
-        dead = reply.suppress and (status != "5.1.3" or status in message)
-        return DeliveryFailure(reply.reason, enhanced_meaning(status), code=status, suppress=dead)
-    return DeliveryFailure(Reason.REFUSED, code=code if _CODE.fullmatch(code) else "")
+    rule = lookup(spec.codes or (), None, ParsedBody(code=code, message=message))
+    if reply and (rule is None or any(same_code(code, each) for each in spec.bounce_classes)):
+        return reply
+    if rule is None:
+        return DeliveryFailure(Reason.REFUSED, code=code if _CODE.fullmatch(code) else "")
+    reason = rule.reason or next(iter(REASONS[rule.outcome]), Reason.REFUSED)
+    return DeliveryFailure(reason, rule.means, code=code, suppress=rule.action == "suppress")
 
 
 def _read_time(value: Any, zone_name: str, now: datetime) -> datetime:

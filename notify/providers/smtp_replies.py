@@ -1,6 +1,9 @@
 """Maps a mail server's replies to the outcome of the attempt. Pure.
 
-The table ``RULES`` attributes a refusal to the recipient, this mail, our account, or the server.
+``judge`` is the only place that decides what a reply means. ``refusal`` applies it to the SMTP
+dialogue, and ``smtp_reports`` to the replies that bounces and providers' events quote.
+
+The table ``RULES`` attributes a refusal to the recipient, this email, our account, or the server.
 The last two count against the provider's circuit breaker and cause a failover, so no outsider must
 be able to provoke them. We therefore ignore what a reply quotes, and attribute anything that
 another server said to the recipient.
@@ -47,31 +50,50 @@ class SmtpStage(StrEnum):
 class RefusalKind:
     """What a refusal means; temporary unless ``permanent``.
 
-    ``slow_down`` and ``suppress`` are those of ``DeliveryFailure``.
+    ``means`` explains it to people. ``slow_down`` and ``suppress`` are those of
+    ``DeliveryFailure``.
     """
 
     reason: Reason
+    means: str
     permanent: bool = False
     slow_down: bool = False
     suppress: bool = False
 
 
-# The recipient does not exist, refuses this mail, or is unavailable for now.
-NO_MAILBOX: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True, suppress=True)
-RECIPIENT_REFUSES: Final = RefusalKind(reason=Reason.RECIPIENT_REFUSED, permanent=True)
-MAILBOX_UNAVAILABLE: Final = RefusalKind(reason=Reason.RECIPIENT_UNAVAILABLE)
-# This mail is refused, or must be offered again in a few minutes.
-BAD_MAIL: Final = RefusalKind(reason=Reason.REFUSED, permanent=True)
-GREYLISTED: Final = RefusalKind(reason=Reason.GREYLISTED)
-# Our account needs an operator's attention, or sends more than it may.
-DENIED: Final = RefusalKind(reason=Reason.PROVIDER_DENIED)
-PAUSED: Final = RefusalKind(reason=Reason.PROVIDER_DENIED, slow_down=True)
-RATE_LIMITED: Final = RefusalKind(reason=Reason.PROVIDER_BUSY, slow_down=True)
-# The server has a problem.
-BUSY: Final = RefusalKind(reason=Reason.PROVIDER_BUSY)
-SERVER_ERROR: Final = RefusalKind(reason=Reason.PROVIDER_ERROR)
-CLOSED: Final = RefusalKind(reason=Reason.CONNECTION_FAILED)
-NO_TLS: Final = RefusalKind(reason=Reason.TLS_FAILED)
+NO_MAILBOX: Final = RefusalKind(
+    reason=Reason.RECIPIENT_REFUSED,
+    means="the address does not exist",
+    permanent=True,
+    suppress=True,
+)
+RECIPIENT_REFUSES: Final = RefusalKind(
+    reason=Reason.RECIPIENT_REFUSED, means="the recipient's server rejected it", permanent=True
+)
+MAILBOX_UNAVAILABLE: Final = RefusalKind(
+    reason=Reason.RECIPIENT_UNAVAILABLE, means="the mailbox is full or temporarily unavailable"
+)
+BAD_MAIL: Final = RefusalKind(
+    reason=Reason.REFUSED, means="the email was rejected for its content or size", permanent=True
+)
+GREYLISTED: Final = RefusalKind(
+    reason=Reason.GREYLISTED, means="the server asked for a later retry"
+)
+DENIED: Final = RefusalKind(
+    reason=Reason.PROVIDER_DENIED, means="our server, account or sender address was rejected"
+)
+PAUSED: Final = RefusalKind(
+    reason=Reason.PROVIDER_DENIED, means="our account is suspended", slow_down=True
+)
+RATE_LIMITED: Final = RefusalKind(
+    reason=Reason.PROVIDER_BUSY, means="we exceeded the server's rate limit", slow_down=True
+)
+BUSY: Final = RefusalKind(reason=Reason.PROVIDER_BUSY, means="the server is busy")
+SERVER_ERROR: Final = RefusalKind(reason=Reason.PROVIDER_ERROR, means="the server had an error")
+CLOSED: Final = RefusalKind(
+    reason=Reason.CONNECTION_FAILED, means="the server refused the connection"
+)
+NO_TLS: Final = RefusalKind(reason=Reason.TLS_FAILED, means="the server refused TLS")
 
 # RFC 5321, section 4.2.1: 4yz is never permanent, whatever else the reply says.
 _AS_TEMPORARY: Final = {
@@ -103,8 +125,8 @@ class ReplyRule:
     """One row of the table. A condition that is not set matches any reply.
 
     ``code`` is a regular expression for the start of the basic code, and ``status`` one for the
-    enhanced code without its class (2.2 of 5.2.2, "-" for none). ``words`` is searched in the
-    result of ``own_words``.
+    enhanced code without its class (2.2 of 5.2.2, "-" for none). The result of ``own_words`` must
+    contain ``words``, and must not contain ``unless``.
     """
 
     kind: RefusalKind
@@ -112,6 +134,7 @@ class ReplyRule:
     code: str = ""
     status: str = ""
     words: re.Pattern[str] | None = None
+    unless: re.Pattern[str] | None = None
 
     def matches(self, stage: SmtpStage, code: int, status: str, words: str) -> bool:
         return (
@@ -119,6 +142,7 @@ class ReplyRule:
             and (not self.code or re.match(self.code, str(code)) is not None)
             and (not self.status or re.fullmatch(self.status, status or "-") is not None)
             and (self.words is None or self.words.search(words) is not None)
+            and (self.unless is None or self.unless.search(words) is None)
         )
 
 
@@ -142,9 +166,29 @@ _RATE: Final = phrases(
     "(?:hourly|daily|monthly|sending|submission|outgoing|relay|queue) ... (?:limits?|quota)",
     "limit on the number",
     r"limited to \d+",
-    "(?<!size )(?<!score )limit (?:has been |was |is )?(?:exceeded|reached)",
+    "(?<!size )(?<!score )(?<!line )limit (?:has been |was |is )?(?:exceeded|reached)",
     "unusual (?:sending )?activity",
     "(?:exceeded|reached) (?:(?!spam|score|size|hop|header)[a-z]+ ){0,4}(?:limits?|quota)",
+)
+
+# Phrases for an address or a domain that does not exist. "Mailbox unavailable" is not one of them:
+# it is the standard text of 550, which servers also use for blocks.
+_ADDRESSEE: Final = "(?:user|recipient|mailbox|account|addressee|(?:e ?mail|recipient) address)"
+_NO_SUCH_ADDRESS: Final = phrases(
+    f"(?:no such|unknown|non ?existent|not a valid|no valid) (?:local |virtual )?{_ADDRESSEE}s?",
+    "invalid (?:recipient|mailbox)",
+    f"{_ADDRESSEE}(?: (?:name|recipient|is|was))*"
+    " (?:unknown|not (?:found|known|exists?)|does(?: not|n t) exist|no longer exists)",
+    "no mailbox (?:here|by that name|found)",
+    "resolver adr (?:ex)?recip(?:ient)?notfound",
+    "(?:no such|unknown) (?:domain|host)",
+    "(?:domain|host)(?: name)? (?:unknown|not found|does(?: not|n t) exist)",
+    "nxdomain|null mx",
+)
+# With these words, what does not exist may be ours, or the server may be giving a pretext.
+_ABOUT_US: Final = phrases(
+    "sender*|(?<!answer )from|return path|helo|ehlo|client|your (?:domain|host|account|address)",
+    "auth*|login|policy|policies|block*|banned",
 )
 
 # The first matching rule wins.
@@ -222,10 +266,6 @@ RULES: Final = (
         ),
         kind=RECIPIENT_REFUSES,
     ),
-    # RFC 7489, RFC 7372: by the policy of the domain that the mail says it is from. Exchange Online
-    # 5.7.509 and 515, 163 MI:DMA.
-    ReplyRule(at=_FROM_RCPT, status=r"7\.(2[0126]|509|515)", kind=BAD_MAIL),
-    ReplyRule(at=_FROM_RCPT, words=phrases("dmarc", "mi dma"), kind=BAD_MAIL),
     # A link in the text is on a blocklist, not our server: iCloud, SURBL, URIBL.
     ReplyRule(
         at=_FROM_RCPT,
@@ -268,6 +308,15 @@ RULES: Final = (
         kind=MAILBOX_UNAVAILABLE,
     ),
     ReplyRule(words=_RATE, kind=RATE_LIMITED),
+    # Exchange Online throttles senders with 4.7.500 to 4.7.699, "Server busy". Greylisting servers
+    # use the same words with 4.7.1, and a 421 counts as a rate limit anyway.
+    ReplyRule(code="4", status=r"7\.[56]\d\d", kind=RATE_LIMITED),
+    ReplyRule(
+        code="4(?!21)",
+        status=r"-|[034]\.\d+|7\.0",
+        words=phrases("(?:server|system|service) (?:is )?(?:too )?busy"),
+        kind=RATE_LIMITED,
+    ),
     # 163 and 126: too many mails, recipients or connections.
     ReplyRule(
         words=phrases(
@@ -287,6 +336,10 @@ RULES: Final = (
         status=r"1\.[78]|7\.(8|1[014]|2[3457]|57|6[04]|50[1236]|511|6[0-4]\d|7[0-4]\d|750)|2\.252",
         kind=DENIED,
     ),
+    # RFC 7489, RFC 7372: SPF or DKIM is not set up for sending through this provider, but may be
+    # for the next one. Exchange Online 5.7.509 and 515, 163 MI:DMA.
+    ReplyRule(status=r"7\.(2[0126]|509|515)", kind=DENIED),
+    ReplyRule(words=phrases("dmarc|dkim|mi dma", "unauthenticated (?:e ?)?mail"), kind=DENIED),
     # Postfix, Exim, Sendmail, qmail, Exchange; 163 RP:FRL.
     ReplyRule(
         words=phrases(
@@ -409,7 +462,7 @@ RULES: Final = (
         kind=SERVER_ERROR,
     ),
     #
-    # --- By the code alone, for good.
+    # --- Other permanent refusals.
     # RFC 5321, section 4.5.3.1.10: 552 at RCPT is to be taken for 452.
     ReplyRule(at={SmtpStage.RCPT}, code="552", kind=MAILBOX_UNAVAILABLE),
     ReplyRule(
@@ -420,8 +473,36 @@ RULES: Final = (
     ),
     # RFC 3463: no such mailbox (X.1.1), domain (X.1.2) or address (X.1.3), moved without a trace
     # (X.1.6), disabled (X.2.1); RFC 7505: the domain takes no mail (X.1.10); RFC 7504: 556.
-    ReplyRule(at=_FROM_RCPT, code="5", status=r"1\.([1236]|10)|2\.1", kind=NO_MAILBOX),
+    ReplyRule(
+        at=_FROM_RCPT,
+        code="5(?!52)",
+        status=r"1\.([1236]|10)|2\.1",
+        unless=phrases("policy", "(?:message|mail|email|connection) ... blocked"),
+        kind=NO_MAILBOX,
+    ),
     ReplyRule(at=_FROM_RCPT, code="556", kind=NO_MAILBOX),
+    # Exchange Online rejects addresses that are not in the tenant's directory like this.
+    ReplyRule(
+        at=_FROM_RCPT,
+        code="5",
+        status=r"4\.1",
+        words=phrases("recipient address rejected"),
+        kind=NO_MAILBOX,
+    ),
+    # Amazon SES.
+    ReplyRule(
+        at=_FROM_RCPT, code="5", status=r"4\.4", words=phrases("invalid domain"), kind=NO_MAILBOX
+    ),
+    # If the code is missing or vague, the words decide. X.7 is not vague: it names a policy. After
+    # RCPT has succeeded, "user unknown" is a pretext of filters, notably at Japanese carriers.
+    ReplyRule(
+        at={SmtpStage.RCPT},
+        code="5(?!52)",
+        status=r"-|[01345]\.0|4\.4|5\.1",
+        words=_NO_SUCH_ADDRESS,
+        unless=_ABOUT_US,
+        kind=NO_MAILBOX,
+    ),
     ReplyRule(at={SmtpStage.RCPT}, code="5", kind=RECIPIENT_REFUSES),
     # RFC 5321, section 3.3: at MAIL a server knows who we are, and of the mail only its size and
     # its characters: 552, 555, 50z, X.5 and X.6 are about those.
@@ -430,7 +511,7 @@ RULES: Final = (
     ReplyRule(at={SmtpStage.MAIL}, code="5", kind=DENIED),
     ReplyRule(code="5", kind=BAD_MAIL),
     #
-    # --- By the code alone, for the moment.
+    # --- Other temporary refusals.
     # RFC 6647, section 2.7, asks for 451; 450 and 4.7.1 are as usual.
     ReplyRule(code="45[01]", status=r"7\.1", kind=GREYLISTED),
     ReplyRule(at=_FROM_RCPT, status=r"2\.\d+|1\.[12346]", kind=MAILBOX_UNAVAILABLE),
@@ -439,29 +520,50 @@ RULES: Final = (
 )
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Verdict:
+    """What a reply means. ``status`` is its enhanced code, if it has one.
+
+    ``by_words`` says that the wording decided, so that the code alone may be misleading.
+    """
+
+    kind: RefusalKind
+    status: str
+    by_words: bool
+
+
+def judge(
+    stage: SmtpStage, code: int, text: str, *, recipient: str = "", subject: str = ""
+) -> Verdict:
+    """Decide what a 4yz or 5yz reply means.
+
+    ``recipient`` and ``subject`` are those of the email, and are ignored where the reply quotes
+    them.
+    """
+    text = _unquoted(text, recipient, subject)
+    status, words = enhanced_code(text), own_words(text)
+    rule = next(each for each in RULES if each.matches(stage, code, status[2:], words))
+    kind = rule.kind
+    if code < 500 or (kind.suppress and status.startswith("4")):
+        kind = _AS_TEMPORARY.get(kind, kind)
+    return Verdict(kind=kind, status=status, by_words=rule.words is not None)
+
+
 def refusal(
     stage: SmtpStage, code: int, text: str, *, recipient: str = "", subject: str = ""
 ) -> DeliveryFailure:
-    """Return the failure that an unexpected reply means; its detail contains only codes.
-
-    ``recipient`` and ``subject`` are those of the mail, and are ignored where the reply quotes
-    them.
-    """
+    """Return the failure that an unexpected reply means; its detail contains only codes."""
     if not 400 <= code <= 599:
         if stage is SmtpStage.DOT:
             return UnknownOutcome(Reason.CONNECTION_LOST, "no usable reply to the final dot")
         reason = Reason.TLS_FAILED if stage is SmtpStage.TLS else Reason.PROVIDER_ERROR
         return TemporaryFailure(reason, f"no usable reply at {stage}")
-    text = _unquoted(text, recipient, subject)
-    enhanced = enhanced_code(text)
-    words = own_words(text)
-    kind = next(rule.kind for rule in RULES if rule.matches(stage, code, enhanced[2:], words))
-    if code < 500:
-        kind = _AS_TEMPORARY.get(kind, kind)
+    verdict = judge(stage, code, text, recipient=recipient, subject=subject)
+    kind = verdict.kind
     failure = PermanentFailure if kind.permanent else TemporaryFailure
     return failure(
         kind.reason,
-        " ".join(filter(None, (str(code), enhanced, "at", stage))),
+        " ".join(filter(None, (str(code), verdict.status, "at", stage))),
         code=str(code),
         slow_down=kind.slow_down,
         suppress=kind.suppress,

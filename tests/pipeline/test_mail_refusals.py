@@ -64,8 +64,11 @@ def test_an_address_called_throttle_slows_nobody_down(two: Deployment, sandbox: 
     assert (first["slowed_to"], first["breaker"]) == (None, "closed")
 
 
-def test_a_server_that_gets_too_much_is_slowed_down(two: Deployment, sandbox: Sandbox) -> None:
-    sandbox.script(EVERYONE, at_rcpt("550 Ip frequency limited"), then=Answer())
+@pytest.mark.parametrize("reply", ["550 Ip frequency limited", "451 4.7.500 Server busy"])
+def test_a_server_that_gets_too_much_is_slowed_down(
+    reply: str, two: Deployment, sandbox: Sandbox
+) -> None:
+    sandbox.script(EVERYONE, at_rcpt(reply), then=Answer())
     worker = two.worker("email")
     notification = mail("ada@example.com")
     two.send(notification)
@@ -78,6 +81,7 @@ def test_a_server_that_gets_too_much_is_slowed_down(two: Deployment, sandbox: Sa
     [
         "554 5.7.1 <{to}>: Relay access denied",
         "554 5.7.1 Service unavailable; Client host [192.0.2.1] blocked using zen.spamhaus.org",
+        "550 5.7.26 unauthenticated",
     ],
 )
 def test_when_our_server_is_refused_the_next_provider_has_the_mail_at_once(
@@ -104,7 +108,6 @@ def test_what_is_about_one_mail_opens_no_breaker(
     mails = [mail(f"ada{number}@example.com") for number in range(10)]
     replies = [
         "554 5.7.1 Message rejected as spam",
-        "550 5.7.1 Rejected due to the DMARC policy of example.com",
         "550 5.7.1 You have been blocked by the recipient",
         "550 5.1.1 <x@y.example>: Recipient address rejected: undeliverable address: host"
         " mx.y.example[192.0.2.7] said: 554 5.7.1 Relay access denied",

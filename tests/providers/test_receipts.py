@@ -12,16 +12,17 @@ from unittest.mock import patch
 import pytest
 
 from notify.config import AttachmentSettings, Settings, SmtpProvider
-from notify.config.profiles import shipped, shipped_names
+from notify.config.profiles import ReceiptSpec, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, decode_receipt, encode_receipt
 from notify.errors import ForgedReceipt, InvalidInput, Unavailable
-from notify.providers.bounces import read_bounce
 from notify.providers.http import HttpClient
 from notify.providers.http_provider import HttpProvider
 from notify.providers.mail_message import MailComposer
+from notify.providers.receipt_events import split_events
 from notify.providers.receipt_signatures import CHECKS, VendorRequest
 from notify.providers.receipts import read_events, read_receipt
+from notify.recipients import digest
 from notify.testing.sandbox import Answer, Sandbox
 from tests.providers.values import mail, sms, sms_settings
 from tests.unit.configs import EMAIL, SMS, load, problems
@@ -94,7 +95,7 @@ def test_a_vendors_events_are_read_without_personal_data(settings: Settings, nam
     scope, provider = provider_named(settings, name)
     for example in EXAMPLES[name]:
         content = posted(example["body"]).content(provider.receipt_spec.format)
-        (event,) = content if isinstance(content, list) else [content]
+        (event,) = split_events(content, provider.receipt_spec)
         receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
         if isinstance(example["reads"], str):
             assert receipt == example["reads"], example
@@ -125,6 +126,47 @@ def test_the_url_of_one_notification_cannot_speak_of_another(settings: Settings)
     receipt = read_receipt({"success": True, "biz_id": "of-yours"}, spec, scope, NOW)
     assert isinstance(receipt, DeliveryReceipt)
     assert (receipt.id, receipt.generation, receipt.provider_id) == ("mine", 2, None)
+
+
+def spec_with(**keys: Any) -> ReceiptSpec:
+    return ReceiptSpec.model_validate({"state": "s", "states": {"delivered": ["ok"]}} | keys)
+
+
+def test_events_are_found_in_nested_batches() -> None:
+    spec = spec_with(events=["entry.*.changes.*.statuses.*", "single"])
+    one, two, three = ({"s": number} for number in range(3))
+    changes = [{"statuses": [one, two]}, {"messages": [{}]}, {"statuses": None}]
+    body = {"entry": [{"changes": changes}, {"changes": [{"statuses": [three]}]}]}
+    assert split_events(body, spec) == [one, two, three]
+    assert split_events([{"single": one}, {"other": two}], spec) == [one]
+    for wrong in ([1], {"single": 1}, {"entry": [{"changes": [{"statuses": [{}] * 5001}]}]}):
+        with pytest.raises(InvalidInput):
+            split_events(wrong, spec)
+
+
+def test_each_recipient_of_an_event_gets_a_receipt(settings: Settings) -> None:
+    scope, provider = provider_named(settings, "ses")
+    bounced = [
+        {"emailAddress": "Ada <ADA@example.com>", "diagnosticCode": "smtp; 550 5.1.1 Unknown"},
+        {"emailAddress": "bob@example.com", "diagnosticCode": "smtp; 552 5.2.2 Full"},
+    ]
+    bounce = {"bounceType": "Permanent", "bouncedRecipients": bounced}
+    body = {"eventType": "Bounce", "mail": {"messageId": "m"}, "bounce": bounce}
+    events = split_events(body, provider.receipt_spec)
+    receipts = [read_receipt(each, provider.receipt_spec, scope, NOW) for each in events]
+    assert [(each.recipient_key, each.suppress) for each in receipts] == [
+        (digest("email", "ada@example.com"), True),
+        (digest("email", "bob@example.com"), False),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("given", "parts"), [(2, 2), ("3", 3), (0, None), (256, None), (True, None)]
+)
+def test_a_receipt_names_its_part(given: Any, parts: int | None) -> None:
+    spec, scope = spec_with(part="n", parts="of"), ReceiptScope("sms", "acme", "a", "1")
+    receipt = read_receipt({"s": "ok", "n": 1, "of": given}, spec, scope, NOW)
+    assert (receipt.part, receipt.parts) == ("1", parts)
 
 
 # The vectors are from the tests of twilio-python, vonage-python-sdk, mailgun-php and
@@ -181,6 +223,13 @@ def test_published_signatures_hold(check: str, key: str, signed: VendorRequest) 
     assert CHECKS[check](signed, key)
     assert not CHECKS[check](signed, key[:-1] + "x")
     assert not CHECKS[check](replace(signed, body=signed.body.replace(b"2", b"3", 1)), key)
+
+
+def test_a_mailgun_subaccount_is_accepted_with_the_main_accounts_key() -> None:
+    both = b'"signature": "0", "parent-signature": "9'
+    event = replace(MAILGUN, body=MAILGUN.body.replace(b'"signature": "9', both))
+    assert CHECKS["mailgun"](event, "key-3ax6xnjp29jd6fds4gc373sgvjxteol0")
+    assert not CHECKS["mailgun"](event, "another")
 
 
 def test_standard_webhooks_sign_the_raw_bytes_and_the_time() -> None:
@@ -256,71 +305,9 @@ def test_a_mail_carries_what_its_vendor_gives_back(settings: Settings) -> None:
     assert b"X-PM-Metadata-notify-id" not in written(settings, "postmark", "x" * 81)
 
 
-# Bounces by mail.
-
-
-def bounced(
-    original: bytes, action: str = "failed", status: str = "5.1.1", reply: str = ""
-) -> bytes:
-    report = (
-        "From MAILER-DAEMON  Sun Mar  1 10:00:00 2026\n"
-        "Content-Type: multipart/report; report-type=delivery-status; boundary=b\n\n"
-        "--b\n\nIt did not arrive.\n"
-        "--b\nContent-Type: message/delivery-status\n\nReporting-MTA: dns; mx.example.com\n\n"
-        f"Final-Recipient: RFC822; <Ada@example.com>\nAction: {action}\nStatus: {status}\n"
-        f"Diagnostic-Code: smtp;\n {reply}\n\n"
-        "--b\nContent-Type: message/rfc822\n\n"
-    )
-    return report.encode() + original + b"\n--b--\n"
-
-
-@pytest.mark.parametrize(
-    ("action", "status", "reply", "expected"),
-    [
-        ("failed", "5.1.1", "550 <ada@example.com> ungültig", ("undelivered", "5.1.1", True)),
-        ("Failed (for good)", "5.0.0", "550-5.1.1 Who?", ("undelivered", "5.1.1", True)),
-        ("failed", "5.2.2", "552 Full", ("undelivered", "5.2.2", False)),
-        ("failed", "5.1.1", "552 5.1.1 Over quota", ("undelivered", "5.1.1", False)),
-        ("failed", "5.7.1", "554 Blocked using Spamhaus", ("undelivered", "5.7.1", False)),
-        ("failed", "5.1.3", "553 https://blocklist.example/", ("undelivered", "5.1.3", False)),
-        ("failed", "4.4.7", "", ("undelivered", "4.4.7", False)),
-        ("delayed", "4.1.1", "450 User unknown", ("pending", "4.1.1", False)),
-        ("delivered", "2.0.0", "250 OK", ("delivered", "", False)),
-    ],
-)
-def test_only_a_dead_mailbox_is_suppressed(
-    settings: Settings, action: str, status: str, reply: str, expected: tuple[str, str, bool]
-) -> None:
-    receipt = read_bounce(bounced(written(settings, "dsn"), action, status, reply), settings, NOW)
-    assert (receipt.provider, receipt.id, receipt.generation) == ("dsn", "shop:7", 2)
-    assert (receipt.state, receipt.code, receipt.suppress) == expected
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "suppress"),
-    [
-        (b"message/rfc822", b"text/rfc822-headers", True),
-        (b"message/rfc822", b"message/global-headers", True),
-        (b"message/delivery", b"message/global-delivery", True),
-        (b"<Ada@example.com>", b"forwarded@example.org", False),
-    ],
-)
-def test_other_shapes_of_a_bounce(
-    settings: Settings, old: bytes, new: bytes, suppress: bool
-) -> None:
-    receipt = read_bounce(bounced(written(settings, "dsn")).replace(old, new), settings, NOW)
-    assert (receipt.state, receipt.suppress) == ("undelivered", suppress)
-
-
-def test_a_bounce_counts_only_with_the_token_of_its_own_mail(settings: Settings) -> None:
-    own = written(settings, "dsn")
-    for old, new in ((b"shop:7", b"shop:8"), (b"shop:7", b"\xff"), (b"ration: 2", b"ration: 1")):
-        with pytest.raises(ForgedReceipt):
-            read_bounce(bounced(own.replace(old, new)), settings, NOW)
-    nested = b"Content-Type: message/rfc822\n\n" * 2000
-    for other in (bounced(b"X-Notification-Id: shop:7\n"), bounced(own, "lost"), own, b"", nested):
-        with pytest.raises(InvalidInput):
-            read_bounce(other, settings, NOW)
+def test_vendors_are_asked_to_keep_a_duplicate_recognizable(settings: Settings) -> None:
+    assert b"X-PM-KeepID: true\r\n" in written(settings, "postmark")
+    assert b"Resend-Idempotency-Key: shop:7/2\r\n" in written(settings, "resend")
 
 
 # The configuration.
@@ -349,6 +336,8 @@ MAILS, OWN = "channels/email.toml", "providers/acme.toml"
         (OWN, REQUEST + TABLE + 'check = "mailgun"', "needs the name of a secret"),
         (OWN, REQUEST + TABLE + 'check = "twilio"', "check twilio goes with form"),
         (OWN, REQUEST + TABLE + 'states.pending = ["ok"]', "ok is listed twice"),
+        (OWN, REQUEST + TABLE + 'ignored = ["ok"]', "ok is listed twice"),
+        (OWN, REQUEST + TABLE + 'parts = "count"', "parts: needs part"),
         (OWN, HEAD + 'headers.X-To = "{recipient}"\n' + TABLE, "no placeholder {recipient}"),
     ],
 )

@@ -53,19 +53,23 @@ REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
     (RCPT, "501 5.1.3 Invalid address [outlook.com]", NOBODY),
     (RCPT, "550 sorry, no mailbox here by that name (#5.1.1)", NOBODY),
     (RCPT, "556 5.1.10 Recipient address has null MX", NOBODY),
-    # The recipient does not take it; no code says that nobody is there.
-    (
-        RCPT,
-        "550 Mailbox not found. http://service.exmail.qq.com/cgi-bin/help?no=1000728",
-        NOT_TAKEN,
-    ),
+    # The code is vague, and the words say that nobody is there.
+    (RCPT, "550 Mailbox not found. http://service.exmail.qq.com/cgi-bin/help?no=1000728", NOBODY),
+    (RCPT, "550 No such user here", NOBODY),
+    (RCPT, "553 5.3.0 <{to}>... User unknown", NOBODY),
+    (RCPT, "550 {to} does not exist, relay=[192.0.2.1]", NOBODY),
+    (RCPT, "550 5.4.4 no such domain", NOBODY),
+    (RCPT, "550 5.4.1 Recipient address rejected: Access denied [x.outlook.com]", NOBODY),
+    (RCPT, "550 5.4.4 Invalid domain", NOBODY),
+    # The recipient's server rejects it, but that does not prove a dead address.
+    (RCPT, "550 5.4.4 Unable to route", NOT_TAKEN),
+    (RCPT, "550 Sender domain not found", NOT_TAKEN),
+    (RCPT, "550 MAIL FROM user unknown", NOT_TAKEN),
+    (RCPT, "550 Unknown user, or blocked", NOT_TAKEN),
+    (RCPT, "550 5.1.1 Rejected by local policy", NOT_TAKEN),
+    (RCPT, "550 4.1.1 User unknown", NOT_NOW),
     (RCPT, "550 Requested action not taken: mailbox unavailable", NOT_TAKEN),
     (RCPT, "550 5.7.1 No such user!", NOT_TAKEN),
-    (
-        RCPT,
-        "550 5.4.1 Recipient address rejected: Access denied [x.protection.outlook.com]",
-        NOT_TAKEN,
-    ),
     (RCPT, "554 5.7.1 <{to}>: Recipient address rejected: Access denied", NOT_TAKEN),
     (RCPT, "550 Unrouteable address", NOT_TAKEN),
     (RCPT, "551 not our customer", NOT_TAKEN),
@@ -97,7 +101,6 @@ REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
     ),
     (RCPT, "550 5.7.1 <{to}>: Recipient address rejected: Authentication required", NOT_TAKEN),
     (DOT, "554 Message rejected: Address blacklisted.", NOT_TAKEN),
-    (RCPT, "550 {to} does not exist, relay=[192.0.2.1]", NOT_TAKEN),
     # What the recipient's server says through ours is about the recipient, whatever it claims.
     (
         RCPT,
@@ -180,6 +183,7 @@ REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
     ),
     (DOT, "451 DT:SPM 163 smtp1,please try again", ASK_AGAIN),
     # This mail's content.
+    (DOT, "550 Unknown user {to}", BAD_MAIL),
     (
         DOT,
         "550 5.7.1 [192.0.2.1] Our system has detected that this message is likely unsolicited"
@@ -207,20 +211,6 @@ REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
     ),
     (DOT, "554 5.7.1 Blacklisted URL in message. See http://lookup.uribl.com", BAD_MAIL),
     (DOT, "554 5.7.1 Message exceeded the spam score limit", BAD_MAIL),
-    (
-        DOT,
-        "550 5.7.1 Unauthenticated email from a.example is not accepted due to domain's DMARC"
-        " policy. - gsmtp",
-        BAD_MAIL,
-    ),
-    (DOT, "550 5.7.26 This mail has been blocked because the sender is unauthenticated.", BAD_MAIL),
-    (DOT, "550 5.7.509 Access denied, sending domain [A.EXAMPLE] does not pass DMARC", BAD_MAIL),
-    (
-        DOT,
-        "550 5.2.0 Message rejected due to DMARC. Please see http://postmaster.comcast.net",
-        BAD_MAIL,
-    ),
-    (DOT, "550 DMARC check failed http://service.mail.qq.com/cgi-bin/help?no=1001508", BAD_MAIL),
     (DOT, "552 5.3.4 Message size exceeds fixed limit", BAD_MAIL),
     (MAIL, "552 5.3.4 Message size exceeds fixed maximum message size", BAD_MAIL),
     (DOT, "552 5.2.3 Your message exceeded Google's message size limits.", BAD_MAIL),
@@ -293,6 +283,9 @@ REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
     ),
     (MAIL, "451 MI:SFQ 163 smtp1,sender in 15 minutes", TOO_MUCH),
     (RCPT, "550 RP:TRC 163 smtp1", TOO_MUCH),
+    (RCPT, "451 4.7.500 Server busy", TOO_MUCH),
+    (DOT, "451 4.7.500 Server busy. Please try again later from [192.0.2.1]. (S77714)", TOO_MUCH),
+    (MAIL, "451 4.3.2 System too busy", TOO_MUCH),
     (
         CONNECT,
         "421 4.7.28 [192.0.2.1] Our system has detected an unusual rate of unsolicited mail",
@@ -442,6 +435,28 @@ REPLIES: list[tuple[SmtpStage, str, Meaning]] = [
     (AUTH, "451 Authentication failed: Maximum credits exceeded", DENIED),
     (MAIL, "554 MI:SPB 163 smtp1", DENIED),
     (CONNECT, "554 HL:IPB 163 smtp1", DENIED),
+    # SPF or DKIM is not set up for this provider.
+    (
+        DOT,
+        "550 5.7.1 Unauthenticated email from a.example is not accepted due to domain's DMARC"
+        " policy. - gsmtp",
+        DENIED,
+    ),
+    (DOT, "550 5.7.26 This mail has been blocked because the sender is unauthenticated.", DENIED),
+    (DOT, "550 5.7.509 Access denied, sending domain [A.EXAMPLE] does not pass DMARC", DENIED),
+    (
+        DOT,
+        "550 5.2.0 Message rejected due to DMARC. Please see http://postmaster.comcast.net",
+        DENIED,
+    ),
+    (DOT, "550 DMARC check failed http://service.mail.qq.com/cgi-bin/help?no=1001508", DENIED),
+    (RCPT, "550 5.7.26 unauthenticated", DENIED),
+    (
+        DOT,
+        "550 5.7.26 Your email has been blocked because the sender is unauthenticated.\n5.7.26"
+        " Gmail requires all senders to authenticate with either SPF or DKIM.",
+        DENIED,
+    ),
     # The server's.
     (RCPT, "421 Service not available, closing transmission channel", BUSY),
     (CONNECT, "421 4.3.2 Service not available [outlook.com]", BUSY),
@@ -485,6 +500,7 @@ TRAPS = [
     "submissionquota",
     "dmarc",
     "mailbox-full",
+    "no-such-user",
     "100-per-hour",
     "5.4.5",
     "#5.4.5",

@@ -190,6 +190,7 @@ PERMANENT: list[tuple[int, str, dict[SmtpStage, Any]]] = [
     (550, "5.1.10 null MX", NOBODY),
     (556, "domain does not accept mail", NOBODY),
     (550, "5.2.1 The email account that you tried to reach is disabled", NOBODY),
+    (550, "no such user", USUAL | {SmtpStage.RCPT: NEVER}),
     # The mailbox is there.
     (550, "5.2.1 The user is receiving mail at a rate that prevents additional", FULL),
     (550, "5.2.1 The user is receiving mail too quickly", FULL),
@@ -201,14 +202,12 @@ PERMANENT: list[tuple[int, str, dict[SmtpStage, Any]]] = [
     (552, "5.2.2 The recipient's inbox is out of storage space", FULL | {SmtpStage.MAIL: REFUSED}),
     (550, "5.2.2 mailbox full", FULL),
     # What does not say that it is about the mailbox.
-    (550, "no such user", USUAL),
     (550, "mailbox unavailable", USUAL),
     (551, "user not local", USUAL),
     (552, "5.3.4 message size exceeds fixed limit", SIZE),
     (552, "5.2.3 message too long for this mailbox", SIZE),
     (553, "mailbox name not allowed", USUAL),
     (554, "5.7.1 spam", CONTENT),
-    (550, "5.7.26 unauthenticated email is not accepted", CONTENT),
     (554, "5.6.0 message malformed", FORM),
     (554, "transaction failed", USUAL),
     (500, "5.5.2 line too long", FORM),
@@ -219,7 +218,8 @@ PERMANENT: list[tuple[int, str, dict[SmtpStage, Any]]] = [
     (555, "parameters not recognised", FORM),
     (550, "5.1.1x no code", USUAL),
     (550, "sorry, 5.1.1 stands later", USUAL),
-    # Ours to mend.
+    # Ours to fix.
+    (550, "5.7.26 unauthenticated email is not accepted", OURS),
     (550, "5.7.1 relaying denied", OURS),
     (530, "5.7.0 Authentication required", OURS),
     (530, "5.7.0 Must issue a STARTTLS command first", OURS),

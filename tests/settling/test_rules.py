@@ -32,7 +32,7 @@ SHOP = '[shop]\nurl = "http://10.0.0.7:8000/hook"\nsecret_file = "key"\n'
 @pytest.mark.parametrize(
     ("channel", "before", "events", "after"),
     [
-        ("sms", "sent", "pending opted_out", "sent"),
+        ("sms", "sent", "pending opted_out unlisted", "sent"),
         ("sms", "sent", "pending delivered pending", "delivered"),
         ("sms", "sent", "delivered undelivered opted_out", "delivered"),
         ("sms", "sent", "undelivered delivered pending", "undelivered"),
@@ -58,6 +58,35 @@ def test_the_state_follows_from_the_receipts_whatever_their_order_and_repeats(
     for each in receipts:
         record = settle(record, [each])
     assert record == expected
+
+
+@pytest.mark.parametrize(
+    ("parts", "events", "states"),
+    [
+        (2, "delivered:a delivered:b", "sent delivered"),
+        (3, "delivered:a delivered:a delivered:b", "sent sent sent"),
+        (2, "delivered:a undelivered:b", "sent undelivered"),
+        (2, "undelivered:a delivered:b", "undelivered undelivered"),
+        (1, "delivered:a undelivered:copy", "delivered delivered"),
+        (None, "delivered:a undelivered:b", "delivered undelivered"),
+        (None, "delivered:a undelivered:a", "delivered delivered"),
+        (2, "delivered:", "delivered"),
+    ],
+)
+def test_a_long_sms_is_delivered_only_if_every_part_is(parts, events, states) -> None:
+    record, receipts = sent(parts=parts), []
+    for event, expected in zip(events.split(), states.split(), strict=True):
+        state, _, part = event.partition(":")
+        receipts.append(receipt(state, 10 + len(receipts), part=part))
+        record = settle(record, receipts)
+        assert record.state == expected
+    assert {settle(sent(parts=parts), each).state for each in permutations(receipts)} == {expected}
+
+
+def test_the_receipts_may_give_the_number_of_parts() -> None:
+    first, second = (receipt(part=part, parts=2) for part in "12")
+    assert settle(sent(), [first]).state == "sent"
+    assert settle(sent(), [first, second]).state == "delivered"
 
 
 def test_a_later_receipt_does_not_erase_the_reason() -> None:
@@ -101,7 +130,18 @@ def test_a_receipt_travels_as_versioned_json() -> None:
     whole = receipt(generation=2, provider_id="p", code="ü", suppress=True)
     values = json.loads(encode_receipt(whole).body)
     assert decode_receipt(json.dumps(values | {"newer": 1}).encode()) == whole
-    wrong = {"v": 2, "state": "read", "at": 7, "id": [], "generation": 2**40, "code": None}
+    assert not values.keys() & {"recipient_key", "part", "parts"}
+    detailed = replace(whole, recipient_key="k", part="a", parts=2)
+    assert decode_receipt(encode_receipt(detailed).body) == detailed
+    wrong = {
+        "parts": 2**40,
+        "v": 2,
+        "state": "read",
+        "at": 7,
+        "id": [],
+        "generation": 2**40,
+        "code": None,
+    }
     bodies = [json.dumps(values | {name: value}).encode() for name, value in wrong.items()]
     bodies.append(json.dumps(values | {"generation": True}).encode())
     for body in (*bodies, b"\xff", b"[]", b"null", b'{"v": 1}', b"[" * 5000):

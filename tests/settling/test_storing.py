@@ -58,6 +58,38 @@ def test_early_late_and_doubled_receipts_end_alike(records: RecordStore) -> None
     assert (count_rows(records)["receipts"], count_rows(records)["callbacks"]) == (0, 0)
 
 
+def test_the_parts_of_an_sms_are_counted_across_transactions(records: RecordStore) -> None:
+    records.add([sent(id, parts=2, callback="shop") for id in ("whole", "half")])
+    for id, second in (("whole", "delivered"), ("half", "undelivered")):
+        records.add_receipts([receipt(id=id, part="a")])
+        assert states(records, id) == ["sent"]
+        records.add_receipts([receipt(second, 20, id=id, part="b")])
+        assert [each.state.value for each in records.callbacks(id)] == ["sent", second]
+        assert [each.conflict for each in records.receipts([id])[id]] == [False, False]
+
+
+def test_receipts_about_different_addresses_are_no_duplicates(records: RecordStore) -> None:
+    records.add([sent()])
+    assert records.add_receipts([receipt("pending", recipient_key=key) for key in "aba"]) == 2
+    assert {each.receipt.recipient_key for each in records.receipts(["n-1"])["n-1"]} == {"a", "b"}
+
+
+def test_an_unknown_status_is_stored_logged_and_survives_a_rollback(
+    records: RecordStore, archive_url: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    records.add([sent()])
+    without_redis(records, ArchiverMetrics()).add([receipt("unlisted", code="teleported")])
+    assert "receipt has an unknown status" in caplog.text
+    (stored,) = records.receipts(["n-1"])["n-1"]
+    assert (stored.receipt.state, stored.receipt.code) == ("unlisted", "teleported")
+    assert states(records) == ["sent"]
+    with closing(Store(archive_url)) as store:
+        store.downgrade(8)
+        store.create()
+    (stored,) = records.receipts(["n-1"])["n-1"]
+    assert (stored.receipt.state, stored.receipt.code) == ("pending", "teleported")
+
+
 def test_a_dead_letter_is_closed_whichever_archiver_is_first(
     records: RecordStore, archive_url: str
 ) -> None:

@@ -160,7 +160,7 @@ def test_a_changed_url_is_refused_without_a_word_and_counted(site: Deployment) -
         url_of(site, "email", "mails", "mine", "1"),  # the token in a mail is for bounces only
     ):
         answer = post(forged, json=DELIVERED)
-        assert (answer.status_code, answer.text) == (403, "")
+        assert (answer.status_code, answer.text) == (401, "")
     assert queued(site) == []
     assert counted(site, "requests", provider="texts", result="wrong_secret") == before + 5
     assert counted(site, "requests", provider="", result="wrong_secret") == 1
@@ -179,9 +179,9 @@ def test_twilio_signs_the_public_url(site: Deployment) -> None:
     request = RequestComposer(twilio).compose(sms(id="shop:8"), receipts_to=address)
     public, retries = parse_qs(request.body.decode())["StatusCallback"][0].split("#")
     assert "5xx" in retries
-    url, form = behind_proxy(site, public), {"MessageStatus": "failed", "ErrorCode": "30005"}
+    url, form = behind_proxy(site, public), {"MessageStatus": "failed", "ErrorCode": "21610"}
     for signed, status in ((url, 403), (public, 200)):
-        text = f"{signed}ErrorCode30005MessageStatusfailed"
+        text = f"{signed}ErrorCode21610MessageStatusfailed"
         signature = b64encode(hmac.digest(SECRETS["old"].encode(), text.encode(), "sha1"))
         assert post(url, data=form, headers={"X-Twilio-Signature": signature}).status_code == status
     assert [(each.id, each.suppress) for each in queued(site)] == [("shop:8", True)]
@@ -200,12 +200,13 @@ def test_providers_of_one_name_each_have_their_url_and_their_answer(site: Deploy
         behind_proxy(site, site.cli("providers", "receipts", "cloud", "--channel", each).stdout)
         for each in ("sms", "email")
     )
-    events = [{"out_id": "a", "success": True}, {"success": "?"}, {"out_id": "b", "success": False}]
+    events = [{"out_id": "a", "success": True}, {"success": "?"}, {"out_id": "b", "success": "?"}]
     assert post(texts, json=events).json() == {"code": 0, "msg": "OK"}
     assert post(mails, json={"RecordType": "Delivery", "Metadata": {"notify-id": "c"}}).ok
     found = [(each.channel, each.id) for each in queued(site)]
     assert found == [("sms", "a"), ("sms", "b"), ("email", "c")]
     assert counted(site, "events", channel="sms", provider="cloud", state="unlisted") == 1
+    assert counted(site, "events", channel="sms", provider="cloud", state="unidentified") == 1
 
 
 def test_hostile_bodies_are_refused(site: Deployment) -> None:
@@ -243,7 +244,7 @@ def test_a_mail_server_pipes_a_bounce(site: Deployment, monkeypatch: pytest.Monk
     (report,) = (bounce(each) for each in site.sandbox.received() if each.id == "bill-1")
     assert pipe(report) == (0, "bill-1: undelivered: 5.1.1: there is no such mailbox\n")
     assert pipe(report.replace(b"bill-1", b"bill-2")) == (0, "ignored: its token is wrong\n")
-    assert pipe(b"Subject: Away\n\n") == (0, "ignored: it is no delivery status notification\n")
+    assert pipe(b"Subject: Away\n\n") == (0, "ignored: it is neither a bounce nor a complaint\n")
     assert [(each.id, each.suppress) for each in queued(site)] == [("bill-1", True)]
     for broker in (f"amqp://a:b@{NOWHERE}/n", "no URL"):
         monkeypatch.setitem(site.environ, "NOTIFY_BROKER_URLS", broker)

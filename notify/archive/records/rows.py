@@ -49,6 +49,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
         "change": change,
         "latest": latest,
         "generation": record.generation,
+        "parts": record.parts,
         "state": record.state.value,
         "application": application if colon else None,
         "labels": _encode(dict(record.labels)),
@@ -59,7 +60,7 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
 def record_from_row(row: Row[Any]) -> NotificationRecord:
     """Read a whole row of ``notifications``."""
     stored = row._mapping
-    values = {name: stored[name] for name in (*_TEXTS, "generation")}
+    values = {name: stored[name] for name in (*_TEXTS, "generation", "parts")}
     values |= {name: instant(stored[name]) for name in _TIMES}
     return NotificationRecord(
         **values,

@@ -32,6 +32,8 @@ router = APIRouter(include_in_schema=False, max_body_size=RECEIPT_LIMITS.size)
 
 # Seconds. Twilio and SNS wait 15 for an answer, and Twilio repeats a request only within them.
 _CONFIRM_TIMEOUT: Final = 4.0
+# A 401 must name a scheme (RFC 9110, 15.5.2). With "Basic", some providers would repeat at once.
+_CHALLENGE: Final = {"WWW-Authenticate": "URL-Token"}
 
 
 @router.api_route("/receipts/{name}/{token}", methods=["GET", "POST"])
@@ -57,7 +59,11 @@ async def take_receipts(name: str, token: str, request: Request, services: Servi
         )
         await run_in_threadpool(_publish, services, sent, scope, provider, spec)
     except ForgedReceipt as error:
-        return refuse(f"wrong_{error.part}", error, Response(status_code=403))
+        # Postmark stops retrying after a 403, but not after a 401.
+        response = (
+            Response(None, 401, _CHALLENGE) if error.part == "secret" else Response(None, 403)
+        )
+        return refuse(f"wrong_{error.part}", error, response)
     except ProblemError as error:
         return refuse("unreadable", error, PlainTextResponse(str(error), 413))
     except InvalidInput as error:

@@ -10,8 +10,8 @@ import re
 import traceback
 from collections.abc import Iterator, Mapping, MutableMapping
 from dataclasses import dataclass, field
-from datetime import date, datetime
-from decimal import ROUND_HALF_UP, Decimal
+from datetime import date
+from decimal import Decimal
 from html.parser import HTMLParser
 from types import CodeType
 from typing import Any, Final
@@ -22,8 +22,7 @@ from jinja2.exceptions import SecurityError
 from jinja2.runtime import BlockReference, Context, Macro
 from jinja2.sandbox import ImmutableSandboxedEnvironment
 
-from notify.compat import old_keyword
-from notify.config.zonenames import zone
+from notify.templates.formats import FORMAT_FILTERS, OPTIONS, FormatOptions
 from notify.templates.variables import CheckedUrl, NotGiven
 
 # The built-in filters that we allow: none makes markup or links, or lets a value inflate the
@@ -90,7 +89,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             auto_reload=False,
         )
         self.globals.clear()
-        custom = {"date": _format_date, "link": _check_link, "number": _format_number}
+        custom = {**FORMAT_FILTERS, "link": _check_link}
         self.filters = {name: self.filters[name] for name in _FILTERS.split()} | custom
 
     def add(self, name: str, text: str) -> ParsedFile:
@@ -119,9 +118,10 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             },
         )
 
-    def render(self, name: str, values: Mapping[str, Any]) -> str:
+    def render(self, name: str, values: Mapping[str, Any], options: FormatOptions) -> str:
         """Render a file. Raises ``ValueError`` with line and reason, but never with a value."""
         parts, size = [], 0
+        token = OPTIONS.set(options)
         try:
             for part in self.get_template(name).generate(values):
                 parts.append(part)
@@ -134,6 +134,8 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             message = error.message if isinstance(error, jinja2.TemplateError) else None
             reason = message or "cannot be rendered with these values"
             raise ValueError(f"{lines[-1] if lines else name}: {reason}") from None
+        finally:
+            OPTIONS.reset(token)
         return "".join(parts)
 
     def is_safe_callable(self, obj: Any) -> bool:
@@ -185,27 +187,6 @@ def _to_json(value: Any) -> Any:
     if isinstance(value, NotGiven):
         return None
     return value.isoformat() if isinstance(value, date) else vars(value)
-
-
-@old_keyword("zone", "date(timezone=…)", lambda name: {"timezone": name})
-def _format_date(value: Any, format: str = "%Y-%m-%d", timezone: str = "UTC") -> str:
-    """Format a date, or a time in a zone: ``{{ at|date("%H:%M", "Asia/Tokyo") }}``."""
-    if not isinstance(value, date):
-        raise jinja2.TemplateRuntimeError("date: is for dates and times")
-    if isinstance(value, datetime):
-        try:
-            value = value.astimezone(zone(timezone))
-        except ValueError as error:
-            raise jinja2.TemplateRuntimeError(f"date: the time zone {error}") from None
-    return str(value.strftime(format))
-
-
-def _format_number(value: Any, decimals: int = 0, point: str = ".", thousands: str = "") -> str:
-    """Format a number, rounded half up: ``{{ total|number(2, ",", ".") }}`` is 1.234,50."""
-    if isinstance(value, bool) or not isinstance(value, int | Decimal):
-        raise jinja2.TemplateRuntimeError("number: is for numbers")
-    rounded = Decimal(value).quantize(Decimal(1).scaleb(-decimals), ROUND_HALF_UP)
-    return f"{rounded + 0:,f}".translate({ord(","): thousands, ord("."): point})
 
 
 def _check_link(value: Any) -> Any:

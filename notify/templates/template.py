@@ -1,12 +1,14 @@
-"""Reads and checks the folders of templates, and renders notifications from them."""
+"""Loads and checks templates, and renders the content of notifications from them."""
 
 import hashlib
 import json
 import re
 import tomllib
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from datetime import tzinfo
 from decimal import Decimal
+from itertools import product
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,21 +20,31 @@ from notify.core.notification import Notification
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import TemplateEnvironment
+from notify.templates.folder import DECLARATION, entries, read_folder, read_text
+from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
+from notify.templates.languages import fallbacks, is_same_language, read_language, requested_language
 from notify.templates.variables import Variable, check_names, numbers_as_text, values_type
 
-_DECLARATION: Final = "template.toml"
-_CONTENT: Final = sorted(
-    {file for spec in CHANNEL_SPECS.values() for file in spec.content.values()}
-)
 _SHARED: Final = "_shared"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
+# Every template can use these without declaring them.
+_BUILT_IN: Final = ("language", "text_direction")
 
 
 class TemplateDeclaration(Strict):
     """The content of ``template.toml``."""
 
     description: str = Field(min_length=1)
+    language: str | None = None
+    """The language of the files in the template's own folder."""
     variables: Mapping[str, Variable] = Field(default_factory=dict)
+
+    @field_validator("language")
+    @classmethod
+    def _check_language(cls, language: str | None) -> str | None:
+        if language is not None and find_locale(language := read_language(language)) is None:
+            raise ValueError("is not a known language")
+        return language
 
     @field_validator("variables")
     @classmethod
@@ -60,11 +72,16 @@ class Template:
         """Raises ``ConfigError`` with all problems, each with its file, and line or key."""
         self.name = folder.name
         self._environment = TemplateEnvironment()
-        self._texts = _read_folder(folder)
-        path = folder / _DECLARATION
-        declaration = _read_declaration(path, self._texts[_DECLARATION])
+        self._folder = read_folder(folder)
+        self._texts = self._folder.texts
+        path = folder / DECLARATION
+        declaration = _read_declaration(path, self._texts[DECLARATION])
         self.description = declaration.description
         self.variables = declaration.variables
+        self.channels = self._folder.channels()
+        self.languages = tuple(sorted(self._folder.translations))
+        """The languages that have a folder of their own."""
+        self._declaration = declaration
         self.samples = {name: variable.sample for name, variable in self.variables.items()}
         self._values = TypeAdapter[Any](values_type(self.variables))
         problems: list[str] = []
@@ -85,10 +102,6 @@ class Template:
         """The text of each file that affects the result, by its name."""
         return self._texts
 
-    @property
-    def channels(self) -> tuple[str, ...]:
-        return _channels(self._texts.keys())
-
     def read(self, texts: Mapping[str, str]) -> dict[str, Any]:
         """Parse values that come as text, from an option or a file. Unparsable ones stay text."""
         values: dict[str, Any] = dict(texts)
@@ -106,8 +119,15 @@ class Template:
         converted: Mapping[str, Any] = numbers_as_text(self.variables, variables)
         return converted
 
-    def render(self, channel: str, variables: Mapping[str, Any]) -> RenderedContent:
-        """Render one channel's content.
+    def render(
+        self,
+        channel: str,
+        variables: Mapping[str, Any],
+        *,
+        language: str | None = None,
+        zone: tzinfo | None = None,
+    ) -> RenderedContent:
+        """Render one channel's content, for a recipient with this ``language`` and time ``zone``.
 
         Raises ``InvalidNotification``, which names the variable but never its value.
         """
@@ -115,6 +135,7 @@ class Template:
             channels = ", ".join(self.channels)
             problem = f"{self.name} has nothing for channel {channel}; it has {channels}"
             raise InvalidNotification("template", problem)
+        language = requested_language(language)
         try:
             values = vars(self._values.validate_python(variables))
         except ValidationError as error:
@@ -124,13 +145,19 @@ class Template:
             raise InvalidNotification(
                 _key(("variables", *location)), describe_error(item)
             ) from None
-        spec = CHANNEL_SPECS[channel]
-        files = {field: file for field, file in spec.content.items() if file in self._texts}
-        if spec.raw_payload and "data" in files:
-            files = {"data": files["data"]}
+        files, written_in = self._choose_files(channel, language)
+        options = FormatOptions(
+            language=_format_language(language, written_in), zone=zone, sms=channel == "sms"
+        )
+        values = {
+            "language": options.language or DEFAULT_LANGUAGE,
+            "text_direction": text_direction(options.language),
+            **values,
+        }
         try:
             content: dict[str, Any] = {
-                field: self._environment.render(file, values) for field, file in files.items()
+                field: self._environment.render(file, values, options)
+                for field, file in files.items()
             }
             if "data" in content:
                 content["data"] = _read_data(files["data"], content["data"])
@@ -138,18 +165,33 @@ class Template:
             raise InvalidNotification("template", f"{self.name}: {error}") from None
         return RenderedContent(name=self.name, version=self.version, **content)
 
+    def _choose_files(
+        self, channel: str, language: str | None
+    ) -> tuple[dict[str, str], str | None]:
+        """The channel's files in the best folder for a language, and their language if known."""
+        own = self._declaration.language
+        for tag in fallbacks(language) if language else ():
+            subfolder = self._folder.translations.get(tag)
+            if subfolder and (files := self._folder.content(channel, subfolder)):
+                return files, tag
+            if tag == own:
+                break
+        if own is None and language and self.languages:
+            own = DEFAULT_LANGUAGE
+        return self._folder.content(channel), own
+
     def _check_files(self, folder: Path) -> Iterator[str]:
         """Compile each file and the shared ones it includes; yield problems and unused
         variables."""
         used: set[str] = set()
         valid = True
-        pending = [name for name in _CONTENT if name in self._texts]
+        pending = sorted(self._texts.keys() - {DECLARATION})
         for name in pending:
             shared = name.startswith(f"{_SHARED}/")
             path = folder.parent / name if shared else folder / name
             if shared:
                 try:
-                    self._texts[name] = _read_text(path)
+                    self._texts[name] = read_text(path)
                 except ValueError as error:
                     valid = False
                     yield f"{path}: {error}"
@@ -157,12 +199,14 @@ class Template:
             parsed = self._environment.add(name, self._texts[name])
             problems = parsed.problems
             for variable, line in parsed.variables.items():
-                if variable not in self.variables:
+                declared = self.variables.get(variable)
+                if declared is None and variable not in _BUILT_IN:
                     problems.append((line, f"variable {variable!r} is not declared"))
-                elif name == "subject.txt" and self.variables[variable].type == "text":
-                    problems.append((line, f"{variable!r} may have line breaks: make it a line"))
+                elif declared and declared.type == "text" and path.name == "subject.txt":
+                    problem = f'{variable!r} can contain line breaks; give it the type "line"'
+                    problems.append((line, problem))
             for included, line in parsed.included.items():
-                if not re.fullmatch(rf"{_SHARED}/\w[\w.-]*\{path.suffix}", included):
+                if not re.fullmatch(rf"{_SHARED}/(?:[\w-]+/)?\w[\w.-]*\{path.suffix}", included):
                     problem = f'only files named "{_SHARED}/NAME{path.suffix}" can be used here'
                     problems.append((line, problem))
                 elif included not in pending:
@@ -171,7 +215,7 @@ class Template:
             used |= parsed.variables.keys()
             valid = valid and not problems
         for name in sorted(self.variables.keys() - used if valid else ()):
-            yield f"{folder / _DECLARATION}: variables.{name}: is not used by any file"
+            yield f"{folder / DECLARATION}: variables.{name}: is not used by any file"
 
 
 class Templates:
@@ -183,8 +227,8 @@ class Templates:
 
     def names(self) -> list[str]:
         """List the names of all templates, valid or not."""
-        entries = _entries(self._directory)
-        return [path.name for path in entries if path.is_dir() and _NAME.fullmatch(path.name)]
+        found = entries(self._directory)
+        return [path.name for path in found if path.is_dir() and _NAME.fullmatch(path.name)]
 
     def get(self, name: str) -> Template:
         """Return a template. It is never read again, so that one run uses one version.
@@ -202,11 +246,11 @@ class Templates:
 def check_templates(directory: Path) -> list[str]:
     """Load every template, render it with its samples, and return all problems."""
     problems = []
-    for path in _entries(directory):
+    for path in entries(directory):
         if path.name == _SHARED:
             continue
         if not path.is_dir() or not _NAME.fullmatch(path.name):
-            problems.append(f"{path}: is not a directory named by a-z, 0-9, '_' and '-'")
+            problems.append(f"{path}: must be a folder whose name has only a-z, 0-9, '_' and '-'")
             continue
         try:
             template = Template(path)
@@ -218,15 +262,16 @@ def check_templates(directory: Path) -> list[str]:
 
 
 def _try_samples(template: Template) -> Iterator[str]:
-    """Render each channel with all samples, then with the required ones only; yield problems."""
+    """Render each channel in each language with all samples, then with the required ones only."""
     required = {n: value for n, value in template.samples.items() if template.variables[n].required}
-    for channel in template.channels:
+    seen = set()
+    for language, channel in product((None, *template.languages), template.channels):
         for values, description in (
             (template.samples, "its samples"),
             (required, "the required samples"),
         ):
             try:
-                rendered = template.render(channel, values)
+                rendered = template.render(channel, values, language=language)
                 Notification(
                     channel=channel,
                     recipient=CHANNEL_SPECS[channel].recipient.example,
@@ -236,56 +281,22 @@ def _try_samples(template: Template) -> Iterator[str]:
                     data=rendered.data,
                 )
             except InvalidNotification as error:
-                yield f"{channel} with {description}: {error}"
+                # Languages that fall back to the same files would repeat the problem.
+                if (channel, str(error)) not in seen:
+                    where = f"{channel} in {language}" if language else channel
+                    yield f"{where} with {description}: {error}"
+                seen.add((channel, str(error)))
                 break
 
 
-def _entries(directory: Path) -> list[Path]:
-    if not directory.is_dir():
-        return []
-    return sorted(path for path in directory.iterdir() if not path.name.startswith("."))
+def _format_language(requested: str | None, written_in: str | None) -> str | None:
+    """The language of dates, numbers and plurals: that of the text around them.
 
-
-def _read_folder(folder: Path) -> dict[str, str]:
-    """The text of each file by its name. Raises ``ConfigError``."""
-    known = (_DECLARATION, *_CONTENT)
-    texts, problems = {}, []
-    for path in _entries(folder):
-        if path.name not in known:
-            problems.append(f"{path}: unknown file; known: {', '.join(known)}")
-            continue
-        try:
-            texts[path.name] = _read_text(path)
-        except ValueError as error:
-            problems.append(f"{path}: {error}")
-    if not problems and _DECLARATION not in texts:
-        problems.append(f"{folder}: {_DECLARATION} is missing")
-    elif not problems and not _channels(texts.keys()):
-        problems.append(f"{folder}: there is nothing to send; add some of {', '.join(_CONTENT)}")
-    elif "html.html" in texts and "subject.txt" not in texts:
-        problems.append(f"{folder}: html.html needs subject.txt beside it")
-    if problems:
-        raise ConfigError(problems)
-    return texts
-
-
-def _read_text(path: Path) -> str:
-    """Read a file without its byte order mark, with uniform newlines. Raises ``ValueError``."""
-    try:
-        return path.read_text(encoding="utf-8-sig")
-    except OSError as error:
-        raise ValueError(f"cannot be read: {error.strerror}") from None
-    except UnicodeDecodeError as error:
-        raise ValueError(f"is not UTF-8 text at byte {error.start}") from None
-
-
-def _channels(files: Collection[str]) -> tuple[str, ...]:
-    """The channels whose required content these files provide."""
-    return tuple(
-        channel
-        for channel, spec in CHANNEL_SPECS.items()
-        if all(any(spec.content[field] in files for field in group) for group in spec.required)
-    )
+    A recipient's region refines it, so that de-CH gets the text of de with Swiss numbers.
+    """
+    if requested and (written_in is None or is_same_language(requested, written_in)):
+        return written_in if written_in and requested in fallbacks(written_in) else requested
+    return written_in
 
 
 def _read_declaration(path: Path, text: str) -> TemplateDeclaration:

@@ -48,9 +48,9 @@ def test_each_channel_has_its_files(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
-        ({"template.toml": 'description = "x"'}, "one: there is nothing to send; add some of html"),
-        (PLAIN | {"html.html": "<p>"}, "one: html.html needs subject.txt beside it"),
-        (PLAIN | {"text.txt~": ""}, "one/text.txt~: unknown file; known: template.toml, html"),
+        ({"template.toml": 'description = "x"'}, "one: has no content; add at least one of html"),
+        (PLAIN | {"html.html": "<p>"}, "one: subject.txt is missing, which html.html needs"),
+        (PLAIN | {"note.txt": ""}, "one/note.txt: unknown file; expected one of template.toml, h"),
         (PLAIN | {"sms.txt": ""}, "one: sms with its samples: body: is required for sms"),
         (
             PLAIN | {"subject.txt": " ", "text.txt": ""},
@@ -73,8 +73,8 @@ def test_files_that_are_not_text_or_missing_are_problems(tmp_path: Path) -> None
     (tmp_path / ".hidden").write_text("", encoding="utf-8")
     found = [problem.replace(f"{tmp_path}/", "") for problem in check_templates(tmp_path)]
     assert found == [
-        "Bad Name: is not a directory named by a-z, 0-9, '_' and '-'",
-        "one/sms.txt: is not UTF-8 text at byte 2",
+        "Bad Name: must be a folder whose name has only a-z, 0-9, '_' and '-'",
+        "one/sms.txt: is not UTF-8 text at byte 2; save it as UTF-8",
         "two: template.toml is missing",
     ]
     with pytest.raises(ConfigError, match="is not UTF-8"):

@@ -213,7 +213,7 @@ def test_shared_files_are_checked_as_they_are_used(tmp_path: Path) -> None:
     }
     found = problems(tmp_path, files)
     assert [problem[:62] for problem in found] == [
-        "one/subject.txt:1: 'note' may have line breaks: make it a line",
+        "one/subject.txt:1: 'note' can contain line breaks; give it the",
         "_shared/page.html:2: a value may appear between tags, and in q",
         "_shared/none.txt: cannot be read: No such file or directory",
     ]

@@ -73,9 +73,10 @@ class Client:
         """Renders a template into a notification for ``send`` or ``send_many``.
 
         ``fields`` are the notification's other fields: ``channel`` and ``recipient``, and
-        optionally ``id``, ``priority``, ``expires_at`` and ``labels``. A phone number without a
-        country code is read with ``texts.default_region``. Raises ``InvalidNotification``, which
-        names a variable as ``variables.NAME``, and ``ConfigError`` if the template is invalid.
+        optionally ``id``, ``priority``, ``expires_at`` and ``labels``. ``language`` selects a
+        translation. A phone number without a country code is read with ``texts.default_region``.
+        Raises ``InvalidNotification``, which names a variable as ``variables.NAME``, and
+        ``ConfigError`` if the template is invalid.
         """
         for field in TIMING:
             if field in fields:

@@ -28,6 +28,7 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.email_options import email_options, read_email_options
+from notify.cli.send_options import language_option
 from notify.cli.tables import show_fields, show_rows
 from notify.compat.schedules.takeover import take_over_unless_led
 from notify.config.folders import private_file
@@ -88,6 +89,7 @@ content_options = options(
         metavar="NAME=VALUE",
         help="Set a variable of the template.",
     ),
+    language_option,
     click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label."),
     click.option("--callback", metavar="NAME", help="Report the result to this callback."),
     click.option("--unsubscribe", help="Add this https unsubscribe link to an email."),

@@ -30,6 +30,7 @@ from notify.cli.send_options import (
     TimeOptions,
     content_options,
     file_options,
+    language_option,
     time_options,
 )
 from notify.client import Client
@@ -77,6 +78,7 @@ _STDOUT: Final = "-"
 @click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
 @click.option("--callback", metavar="NAME", help="Report the result to this callback.")
 @content_options
+@language_option
 @click.option(
     "--preview",
     type=NamedFile(write=True),
@@ -213,7 +215,7 @@ def _send_file(
     if path == STDIN and takes_piped_text(command):
         raise UsageError("--file -: no other option can also read standard input")
     # Options that do not apply to a file are refused, not ignored: above all --preview.
-    allowed = {"template", "variables", "callback", "as_json", "by", *EMAIL_FIELDS}
+    allowed = {"template", "variables", "language", "callback", "as_json", "by", *EMAIL_FIELDS}
     allowed |= {each.name for each in fields(file)}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
@@ -221,8 +223,7 @@ def _send_file(
                 f"--file: the file's columns define the rows; remove {parameter.opts[0]}"
             )
     cells = {"template": content.template} if content.template else {}
-    if callback := command.params["callback"]:
-        cells["callback"] = callback
+    cells |= {name: value for name in ("language", "callback") if (value := command.params[name])}
     cells |= {f"var.{key}": text for key, text in pairs(content.variables, "--var").items()}
     cells |= email_cells(read_email_options(command.params))
     file_format = FileFormat(path=path, encoding=file.encoding or "", defaults=cells)

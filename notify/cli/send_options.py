@@ -52,6 +52,11 @@ content_options = option_group(
 )
 
 
+language_option = click.option(
+    "--language", metavar="TAG", help="Render the template in this language, such as de or pt-BR."
+)
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TimeOptions:
     """The options for sending later."""

@@ -1,10 +1,11 @@
-"""``notify template``: content from files, looked at before it is sent."""
+"""``notify template``: lists templates and previews their content."""
 
 from typing import Any
 
 import click
 
 from notify.cli.context import Context, echo, json_option, pairs, pass_context, print_json
+from notify.cli.send_options import language_option
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
 from notify.errors import UsageError
@@ -41,6 +42,8 @@ def show_template(context: Context, name: str, as_json: bool) -> None:
         return
     echo(f"{template.name}: {template.description}")
     echo(f"version {template.version}; channels: {', '.join(template.channels)}")
+    if template.languages:
+        echo(f"translations: {', '.join(template.languages)}")
     rows = [
         [key, _type_name(variable), "yes" if variable.required else "no", template.samples[key]]
         for key, variable in template.variables.items()
@@ -57,6 +60,7 @@ def show_template(context: Context, name: str, as_json: bool) -> None:
     "--channel", type=click.Choice(CHANNELS), help="Render only this channel (default: all)."
 )
 @click.option("--var", "variables", multiple=True, metavar="NAME=VALUE", help="Set a variable.")
+@language_option
 @json_option
 @pass_context
 def render(
@@ -65,6 +69,7 @@ def render(
     sample: bool,
     channel: str | None,
     variables: tuple[str, ...],
+    language: str | None,
     as_json: bool,
 ) -> None:
     """Show what a template produces, without sending it.
@@ -80,7 +85,7 @@ def render(
     given = {**template.samples, **values} if sample else values
     content: dict[str, dict[str, Any]] = {}
     for item in template.channels if channel is None else (channel,):
-        rendered = template.render(item, given)
+        rendered = template.render(item, given, language=language)
         fields = {name: getattr(rendered, name) for name in ("subject", "body", "html", "data")}
         content[item] = {name: value for name, value in fields.items() if value is not None}
     if as_json:
@@ -98,6 +103,7 @@ def _facts(template: Template) -> dict[str, Any]:
         "description": template.description,
         "version": template.version,
         "channels": template.channels,
+        "languages": template.languages,
         "variables": {
             name: {"type": v.type, "required": v.required, "sample": template.samples[name]}
             for name, v in template.variables.items()

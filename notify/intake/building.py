@@ -17,6 +17,7 @@ from notify.intake.request import FIELDS, RENDERED, SendRequest
 from notify.intake.sms import prepare_sms
 from notify.recipients import read_recipient
 from notify.templates import Templates
+from notify.templates.languages import requested_language
 from notify.templates.template import Template
 
 _PASSED_ON: Final = tuple(each.name for each in fields(Notification) if each.name in FIELDS)
@@ -35,15 +36,18 @@ def build(
     if settings is not None and isinstance(channel, str) and isinstance(recipient, str):
         recipient = read_recipient(channel, recipient, settings.texts.default_region)
     values |= {"id": request.id, "channel": channel, "recipient": recipient}
+    language = requested_language(request.language)
     if not request.needs_rendering:
         if request.variables and request.template is None:
             raise InvalidNotification("variables", "need a template")
         return Notification(**values)
-    notification = Notification(**values | _render(request, templates))
+    notification = Notification(**values | _render(request, templates, language))
     return notification.for_request(request.hash(notification.recipient))
 
 
-def _render(request: SendRequest, templates: Templates | None) -> dict[str, Any]:
+def _render(
+    request: SendRequest, templates: Templates | None, language: str | None
+) -> dict[str, Any]:
     """Returns the fields that come from the request's template."""
     for name in (*RENDERED, "template_version"):
         if getattr(request, name) is not None:
@@ -60,7 +64,9 @@ def _render(request: SendRequest, templates: Templates | None) -> dict[str, Any]
     if request.send_at is not None:
         tz = zone(request.zone) if request.zone else UTC
         variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
-    rendered = template.render(request.channel, template.numbers_as_text(variables))
+    rendered = template.render(
+        request.channel, template.numbers_as_text(variables), language=language
+    )
     content = {name: getattr(rendered, name) for name in RENDERED}
     return content | {"template": rendered.name, "template_version": rendered.version}
 

@@ -48,6 +48,8 @@ class SendRequest:
     template: str | None = None
     template_version: str | None = None
     variables: Mapping[str, Any] = field(default_factory=dict)
+    language: str | None = None
+    """The recipient's language, such as ``pt-BR``. It selects a template's translation."""
     expires_at: datetime | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
     callback: str | None = None

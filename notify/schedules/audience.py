@@ -49,6 +49,7 @@ _CELLS: Final = (
     "html",
     "unsubscribe",
     "template",
+    "language",
     "callback",
 )
 # Fields that are dropped from a ``Notification`` that a function yields.

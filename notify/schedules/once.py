@@ -30,7 +30,7 @@ from notify.schedules.schedule import (
 )
 from notify.templates import Templates
 
-ORIGIN_FIELDS: Final = ("template", "variables", "rendered")
+ORIGIN_FIELDS: Final = ("template", "variables", "language", "rendered")
 """The fields of a rendered schedule that only say where its content came from."""
 # A time further ahead than this is taken for a mistake.
 _MAX_AHEAD: Final = timedelta(days=5 * 366)
@@ -63,6 +63,8 @@ def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
         name: getattr(built if hasattr(built, name) else request, name) for name in REQUEST_FIELDS
     }
     values["attachments"] = [each.to_dict() for each in built.attachments]
+    if built.template is None or not request.language:
+        values["language"] = None
     return values | {"at": request.send_at, "rendered": _rendering(built)}
 
 
@@ -108,7 +110,8 @@ def rendered(schedule: Schedule, templates: Templates) -> Schedule:
 
 def with_origin(schedule: Schedule, origin: Mapping[str, Any]) -> Schedule:
     """Adds the ``ORIGIN_FIELDS`` that were stored beside a schedule. Raises ``ValidationError``."""
-    return Schedule.model_validate(schedule.to_dict() | {key: origin[key] for key in ORIGIN_FIELDS})
+    stored = {key: origin[key] for key in ORIGIN_FIELDS if key in origin}
+    return Schedule.model_validate(schedule.to_dict() | stored)
 
 
 def _rendering(built: Notification) -> Rendering | None:
@@ -126,7 +129,7 @@ def outdated_by_edit(
     """
     if schedule.rendered is None or schedule.at is None:
         return ()
-    inputs = {"template", "variables", "channel"}
+    inputs = {"template", "variables", "language", "channel"}
     with suppress(InvalidNotification, ConfigError):
         if occurrence_variables(templates.get(schedule.template or ""), schedule.at, schedule.tz):
             inputs |= {"at", "zone"}

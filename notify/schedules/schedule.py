@@ -8,7 +8,14 @@ from hashlib import sha256
 from itertools import islice
 from typing import Annotated, Any, Final, Literal, Self
 
-from pydantic import BeforeValidator, Field, ValidationError, field_validator, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    ValidationError,
+    field_validator,
+    model_validator,
+)
 from pydantic_core import PydanticSerializationError, to_json
 
 from notify.compat.schedules.definitions import with_new_keys
@@ -31,6 +38,7 @@ from notify.intake.request import FIELDS
 from notify.recipients import mask, read_recipient
 from notify.schedules.recurrence import Recurrence
 from notify.templates import Templates
+from notify.templates.languages import read_language
 
 ON_TIME: Final = 30.0
 """Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""
@@ -119,6 +127,7 @@ class Schedule(Recurrence):
     headers: dict[str, str] = Field(default_factory=dict)
     template: str | None = None
     variables: dict[str, Any] = Field(default_factory=dict)
+    language: Annotated[str, AfterValidator(read_language)] | None = None
     rendered: Rendering | None = None
     attachments: tuple[dict[str, Any], ...] = ()
     labels: dict[str, str] = Field(default_factory=dict)

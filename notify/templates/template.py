@@ -22,7 +22,12 @@ from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import TemplateEnvironment
 from notify.templates.folder import DECLARATION, entries, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
-from notify.templates.languages import fallbacks, is_same_language, read_language, requested_language
+from notify.templates.languages import (
+    fallbacks,
+    is_same_language,
+    read_language,
+    requested_language,
+)
 from notify.templates.variables import Variable, check_names, numbers_as_text, values_type
 
 _SHARED: Final = "_shared"

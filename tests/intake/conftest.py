@@ -34,6 +34,8 @@ def site(servers, tmp_path_factory):
             file.write(f'[attachments]\nfolders = {{ invoices = "{files}" }}\n')
             file.write('[senders]\nallowed = ["shop@example.com", "*@brand.example"]\n')
         write_template(site, "order", "{{ name }} has {{ n + 1 }} items", name="line", n="integer")
+        (config / "templates/order/de").mkdir()
+        (config / "templates/order/de/sms.txt").write_text("{{ name }} hat {{ n + 1 }} Artikel")
         write_template(site, "fixed", "Wake up")
         site.settings = load_settings(environ=site.environ)
         yield site

@@ -54,6 +54,8 @@ CASES = [
     (HOOK | {"data": {"items": [1, None]}}, {}),
     (EMAIL | {"subject": "Hi", "body": "Hello", "html": "<p>Hello</p>"} | EXTRAS, {}),
     (EMAIL | ORDER | EXTRAS, RENDERED_ORDER),
+    (PHONE | ORDER | {"language": "de-AT"}, NUMBER | {"body": "Ada hat 3 Artikel"}),
+    (PHONE | {"body": "Hello", "language": "de"}, NUMBER),
     (EMAIL | ORDER | {"attachments": "7.txt"}, RENDERED_ORDER),
     (EMAIL | ORDER | {"attachments": b"%PDF\x00\xff"}, RENDERED_ORDER),
     (EMAIL | ORDER | ADDRESSED, RENDERED_ORDER),
@@ -95,6 +97,7 @@ def notification_of(client, request):
     values = dict(request)
     if "template" in values:
         return client.render(values.pop("template"), values.pop("variables", {}), **values)
+    values.pop("language", None)  # Finished content has no use for it.
     return Notification(**values)
 
 
@@ -233,7 +236,7 @@ def take_queued(site):
 def comparable(values):
     """Leaves out what differs for each notification, and the labels that a way in adds."""
     values = as_json(values)
-    for name in ("v", "id", "created_at", "template_version", "variables"):
+    for name in ("v", "id", "created_at", "template_version", "variables", "language"):
         values.pop(name, None)
     added = ("batch", "schedule", "planned", "alertmanager")
     labels = {k: v for k, v in values.pop("labels", {}).items() if k not in added}

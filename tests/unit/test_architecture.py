@@ -47,6 +47,7 @@ OWNERS = {
     "aiosmtpd": {"testing"},
     "alembic": {"archive"},
     "amqp": {"delivery"},
+    "babel": {"templates"},
     "celery": {"delivery", "schedules"},
     "certifi": {"providers"},
     "click": {"cli"},

@@ -162,6 +162,8 @@ class NewNotification(_Request):
     """The name of a template, instead of `subject`, `body`, `html` and `data`."""
     variables: Variables = Field(default_factory=dict)
     """The template's values."""
+    language: str | None = Field(default=None, examples=["de", "pt-BR"])
+    """The recipient's language. The template's nearest translation is used, or its own text."""
     unsubscribe: str | None = None
     """An email's https link for unsubscribing. Such an email cannot have copies."""
     recipient_name: str | None = None
@@ -335,6 +337,8 @@ class TemplateSummary(_Answer):
     """Changes with the template's files."""
     channels: list[Channel]
     variables: dict[str, TemplateVariable]
+    languages: list[str] = Field(default_factory=list)
+    """The languages into which it is translated."""
 
 
 class TemplateList(_Answer):
@@ -344,6 +348,7 @@ class TemplateList(_Answer):
 class PreviewRequest(_Request):
     channel: Channel
     variables: Variables = Field(default_factory=dict, examples=[{"code": "552104"}])
+    language: str | None = Field(default=None, examples=["de", "pt-BR"])
 
 
 class TemplatePreview(_Answer):

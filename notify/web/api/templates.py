@@ -1,4 +1,4 @@
-"""``/v1/templates``: which there are, and what they make of given values."""
+"""``/v1/templates``: lists templates, and renders previews."""
 
 from contextlib import suppress
 from dataclasses import asdict
@@ -39,7 +39,8 @@ def preview_template(
     if name not in services.templates.names():
         raise ProblemError("not-found", "There is no such template; /v1/templates lists them")
     template = services.templates.get(name)
-    content = asdict(template.render(request.channel, template.numbers_as_text(request.variables)))
+    variables = template.numbers_as_text(request.variables)
+    content = asdict(template.render(request.channel, variables, language=request.language))
     if request.channel == "sms":
         settings = services.settings.texts
         prepared = prepare_text(content["body"], transliterate=settings.transliterate)

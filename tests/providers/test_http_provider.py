@@ -237,7 +237,7 @@ def test_an_unlisted_code_that_is_somebodys_is_not_kept(sandbox: Sandbox) -> Non
     for errcode, code in (("40078", "40078"), ("314159", "200"), ('"x y"', "x y"), ("[1]", "200")):
         sandbox.script("/hook/1", Answer(body=f'{{"errcode": {errcode}, "errmsg": "no"}}'))
         error = failure(local.provider, notification)
-        assert kind(error) == (PermanentFailure, Reason.REFUSED)
+        assert kind(error) == (TemporaryFailure, Reason.PROVIDER_REFUSED)
         assert error.code == code
         assert error.detail == "HTTP 200 with an error"
 

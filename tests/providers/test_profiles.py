@@ -115,13 +115,14 @@ def test_every_listed_code_is_in_the_contract_and_the_other_way_round(name: str)
 def test_no_code_hides_another(name: str) -> None:
     answers = shipped(name).answers
     for code in answers.codes:
-        if code.code is not None and not code.contains:
-            assert lookup(answers.codes, code.status or 200, ParsedBody(code=code.code)) is code
+        said = f"{code.prefix}New" if code.prefix else code.code
+        if said is not None and not code.contains:
+            assert lookup(answers.codes, code.status or 200, ParsedBody(code=said)) is code
     assert len(set(map(_condition, answers.codes))) == len(answers.codes)
 
 
 def _condition(code: CodeRule) -> tuple[object, ...]:
-    return code.code, code.status, code.contains
+    return code.code, code.prefix, code.status, code.contains
 
 
 def test_what_a_code_can_ask_for_is_what_somebody_does() -> None:

@@ -163,7 +163,7 @@ def test_a_reload_adds_and_moves_a_callback_and_missed_ones_are_replayed(site: D
         eventually(lambda: worker.text().count(again) == archiver.text().count(again), "a reload")
 
     add_callback(site, "crm", 'events = ["sent"]')
-    site.sandbox.script("/hook/crm", then=Answer(status=400))
+    site.sandbox.script("/hook/crm", then=Answer(status=301))
     reload("callbacks.crm")
     assert site.cli("callback", "test", "crm").returncode == 1
     site.send(sms(id="missed", callback="crm"))

@@ -58,7 +58,7 @@ def test_the_provider_s_profile_says_it_best() -> None:
 def test_all_listed_codes_of_a_profile_are_told(name: str) -> None:
     answers = shipped(name).answers
     for each in answers.codes:
-        code = str(each.status if each.code is None else each.code)
+        code = each.prefix or str(each.status if each.code is None else each.code)
         assert listed_meaning(answers, code), code
 
 

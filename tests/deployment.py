@@ -175,11 +175,15 @@ class Deployment:
                 (config / "channels" / f"{name}.toml").write_text(text)
         self.environ = dict(os.environ) | self.servers.environment() | self._own(config)
         self.settings: Settings = load_settings(environ=self.environ)
-        patient = self.settings.broker.model_copy(update={"confirm_timeout": 60.0})
-        provision.declare_all(self.settings.model_copy(update={"broker": patient}))
+        self.declare()
         redis = self.settings.redis
         self.ledger = Ledger(SharedRedis(redis.url, redis.timeout), prefix=redis.prefix)
         self.store = Store(self.settings.archive.url)
+
+    def declare(self) -> None:
+        """Declares the topology. On a busy machine a new queue can take longer than a confirm."""
+        patient = self.settings.broker.model_copy(update={"confirm_timeout": 60.0})
+        provision.declare_all(self.settings.model_copy(update={"broker": patient}))
 
     def _own(self, config: Path) -> dict[str, str]:
         return {

@@ -14,6 +14,7 @@ from notify.errors import BrokerUnavailable
 from notify.testing.local import PrivateServers, Servers
 from tests.amqpclient import connect, drop
 from tests.deployment import Deployment
+from tests.waiting import eventually
 
 _TIMEOUT = 60
 
@@ -44,7 +45,12 @@ def new_vhost(servers: Servers, restartable: PrivateServers | None = None) -> It
     yield made
     # Deleting queues soon after a restart can end dead lettering on the whole node.
     if restartable is None or restartable.broker_pid == node:
-        requests.delete(f"{api}/vhosts/{name}", timeout=_TIMEOUT).raise_for_status()
+        eventually(lambda: _delete(f"{api}/vhosts/{name}"), f"deleting {name}", _TIMEOUT)
+
+
+def _delete(url: str) -> bool:
+    """RabbitMQ responds with 500 when one of its queues is too slow to stop."""
+    return requests.delete(url, timeout=_TIMEOUT).status_code in (204, 404)
 
 
 def _restore_dead_lettering(node: PrivateServers, url: str) -> None:

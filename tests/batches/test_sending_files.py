@@ -297,7 +297,7 @@ def test_rows_without_a_queue_are_named_and_published_later(
     first = deployment.cli("send", "--file", str(path), "--name", "two")
     assert first.returncode == 5
     assert "1 of 2 published\n  1 not published: no queue is bound" in first.stdout
-    deployment.cli("queues", "declare")
+    deployment.declare()
     assert deployment.cli("batch", "resume", "two").stdout == "2 of 2 published\n"
     assert (deployment.ready(priority="bulk"), deployment.ready("email", "bulk")) == (1, 1)
 

@@ -17,7 +17,6 @@ from notify.config.channels import TextSettings
 from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import ConfigError
-from notify.stores.provision import declare_all
 from notify.testing.local import Servers
 from notify.testing.sandbox import Answer, Sandbox
 from notify.web.api.alert_texts import AlertGroup, built_in_content
@@ -303,7 +302,7 @@ def test_alertmanager_is_told_to_retry_only_when_that_helps(site: Deployment) ->
     )
     requests.delete(queue, timeout=30).raise_for_status()
     assert post(site, "oncall", group("C"), "normal").status_code == 503
-    declare_all(site.settings)
+    site.declare()
     again = post(site, "oncall", group("C"), "normal").json()["results"]
     assert [each["duplicate"] for each in again] == [False, True, True]
 

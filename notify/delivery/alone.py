@@ -22,6 +22,7 @@ from notify.core.message import Envelope, decode, encode_parts
 from notify.core.outcomes import Reason
 from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
 from notify.delivery.stopping import GRACE
+from notify.loop import Flag, in_thread
 from notify.telemetry.logs import set_up_logging
 
 # The exit codes of the child.
@@ -42,7 +43,7 @@ def deliver_alone(pipeline: Pipeline, envelope: Envelope, redelivered: bool, on_
         "redelivered": redelivered,
         "on_trial": on_trial,
     }
-    code = _run_child(pipeline.name, json.dumps(document), pipeline.pause)
+    code = in_thread(_run_child, pipeline.name, json.dumps(document), pipeline.pause)
     if code in (_REQUEUED, -signal.SIGTERM, -signal.SIGINT):
         raise Requeue("handed back by the process of its own")
     if code == _PAUSED:
@@ -80,11 +81,8 @@ def main(channel: str, document: dict[str, Any]) -> int:
 
     settings = load_settings()
     set_up_logging(settings.log.level, settings.log.format)
-    stopping = threading.Event()
-    # Another thread sets the event, because the interrupted one may hold the event's lock.
-    signal.signal(
-        signal.SIGTERM, lambda *_: threading.Thread(target=stopping.set, daemon=True).start()
-    )
+    stopping = Flag()
+    signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     pipeline = PipelineFactory(settings, stopping.wait).pipeline(channel)
     envelope = decode(document["headers"], document["notification"])
     threading.Thread(target=_end_when_stuck, args=(pipeline,), daemon=True).start()

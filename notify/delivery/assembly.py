@@ -32,8 +32,8 @@ class PipelineFactory:
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
 
-    def pipeline(self, name: str, threads: int = 1) -> Pipeline:
-        """Makes the pipeline for one queue of a channel, which so many threads use at once.
+    def pipeline(self, name: str, concurrency: int = 1) -> Pipeline:
+        """Makes the pipeline for one queue of a channel, for so many deliveries at once.
 
         The queues of a channel share its providers and their health. Each has its own
         ``Providers``, so that normal notifications never wait for a lock that bulk holds.
@@ -53,7 +53,7 @@ class PipelineFactory:
             self._providers[name],
             self._health[name],
             self._limits,
-            threads=threads,
+            concurrency=concurrency,
             pause=self._pause,
             suppression_key=self._suppression_list.key,
             receipts=settings.receipts if settings.receipts.secret_file else None,

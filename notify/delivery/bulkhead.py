@@ -1,8 +1,8 @@
-"""The bulkhead: shares the threads of one queue among webhook endpoints. No I/O.
+"""The bulkhead: shares the concurrency of one queue among webhook endpoints. No I/O.
 
-An endpoint that does not respond keeps a thread busy until the deadline of the send. So there are
+An endpoint that does not respond keeps a slot busy until the deadline of the send. So there are
 limits on three levels: for each URL, for each host, and in total. The worse an endpoint has
-responded lately, the lower the limits that apply to it. With 32 threads:
+responded lately, the lower the limits that apply to it. With 32 slots:
 
     sends in flight            silent   or slow   or unknown   or quick
     to one URL                      1         8            2         24
@@ -11,7 +11,7 @@ responded lately, the lower the limits that apply to it. With 32 threads:
 
 A URL starts with 2 and gains one with each response. A send that has taken more than a second
 counts as slow from then on. If a single URL or a single host has used up a limit, the
-others still share 4 more threads, unless they are slow or silent themselves.
+others still share 4 more slots, unless they are slow or silent themselves.
 """
 
 import threading
@@ -23,14 +23,15 @@ from enum import IntEnum
 from typing import Final
 
 from notify.limits.limits import server_of
+from notify.loop import Condition
 
-# A response within so many seconds is quick. No thread waits longer than that for a slot.
+# A response within so many seconds is quick. No delivery waits longer than that for a slot.
 QUICK: Final = 1.0
 # A limit under which no send has begun for so long is stuck, unless its host is usually this slow.
 _STUCK_AFTER: Final = 0.4
 # While slow sends are at their limit, only a URL that responded this recently counts as quick.
 _RECENT: Final = 3.0
-# How soon a waiting thread notices that other hosts have freed slots.
+# How soon a waiting delivery notices that other hosts have freed slots.
 _POLL_INTERVAL: Final = 0.05
 # Postponed notifications return one by one: at least so far apart, and all within this time.
 _SHORTEST_GAP: Final = 0.01
@@ -80,7 +81,7 @@ class _Limit:
 class _Host:
     name: str
     limits: Sequence[_Limit]
-    freed: threading.Condition
+    freed: Condition
     latency: float = 0.0
     """How long its last quick response took."""
 
@@ -109,8 +110,8 @@ class ReceiverStats:
 
 
 @dataclass(kw_only=True, slots=True, eq=False)
-class ThreadSlot:
-    """A thread that is lent to a URL. It counts in the limits from ``responsiveness`` upwards."""
+class SendSlot:
+    """The right to one send to a URL. It counts in the limits from ``responsiveness`` upwards."""
 
     receiver: ReceiverStats
     responsiveness: Responsiveness
@@ -118,28 +119,28 @@ class ThreadSlot:
 
 
 class Bulkhead:
-    """Hands out the slots of ``threads`` threads. Thread-safe."""
+    """Hands out ``concurrency`` slots. Thread-safe."""
 
-    def __init__(self, threads: int, clock: Callable[[], float] = time.monotonic) -> None:
-        self._spare = max(1, threads // 8)
-        self._quarter = quarter = max(1, threads // 4)
-        self._three_quarters = max(1, threads - quarter)
-        half = max(1, threads // 2)
+    def __init__(self, concurrency: int, clock: Callable[[], float] = time.monotonic) -> None:
+        self._spare = max(1, concurrency // 8)
+        self._quarter = quarter = max(1, concurrency // 4)
+        self._three_quarters = max(1, concurrency - quarter)
+        half = max(1, concurrency // 2)
         self._host_limits = quarter, quarter, half, self._three_quarters
-        self._totals = [_Limit(most) for most in (quarter, half, self._three_quarters, threads)]
+        self._totals = [_Limit(most) for most in (quarter, half, self._three_quarters, concurrency)]
         self._clock = clock
         self._lock = threading.Lock()
         self._receivers: dict[str, ReceiverStats] = {}
         self._hosts: dict[str, _Host] = {}
         # The slots that do not count as slow yet, oldest first.
-        self._young: OrderedDict[ThreadSlot, None] = OrderedDict()
+        self._young: OrderedDict[SendSlot, None] = OrderedDict()
         self._waiting = 0
 
-    def enter(self, url: str, *, silent: bool = False, timeout: float = QUICK) -> ThreadSlot | None:
+    def enter(self, url: str, *, silent: bool = False, timeout: float = QUICK) -> SendSlot | None:
         """Returns a slot, or None if none is free within ``timeout`` seconds.
 
-        No thread waits for a ``silent`` URL. For a slow one, or behind sends that are stuck,
-        threads wait only while a quarter of them stays free for other notifications.
+        No delivery waits for a ``silent`` URL. For a slow one, or behind sends that are stuck,
+        deliveries wait only while a quarter of the slots stays free for other notifications.
         """
         with self._lock:
             receiver = self._receiver(url)
@@ -153,22 +154,20 @@ class Bulkhead:
                     break
                 stuck = now - full_since > max(_STUCK_AFTER, 1.5 * receiver.host.latency)
                 doubtful = stuck or responsiveness is Responsiveness.SLOW
-                if silent or now >= give_up or (doubtful and not self._can_spare_a_thread()):
+                if silent or now >= give_up or (doubtful and not self._can_spare_a_slot()):
                     return None
                 self._wait(receiver, min(_POLL_INTERVAL, give_up - now))
             if not receiver.sending:
                 receiver.last_heard = now
             receiver.sending += 1
-            slot = ThreadSlot(receiver=receiver, responsiveness=responsiveness, started=now)
+            slot = SendSlot(receiver=receiver, responsiveness=responsiveness, started=now)
             for limit, member in self._limits(receiver, responsiveness):
                 limit.add(member, now)
             if responsiveness > Responsiveness.SLOW:
                 self._young[slot] = None
             return slot
 
-    def leave(
-        self, slot: ThreadSlot, latency: float | None = None, *, silent: bool = False
-    ) -> None:
+    def leave(self, slot: SendSlot, latency: float | None = None, *, silent: bool = False) -> None:
         """Frees a slot. ``latency`` is how long the send took, or None if there was none."""
         receiver = slot.receiver
         with self._lock:
@@ -252,7 +251,7 @@ class Bulkhead:
                 limit.add(member, slot.started)
             slot.responsiveness = Responsiveness.SLOW
 
-    def _can_spare_a_thread(self) -> bool:
+    def _can_spare_a_slot(self) -> bool:
         taken = self._totals[Responsiveness.QUICK].sending + self._waiting
         return self._waiting < self._quarter and taken < self._three_quarters
 
@@ -286,5 +285,5 @@ class Bulkhead:
     def _host(self, name: str) -> _Host:
         if name not in self._hosts:
             limits = [_Limit(most) for most in self._host_limits]
-            self._hosts[name] = _Host(name, limits, threading.Condition(self._lock))
+            self._hosts[name] = _Host(name, limits, Condition(self._lock))
         return self._hosts[name]

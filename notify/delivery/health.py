@@ -18,6 +18,7 @@ from notify.config import AnyProvider
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.limits import Limits, ProviderAccount, ProviderState, Sample
+from notify.loop import Lock
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -91,11 +92,11 @@ class ProviderHealth:
         self._slowed: set[str] = set()
         # When a reached daily cap ends, by provider and by whether it is the urgent one.
         self._exhausted: dict[tuple[str, bool], float] = {}
-        self._permit_lock = threading.Lock()
+        self._permit_lock = Lock()
         self._next_permit: dict[str, float] = {}
         self._samples_lock = threading.Lock()
         self._samples = {name: Sample() for name in self._providers}
-        self._reporting = threading.Lock()
+        self._reporting = Lock()
         self._report_now = threading.Event()
 
     def adopt(self, providers: Sequence[AnyProvider]) -> None:
@@ -227,7 +228,7 @@ class ProviderHealth:
     def take_permit(self, name: str) -> bool:
         """Returns whether the caller may try a provider whose breaker is half open.
 
-        No other thread or worker may until ``record`` or ``return_permit`` is called. Raises
+        No other delivery or worker may until ``record`` or ``return_permit`` is called. Raises
         ``LedgerUnavailable``.
         """
         with self._permit_lock:
@@ -239,7 +240,7 @@ class ProviderHealth:
             return granted
 
     def return_permit(self, name: str) -> None:
-        """Lets another thread of this worker take the permit."""
+        """Lets another delivery of this worker take the permit."""
         with self._permit_lock:
             self._next_permit.pop(name, None)
 

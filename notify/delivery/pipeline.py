@@ -3,12 +3,13 @@
 A message is acknowledged only when its next step is durable: either the ledger has recorded it as
 sent, or RabbitMQ has confirmed its retry or its dead letter. RabbitMQ therefore delivers each
 message at least once, and the claim in the ledger keeps a redelivery from being sent again.
+
+In a worker each delivery is a greenlet, which parks wherever this code waits: see ``notify.loop``.
 """
 
 import logging
 import random
 import secrets
-import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -42,6 +43,7 @@ from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, 
 from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.ledger import Busy, Claim, Claimed, ClaimTerms, Conflict, Ledger, Unpublished
 from notify.ledger.suppressions import Suppression, SuppressionList
+from notify.loop import caller_id, in_thread
 from notify.recipients import mask
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import WorkerMetrics, reason_label
@@ -113,7 +115,7 @@ class Pipeline:
         self.pause = pause
         self.now = now
         self.holding: set[int] = set()
-        """The threads that hold a message because its next step cannot be made durable."""
+        """The deliveries that hold a message because its next step cannot be made durable."""
         self._suppressions = suppressions
         self._retry_delays = retry_delays
         short_delays = [each for each in retry_delays if each <= OUTAGE_DELAY]
@@ -410,7 +412,7 @@ class Pipeline:
                 try:
                     return write()
                 except (Unavailable, PublishError) as error:
-                    self.holding.add(threading.get_ident())
+                    self.holding.add(caller_id())
                     log.error(
                         "step not durable yet", extra=recurring(error=str(error), pause=pause)
                     )
@@ -418,10 +420,10 @@ class Pipeline:
                         raise Requeue(str(error)) from error
                     if self.pause(pause):
                         give_up = min(give_up, time.monotonic() + _DURABLE_TIMEOUT_WHEN_STOPPING)
-                        time.sleep(min(pause, 1.0))  # a stopping worker's pause returns at once
+                        in_thread(time.sleep, min(pause, 1.0))  # ``self.pause`` no longer waits
                     pause = min(pause * 2, _LONGEST_PAUSE)
         finally:
-            self.holding.discard(threading.get_ident())
+            self.holding.discard(caller_id())
 
     # Each step is counted and logged, with the recipient masked and without content.
 

@@ -13,7 +13,6 @@
 
 import logging
 import random
-import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
@@ -39,13 +38,14 @@ from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
 from notify.limits import Granted, Limits, ProviderAccount
+from notify.loop import Lock, caller_id, in_thread
 from notify.providers import Provider, ReportingProvider, build_provider
 from notify.recipients import canonical
 from notify.telemetry.logs import recurring, safe_traceback
 
 log = logging.getLogger(__name__)
 
-# How often a waiting thread checks whether it should stop, or go to another provider.
+# How often a waiting delivery checks whether it should stop, or go to another provider.
 _POLL_INTERVAL: Final = 1.0
 # Below RabbitMQ's consumer timeout of 30 minutes, which would close the channel for all messages.
 _LONGEST_WAIT: Final = 1200.0
@@ -69,20 +69,20 @@ class _NoSlot(Exception):
 
 
 class _Slots:
-    """While a provider's slots are ``scarce``, a thread holds ``lock`` to ask Redis for one."""
+    """While a provider's slots are ``scarce``, a delivery holds ``lock`` to ask Redis for one."""
 
     def __init__(self) -> None:
-        self.lock = threading.Lock()
+        self.lock = Lock()
         # Slots count as scarce until one is granted without a wait.
         self.scarce = True
 
 
 class Providers:
-    """Chooses providers for the ``threads`` of one queue, and sends through them. Thread-safe.
+    """Chooses providers for one queue, and sends through them. Thread-safe.
 
-    ``pause`` waits that many seconds and returns whether the worker is stopping.
-    ``suppression_key`` returns a recipient's key in the suppression list, so that the limits give
-    nothing to a suppressed recipient.
+    ``concurrency`` is the queue's. ``pause`` waits that many seconds and returns whether the worker
+    is stopping. ``suppression_key`` returns a recipient's key in the suppression list, so that the
+    limits give nothing to a suppressed recipient.
     """
 
     def __init__(
@@ -92,7 +92,7 @@ class Providers:
         health: ProviderHealth,
         limits: Limits,
         *,
-        threads: int,
+        concurrency: int,
         pause: Callable[[float], bool],
         suppression_key: Callable[[Notification], str],
         receipts: ReceiptSettings | None = None,
@@ -101,14 +101,14 @@ class Providers:
     ) -> None:
         self.health = health
         self.sending: dict[int, float] = {}
-        """For each thread that is sending, when its deadline passes (monotonic)."""
+        """For each send in flight, when its deadline passes (monotonic)."""
         self._providers = providers
         self._limits = limits
         self._deadline = settings.send.deadline
         self._receipts = receipts
         self._lease = settings.send.lease
         self._slots = {name: _Slots() for name in providers}
-        self._receivers = Receivers(limits, threads=threads, lease=self._lease)
+        self._receivers = Receivers(limits, concurrency=concurrency, lease=self._lease)
         self._pause = pause
         self._suppression_key = suppression_key
         self._draw = draw
@@ -237,12 +237,20 @@ class Providers:
         self, reservation: Reservation, notification: Notification, generation: int
     ) -> Outcome:
         """Hands the notification to the reserved provider. Never raises."""
+        # SMTP and users' own classes block, and so does reading an attachment.
+        if getattr(reservation.provider, "parks_on_loop", False) and not notification.attachments:
+            return self._send(reservation, notification, generation)
+        return in_thread(self._send, reservation, notification, generation)
+
+    def _send(
+        self, reservation: Reservation, notification: Notification, generation: int
+    ) -> Outcome:
         name, address = reservation.name, None
         if self._receipts and self._settings[name].receipt_spec:
             scope = ReceiptScope(notification.channel, name, notification.id, str(generation))
             address = self._receipts.address(scope)
-        thread = threading.get_ident()
-        self.sending[thread] = time.monotonic() + self._deadline
+        sender = caller_id()
+        self.sending[sender] = time.monotonic() + self._deadline
         try:
             if address is None:
                 receipt = reservation.provider.send(notification, deadline=self._deadline)
@@ -259,7 +267,7 @@ class Providers:
             log.error("provider is broken", extra=recurring(error=safe_traceback(error)))
             return PermanentFailure(Reason.INTERNAL_ERROR, type(error).__name__)
         finally:
-            del self.sending[thread]
+            del self.sending[sender]
 
     def finish(
         self, reservation: Reservation, outcome: Outcome, seconds: float
@@ -394,10 +402,13 @@ class Providers:
         single wait is longer than ``timeout`` seconds. Raises ``Suppressed``.
         """
         limits, slots = self._settings[name].limits, self._slots[name]
-        # While slots are scarce, one thread at a time asks: the others would ask in vain.
+        # While slots are scarce, one delivery at a time asks: the others would ask in vain.
         exclusive = slots.scarce
         if exclusive and not slots.lock.acquire(timeout=timeout):
             raise _NoSlot
+        if exclusive and not slots.scarce:  # those that queued up now share a round trip
+            slots.lock.release()
+            exclusive = False
         try:
             answer = self._limits.reserve(
                 self._account(name),

@@ -3,7 +3,7 @@
 Holds are kept in Redis, for all workers: a receiver that asked for a pause, or gave no answer
 several times, gets nothing for a while and is then tried with one notification at a time.
 
-The ``Bulkhead`` is each worker's own, and keeps slow receivers from taking all of its threads.
+The ``Bulkhead`` is each worker's own, and keeps slow receivers from taking all of its slots.
 """
 
 import logging
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from notify.core.outcomes import DeliveryFailure, Outcome
-from notify.delivery.bulkhead import Bulkhead, ThreadSlot
+from notify.delivery.bulkhead import Bulkhead, SendSlot
 from notify.errors import LedgerUnavailable
 from notify.ledger import Command
 from notify.limits import Limits, ReceiverPermit
@@ -37,23 +37,23 @@ class ReceiverBusy(Exception):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReceiverReservation:
-    """The right to make one request to a receiver: the permit from Redis, and a thread."""
+    """The right to make one request to a receiver: the permit from Redis, and a slot."""
 
     url: str
     permit: ReceiverPermit
-    slot: ThreadSlot
+    slot: SendSlot
 
 
 class Receivers:
     """Admits the sends of one queue to receivers. Thread-safe.
 
-    ``threads`` are those of the queue; ``lease`` is longer than any send, in seconds.
+    ``concurrency`` is the queue's; ``lease`` is longer than any send, in seconds.
     """
 
-    def __init__(self, limits: Limits, *, threads: int, lease: float) -> None:
+    def __init__(self, limits: Limits, *, concurrency: int, lease: float) -> None:
         self._limits = limits
         self._lease = lease
-        self._bulkhead = Bulkhead(threads)
+        self._bulkhead = Bulkhead(concurrency)
 
     def take_permit(self, url: str, suppression_key: str) -> ReceiverPermit:
         """Asks whether the receiver may be sent to now.

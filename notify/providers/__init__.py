@@ -30,7 +30,11 @@ __all__ = ["Provider", "ReportingProvider", "build_provider"]
 
 
 class Provider(Protocol):
-    """One account at one provider. Used by many threads at once."""
+    """One account at one provider. Used by many threads at once.
+
+    A worker calls ``send`` in a thread, so it may block. Only a provider that follows the rules of
+    ``notify.loop`` and sets ``parks_on_loop`` is called on the event loop.
+    """
 
     @property
     def name(self) -> str: ...

@@ -35,7 +35,9 @@ from notify.core.outcomes import (
     TemporaryFailure,
     UnknownOutcome,
 )
+from notify.loop import in_thread, on_loop
 from notify.providers.addresses import AddressForbidden, AddressGuard
+from notify.providers.http_loop import LoopTransfers
 
 MAX_BODY: Final = 65536
 # These limit all header lines together, including interim responses and trailers.
@@ -125,7 +127,7 @@ class Response:
 
 
 class HttpClient:
-    """Sends requests from any number of threads; each thread keeps a few connections.
+    """Sends requests from any number of threads or greenlets, and keeps a few connections for each.
 
     Follows no redirects, keeps no cookies, and takes nothing from the environment.
     """
@@ -165,6 +167,8 @@ class HttpClient:
             self._options |= _system_certificates()
         self._proxied = proxy is not None
         self._local = local()
+        self._idle_on_loop: list[_Handle] = []
+        self._shared_transfers: LoopTransfers | None = None
 
     def check(self, request: Request) -> None:
         """Raise ``PermanentFailure`` if the request is malformed or its scheme is forbidden.
@@ -214,7 +218,7 @@ class HttpClient:
             return self._send(request, url, headers, ends)
         # Give the proxy a checked address; otherwise it would resolve the name again.
         failure = TemporaryFailure(Reason.CONNECTION_FAILED, "timed out")
-        addresses = self._resolve(url, self._guard, ends)
+        addresses = in_thread(self._resolve, url, self._guard, ends)
         for position, address in enumerate(addresses):
             remaining = ends - monotonic()
             if remaining <= 0:
@@ -239,10 +243,7 @@ class HttpClient:
         connect_timeout: float = 0.0,
     ) -> Response:
         """Run the transfer. A proxy must reach ``address`` within ``connect_timeout`` seconds."""
-        handle: _Handle | None = getattr(self._local, "handle", None)
-        if handle is None or handle.pid != os.getpid():
-            guard = None if self._proxied else self._guard
-            handle = self._local.handle = _Handle(self._options, guard)
+        handle = self._handle()
         curl, transfer = handle.curl, handle.transfer
         curl.setopt(pycurl.URL, url)
         if request.body or request.method != "GET":
@@ -254,25 +255,38 @@ class HttpClient:
         if address is not None:
             curl.setopt(pycurl.CONNECT_TO, [f"::{address}:"])
             curl.setopt(pycurl.CONNECTTIMEOUT_MS, _milliseconds(connect_timeout))
-        # libcurl reports progress at least each second; only then does the main thread see Ctrl+C.
-        watched = request.status_decides or current_thread() is main_thread()
-        curl.setopt(pycurl.NOPROGRESS, not watched)
-        while True:
-            transfer.begin(status_decides=request.status_decides)
-            curl.setopt(pycurl.TIMEOUT_MS, _milliseconds(ends - monotonic()))
-            error = None
-            try:
-                curl.perform()
-            except pycurl.error as caught:
-                # Keep only the number, because the message names the host.
-                error = int(caught.args[0])
-            status = curl.getinfo(pycurl.RESPONSE_CODE)
-            if status >= 200:
-                return transfer.response(status, finished=error is None)
-            if transfer.repeats and not curl.getinfo(pycurl.REQUEST_SIZE):
-                # A reused connection closed before we wrote a byte, so it is safe to retry.
-                continue
-            raise _failure(curl, error, transfer)
+        try:
+            while True:
+                curl.setopt(pycurl.TIMEOUT_MS, _milliseconds(ends - monotonic()))
+                error = handle.perform(status_decides=request.status_decides)
+                status = curl.getinfo(pycurl.RESPONSE_CODE)
+                if status >= 200:
+                    return transfer.response(status, finished=error is None)
+                if transfer.repeats and not curl.getinfo(pycurl.REQUEST_SIZE):
+                    # A reused connection closed before we wrote a byte, so it is safe to retry.
+                    continue
+                raise _failure(curl, error, transfer)
+        finally:
+            if handle.on_loop is not None:
+                self._idle_on_loop.append(handle)
+
+    def _handle(self) -> "_Handle":
+        """Return the calling thread's handle, or lend one to a greenlet."""
+        guard = None if self._proxied else self._guard
+        if not on_loop():
+            handle: _Handle | None = getattr(self._local, "handle", None)
+            if handle is None or handle.pid != os.getpid():
+                handle = self._local.handle = _Handle(self._options, guard)
+            return handle
+        if self._idle_on_loop:
+            return self._idle_on_loop.pop()
+        if self._guard is None:
+            transfers = self._shared_transfers = self._shared_transfers or LoopTransfers()
+        else:
+            # Publishers choose these hosts. Name lookups that hang must not delay those of others.
+            transfers = LoopTransfers()
+        transfers.keep_more_connections(_MAX_CONNECTIONS)
+        return _Handle(self._options, guard, transfers)
 
     def _resolve(self, url: str, guard: AddressGuard, ends: float) -> list[str]:
         """Resolve the host, and return the allowed addresses for a proxy to connect to.
@@ -399,7 +413,11 @@ class _Transfer:
 
     def on_progress(self, expected: int, received: int, *_: int) -> bool:
         """Returns whether to stop reading a response that has lingered for too long."""
-        return monotonic() > self._stop_at and not 0 < expected <= received
+        return self.lingers() and not 0 < expected <= received
+
+    def lingers(self) -> bool:
+        """Whether the response's meaning is known, and the time for reading its rest is over."""
+        return monotonic() > self._stop_at
 
     def on_body(self, chunk: bytes) -> int | None:
         self.body += chunk
@@ -410,9 +428,15 @@ class _Transfer:
 
 
 class _Handle:
-    """libcurl's handle of one thread in one process, with its connections."""
+    """A handle of libcurl: one thread's own, with its connections, or one that runs ``on_loop``."""
 
-    def __init__(self, options: Mapping[int, Any], guard: AddressGuard | None) -> None:
+    def __init__(
+        self,
+        options: Mapping[int, Any],
+        guard: AddressGuard | None,
+        on_loop: LoopTransfers | None = None,
+    ) -> None:
+        self.on_loop = on_loop
         self.pid = os.getpid()
         self.curl = pycurl.Curl()
         # The transfer has no reference to the handle. Without such a cycle, the connections close
@@ -427,6 +451,21 @@ class _Handle:
         }
         for option, value in (*options.items(), *callbacks.items()):
             self.curl.setopt(option, value)
+
+    def perform(self, *, status_decides: bool) -> int | None:
+        """Run one transfer. Return only the number of an error: its message names the host."""
+        self.transfer.begin(status_decides=status_decides)
+        try:
+            if self.on_loop is not None:
+                self.on_loop.perform(self.curl, self.transfer.lingers if status_decides else None)
+            else:
+                # libcurl reports progress each second; only then does the main thread see Ctrl+C.
+                watched = status_decides or current_thread() is main_thread()
+                self.curl.setopt(pycurl.NOPROGRESS, not watched)
+                self.curl.perform()
+        except pycurl.error as error:
+            return int(error.args[0])
+        return None
 
     def __del__(self) -> None:
         if self.pid != os.getpid():

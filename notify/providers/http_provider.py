@@ -80,7 +80,9 @@ class HttpAttempt:
 
 
 class HttpProvider:
-    """One account at one provider. Used by many threads at once."""
+    """One account at one provider. Used by many threads or greenlets at once."""
+
+    parks_on_loop = True
 
     def __init__(self, settings: ProfileProvider, clock: Callable[[], float] = time.time) -> None:
         """Raises ``ConfigError`` if no notification could be sent with these settings."""

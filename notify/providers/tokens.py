@@ -1,4 +1,4 @@
-"""Access tokens that expire: fetched on first use, shared by all threads, renewed early.
+"""Access tokens that expire: fetched on first use, shared by all sends, renewed early.
 
 HTTP providers get theirs from the endpoint in their profile. Mail providers get theirs from an
 OAuth 2 endpoint, a command or a file.
@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from threading import Lock
 from time import monotonic
 from typing import Final
 from urllib.parse import urlencode
@@ -27,6 +26,7 @@ from notify.core.outcomes import (
     UnknownOutcome,
 )
 from notify.core.untrusted_json import read_json
+from notify.loop import Lock
 from notify.providers.answers import classify, find, read_body
 from notify.providers.http import HttpClient, Request
 
@@ -62,7 +62,7 @@ class Token:
 
 
 class TokenCache:
-    """Holds one token for all threads. One thread fetches it while the others wait."""
+    """Holds one token for all sends. One of them fetches it while the others wait."""
 
     def __init__(self, fetch: Callable[[float], Token]) -> None:
         """``fetch`` takes a timeout in seconds, and may raise ``TemporaryFailure``."""
@@ -88,7 +88,7 @@ class TokenCache:
         try:
             token = self._cached(refused)
             if token is None and self._fetches != fetches and self._failure is not None:
-                # The fetch that this thread waited for has failed, and another would fail too.
+                # The fetch that this send waited for has failed, and another would fail too.
                 raise _copy(self._failure)
             return token or self._renew(ends)
         finally:
@@ -105,7 +105,7 @@ class TokenCache:
             self._token = self._fetch(ends - monotonic())
             return self._token
         except TemporaryFailure as error:
-            # A timeout is not shared: a thread with more time left tries again.
+            # A timeout is not shared: a send with more time left tries again.
             self._failure = _copy(error) if monotonic() < ends else None
             raise
         finally:
@@ -113,7 +113,7 @@ class TokenCache:
 
 
 def _copy(failure: TemporaryFailure) -> TemporaryFailure:
-    """Copy a failure for another thread, because the code that catches it may modify it."""
+    """Copy a failure for another send, because the code that catches it may modify it."""
     return TemporaryFailure(
         failure.reason, failure.detail, code=failure.code, retry_after=failure.retry_after
     )

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from notify.delivery.bulkhead import QUICK, Bulkhead, ThreadSlot
+from notify.delivery.bulkhead import QUICK, Bulkhead, SendSlot
 
 A, B = "https://a.example/hook", "https://b.example/hook"
 
@@ -24,7 +24,7 @@ def clock() -> Clock:
     return Clock()
 
 
-def filled(bulkhead: Bulkhead, url: str, *, silent: bool = False) -> list[ThreadSlot]:
+def filled(bulkhead: Bulkhead, url: str, *, silent: bool = False) -> list[SendSlot]:
     """All slots that one receiver gets when everything is for it."""
     slots = []
     while slot := bulkhead.enter(url, silent=silent, timeout=0.0):
@@ -108,7 +108,7 @@ def trust(bulkhead: Bulkhead, *urls: str) -> None:
         bulkhead.leave(bulkhead.enter(url), 0.01)
 
 
-def filled_all(bulkhead: Bulkhead, urls: list[str]) -> list[ThreadSlot]:
+def filled_all(bulkhead: Bulkhead, urls: list[str]) -> list[SendSlot]:
     return [slot for url in urls for slot in filled(bulkhead, url)]
 
 

@@ -131,7 +131,7 @@ class Dependencies:
         unused: Any = None
         health = ProviderHealth("sms", settings.providers, unused, owner="me", lease=30)
         real = Providers(
-            settings, {}, health, unused, threads=1, pause=unused, suppression_key=unused
+            settings, {}, health, unused, concurrency=1, pause=unused, suppression_key=unused
         )
         providers = SimpleNamespace(
             send=real.send,

@@ -133,7 +133,7 @@ class Bench:
             {each.name: Fake(each.name) for each in own},
             self.health,
             shared,
-            threads=8,
+            concurrency=8,
             suppression_key=lambda _: "",
             pause=lambda seconds: self.clock.pause(seconds),
             draw=lambda: 0.0,

@@ -112,7 +112,7 @@ def test_providers_go_on_with_what_was_adopted(config: Callable[..., Settings]) 
         {each.name: provider for each in old.providers},
         health,
         limits,
-        threads=1,
+        concurrency=1,
         suppression_key=lambda _: "",
         pause=lambda _: False,
     )

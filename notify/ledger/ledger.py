@@ -300,7 +300,8 @@ class Ledger:
         provider = _provider_parts(receipt.provider, receipt.provider_id)
         # The script puts the time in place of %.0f.
         text = f"v1|{claim.generation}|{claim.attempt}|{digest}|%.0f|{provider}"
-        entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id)
+        extras = {"parts": receipt.parts} if receipt.parts else {}
+        entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id, extras)
         outcome = ("sent", "", "", _ms(retention), text, *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
 
@@ -325,7 +326,12 @@ class Ledger:
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
 
     def _stream_entry(
-        self, envelope: Envelope | None, state: str, provider: str, provider_id: str
+        self,
+        envelope: Envelope | None,
+        state: str,
+        provider: str,
+        provider_id: str,
+        extras: dict[str, Any] | None = None,
     ) -> tuple[str, int]:
         """Returns the entry that ``stream`` reads, or "" for none, and the stream's cap."""
         if envelope is None or not self._max_backlog:
@@ -345,6 +351,7 @@ class Ledger:
             notification.callback,
             provider,
             provider_id[:_MAX_PROVIDER_ID],
+            *([extras] if extras else []),
         )
         return _encode(entry), self._max_backlog
 

@@ -6,7 +6,8 @@ what is in the stream is what is left to do, and saving a record twice does no h
 ``END_UNQUEUED`` appends the record of a cancelled ``send_at``, which has no dead letter.
 
 An entry's id is the time of the result. Its field ``r`` is the JSON array that ``Ledger`` has made,
-to which later versions may only append. ``h`` has the failed attempts, separated by commas.
+to which later versions may only append. Its 14th item, if there is one, is an object with the
+optional fields that are set. ``h`` has the failed attempts, separated by commas.
 """
 
 import json
@@ -76,6 +77,7 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
         values = json.loads(fields["r"])
         id, generation, state, channel, priority, recipient, key, queued = values[:8]
         template, labels, callback, provider, provider_id = values[8:13]
+        extras = values[13] if len(values) > 13 and isinstance(values[13], dict) else {}
         history = map(read_attempt, json.loads(f"[{fields['h']}]"))
         attempts = tuple(each for each in history if each["generation"] == generation)
         failure = attempts[-1] if attempts and state == State.WAITING else {}
@@ -100,6 +102,7 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
             reason=Reason.CANCELLED.value if state == State.CANCELLED else failure.get("reason"),
             code=failure.get("code") or None,
             attempts=attempts,
+            parts=extras.get("parts"),
         )
     except (KeyError, TypeError, ValueError, OverflowError):
         return None

@@ -16,8 +16,10 @@ REPLY_CODE: Final = re.compile(
 # How Postfix, Exim, qmail, Sendmail and others say that the recipient had been accepted.
 AFTER_RCPT: Final = re.compile(
     r"(?i:end of data|after i sent the message|after (?:sending|transmitting) the message)"
-    r"|\bDATA command|command: DATA|>>> DATA\s+<<< 5[^\n]*\n(?![^<]{0,200}<<< 5)"
+    r"|\bDATA command|command: DATA|(?m:^DATA$)|>>> DATA\s+<<< 5[^\n]*\n(?![^<]{0,200}<<< 5)"
 )
+# The exact replies of the spam filters of Docomo and au, which they give after DATA.
+_FILTERED: Final = re.compile(r"550[-:' ]+Unknown user [^\s<@]+@|550:? : User unknown")
 _ADDRESS: Final = re.compile(r"(?<![^\s<(])[^\s<(@]*@[^\s>)]*")
 
 
@@ -40,7 +42,7 @@ def judge_report(text: str, *, status: str = "", recipient: str = "") -> Deliver
     temporary = status.startswith("4") or bool(basic and basic[1].startswith("4"))
     code = 450 if temporary else int(basic[1]) if basic else 550
     # Content and policy are usually checked at the end.
-    late = AFTER_RCPT.search(text) or status[2:3] in ("6", "7")
+    late = status[2:3] in ("6", "7") or AFTER_RCPT.search(text) or _FILTERED.search(text)
     stage = SmtpStage.DOT if late else SmtpStage.RCPT
     verdict = judge(stage, code, f"{quoted if vague else status} {reply}", recipient=recipient)
     if not (basic or status or verdict.by_words):

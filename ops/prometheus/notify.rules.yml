@@ -233,6 +233,21 @@ groups:
             are not reaching Notify, or it is not delivering.
           runbook_url: "{{ $externalURL }}/user/notify/receipts-silent.md"
 
+      # The series appears with the first such receipt, which increase() alone would miss.
+      - alert: NotifyReceiptStatusUnknown
+        expr: >-
+          sum by (channel, provider) (
+            increase(notify_receipts_total{state="unlisted"}[1h]) > 0
+            or (notify_receipts_total{state="unlisted"} unless notify_receipts_total{state="unlisted"} offset 1h)
+          )
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.provider }} reports a status that its profile does not list"
+          description: >-
+            These receipts are stored but change nothing, so deliveries, failures or opt-outs may be
+            missed. The archiver's log shows the status.
+          runbook_url: "{{ $externalURL }}/user/notify/receipt-status-unknown.md"
+
       # A callback is normally published within a second.
       - alert: NotifyCallbacksWait
         expr: max(notify_callbacks_oldest_waiting_seconds) > 900

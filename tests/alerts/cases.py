@@ -38,6 +38,7 @@ DEAD = 'queue="notify.dead",role="dead"'
 DELAY_QUEUE = 'queue="notify.delay.normal.5s",role="delay",priority="normal"'
 TAKEN = 'notify_attempts_total{channel="sms",provider="acme",outcome="sent"}'
 REPORTED = 'notify_receipts_total{channel="sms",provider="acme",state="delivered"}'
+UNLISTED = REPORTED.replace("delivered", "unlisted")
 HEARTBEAT = "notify_heartbeat_last_success_timestamp_seconds"
 URGENT_PAGE = {"channel": "sms", "priority": "urgent", "severity": "page"}
 NORMAL_PAGE = URGENT_PAGE | {"priority": "normal"}
@@ -439,6 +440,26 @@ def _more() -> list[Case]:
             at="90m",
         ),
         case("NotifyReceiptsSilent", "is silent if none ever came", {TAKEN: "0+5x90"}, at="90m"),
+        case(
+            "NotifyReceiptStatusUnknown",
+            "fires for the first one",
+            {UNLISTED: "_x80 1x9"},
+            _ticket(channel="sms", provider="acme"),
+            at="90m",
+        ),
+        case(
+            "NotifyReceiptStatusUnknown",
+            "fires for a later one",
+            {UNLISTED: "1x80 2x9"},
+            _ticket(channel="sms", provider="acme"),
+            at="90m",
+        ),
+        case(
+            "NotifyReceiptStatusUnknown",
+            "is silent an hour after the last one",
+            {UNLISTED: "3x90", REPORTED: "0+5x90"},
+            at="90m",
+        ),
         case(
             "NotifyCallbacksWait",
             "fires",

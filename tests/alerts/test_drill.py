@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -255,7 +256,8 @@ class Calm:
 
 
 def the_last_receipts_come(stage: Stage) -> None:
-    """The provider of webhooks reports deliveries until Prometheus has seen that, and no more."""
+    """The provider of webhooks reports an unknown status, and then deliveries until Prometheus has
+    seen them, and no more."""
     now = datetime.now(UTC)
     receipt = DeliveryReceipt(
         channel="webhook",
@@ -266,6 +268,9 @@ def the_last_receipts_come(stage: Stage) -> None:
         id="reported",
     )
     with closing(Publisher(stage.deployment.settings.broker)) as publisher:
+        unknown = replace(receipt, state=ReceiptState.UNLISTED, code="teleported")
+        publisher.publish(RECEIPTS, encode_receipt(unknown))
+        stage.witness.until("NotifyReceiptStatusUnknown", seconds=60)
 
         def counted() -> bool:
             publisher.publish(RECEIPTS, encode_receipt(receipt))

@@ -128,7 +128,7 @@ def test_a_story_for_people(store: Store, offline: Shell) -> None:
         "attempt 1 through acme was refused after 12 ms",
         "code 550 means: the mailbox does not exist",
         "attempt 2 through mails failed temporarily",
-        "code 421 means: the mail server is closing or too busy",
+        "code 421 means: the mail server is shutting down or too busy",
         "response: try later",
         "the provider was overloaded, or we exceeded its rate limit (provider_busy)",
         "given up (recipient_refused)\n      the provider says that",

@@ -71,17 +71,17 @@ def test_every_reason_leads_to_a_runbook(reason: Reason) -> None:
     ("said", "code", "means"),
     [
         ("550 5.1.1 at RCPT", "5.1.1", "there is no such mailbox"),
-        ("452 4.2.2 mailbox is over quota", "4.2.2", "the mailbox is full, for the moment"),
-        ("5.7.999 policy", "5.7.999", "refused by policy or for security"),
+        ("452 4.2.2 mailbox is over quota", "4.2.2", "the mailbox is full (temporary)"),
+        ("5.7.999 policy", "5.7.999", "rejected for policy or security reasons"),
         # What is tried again is not said to be for good.
         ("552 5.2.2 at RCPT", "5.2.2", "the mailbox is full"),
         (
             "554 5.7.1 at RCPT",
             "5.7.1",
-            "not allowed: our server, the sender, the recipient or the content",
+            "a policy rejected our server, the sender, the recipient or the content",
         ),
-        ("550 5.7.708 at RCPT", "5.7.708", "our server's address is not trusted yet"),
-        ("2.0.0 queued", "2.0.0", "no more is said"),
+        ("550 5.7.708 at RCPT", "5.7.708", "our server's IP address is not trusted yet"),
+        ("2.0.0 queued", "2.0.0", "the code gives no cause"),
         ("from 192.5.1.1 port 25", "", ""),
         ("version 5.1", "", ""),
         ("5.9.1", "5.9.1", ""),

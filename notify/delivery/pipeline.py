@@ -23,6 +23,7 @@ from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
 from notify.core.outcomes import (
     OUTAGE_DELAY,
+    CannotSend,
     Dead,
     Delivered,
     DeliveryFailure,
@@ -30,10 +31,10 @@ from notify.core.outcomes import (
     PermanentFailure,
     Reason,
     Receipt,
-    TemporaryFailure,
     UnknownOutcome,
     decide,
     delay_for,
+    overall_outcome,
 )
 from notify.delivery.outbox import Outbox
 from notify.delivery.providers import NoProvider, Providers
@@ -210,6 +211,8 @@ class Pipeline:
                     return self.providers.reserve(
                         notification, pinned=envelope.provider, on_trial=on_trial
                     )
+                except CannotSend as failure:
+                    return failure
                 except ReceiverBusy as busy:
                     age = (self.now() - envelope.first_queued).total_seconds()
                     if age + busy.seconds > self._policies[notification.priority].give_up_after:
@@ -325,9 +328,9 @@ class Pipeline:
     def _another_provider(self, envelope: Envelope, attempts: list[Attempt]) -> Reservation | None:
         """Reserves another provider, if the last one failed and certainly did not send."""
         outcome, tried = attempts[-1].outcome, {attempt.provider for attempt in attempts}
-        surely_not_taken = isinstance(outcome, TemporaryFailure) and outcome.at_provider
+        fails_over = isinstance(outcome, DeliveryFailure) and outcome.fails_over
         # Never leave a provider that may have accepted an earlier attempt (``envelope.provider``).
-        if surely_not_taken and envelope.provider not in tried and not self.pause(0):
+        if fails_over and envelope.provider not in tried and not self.pause(0):
             with suppress(LedgerUnavailable):
                 return self.providers.reserve_another(envelope.notification, tried)
         return None
@@ -353,13 +356,8 @@ class Pipeline:
     # Decide on the next step, and record it.
 
     def _decide(self, envelope: Envelope, attempts: list[Attempt]) -> NextStep | None:
-        *earlier, last = attempts
-        outcome = last.outcome
-        if isinstance(outcome, TemporaryFailure):
-            # Prefer an earlier provider's rate limit: that provider can accept the retry.
-            for attempt in earlier:
-                if isinstance(attempt.outcome, TemporaryFailure) and attempt.outcome.rate_limited:
-                    outcome = attempt.outcome
+        last = attempts[-1]
+        outcome = self._overall_outcome(envelope, attempts)
         decision = decide(
             outcome,
             attempt=max(1, envelope.attempt - envelope.rate_limited),
@@ -383,6 +381,18 @@ class Pipeline:
             rate_limited=envelope.rate_limited + (decision.rate_limited or decision.early),
             refusals=envelope.refusals + 1 if decision.rate_limited else 0,
         )
+
+    def _overall_outcome(self, envelope: Envelope, attempts: list[Attempt]) -> Outcome:
+        last = attempts[-1]
+        if not last.provider or isinstance(last.outcome, Receipt):
+            return last.outcome
+        outcomes = {attempt.provider: attempt.outcome for attempt in attempts}
+        if not isinstance(last.outcome, CannotSend):
+            return overall_outcome(outcomes, untried=False)
+        if last.provider == envelope.provider:  # it may have sent an earlier attempt
+            return last.outcome
+        untried = self.providers.untried(envelope.notification, outcomes)
+        return overall_outcome(outcomes, untried=bool(untried))
 
     def _record(
         self, envelope: Envelope, claim: Claimed, attempt: Attempt, step: NextStep | None

@@ -22,6 +22,7 @@ _PUBLIC: Final = {
     *("id", "ids", "key", "keys", "name", "names", "batch", "schedule", "template"),
     *("channel", "provider", "with-provider", "code", "file", "output", "copy"),
     *("for", "since", "until", "older-than", "at", "cron", "every", "zone", "planned"),
+    *("every-days", "time", "language"),
 }
 _NOT_IN_ARCHIVE: Final = {
     # These write entries of their own, as does every command with --reveal.

@@ -47,6 +47,13 @@ when_options = options(
         "--cron", help='Fire on a cron expression: five fields, or an alias such as "@daily".'
     ),
     click.option("--every", help='Fire at this interval from --start, such as "30s" or "1h".'),
+    click.option(
+        "--every-days",
+        type=int,
+        metavar="N",
+        help="Fire every N days from --start, at --time in --zone.",
+    ),
+    click.option("--time", metavar="HH:MM", help="Set the local time for --every-days."),
     click.option("--at", help="Fire once, such as at 2027-03-01T09:00:00+01:00."),
     click.option("--zone", help="Use this time zone, such as Europe/Berlin (default: UTC)."),
     click.option("--start", help="Fire nothing before this time or day."),
@@ -287,13 +294,13 @@ def preview(
     """Show when a schedule would fire, in its time zone.
 
     Give NAME, or try out options. Clock changes, quiet hours, exclusions and jitter are marked. If
-    --cron has a day of the month and a weekday, either is enough: "0 9 13 * FRI" fires on each 13th
-    and on each Friday.
+    --cron has a day of the month and a weekday, either one matches: "0 9 13 * FRI" fires on each
+    13th and on each Friday.
     """
     after = _instant("--from", since) if since else datetime.now(UTC)
     values = _schedule_values(context.caller, when)
     if (name is None) == (not values):
-        raise UsageError("give NAME, or --cron, --every or --at")
+        raise UsageError("give NAME, or --cron, --every, --every-days or --at")
     if name is None:
         if "jitter" in values:
             raise UsageError("--jitter: depends on the name; see it with NAME")
@@ -338,13 +345,16 @@ def _instant(option: str, text: str) -> datetime:
 def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
     """Add a schedule.
 
-    Give CHANNEL and one of RECIPIENT, --file and --python; and one of --cron, --every and --at.
+    Give CHANNEL and one of RECIPIENT, --file and --python; and one of --cron, --every,
+    --every-days and --at.
 
     \b
     notify schedule add standup email team@example.com --subject Stand-up --body "In 15 minutes" \\
         --cron "0 9 * * 1-5" --zone Europe/Berlin
     notify schedule add bills sms --file customers.csv --template bill --cron "0 10 L * *" \\
         --zone Europe/Berlin --spread 30m --misfire run-latest --grace 6h
+    notify schedule add bins sms +491701234567 --body "Put the bins out" \\
+        --every-days 14 --time 09:00 --start 2027-03-01 --zone Europe/Berlin
     notify schedule add alive webhook https://example.com/hook --data '{"ok": true}' --every 5m
     """
     with _open(context) as schedules:

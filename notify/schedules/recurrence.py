@@ -1,4 +1,4 @@
-"""When something recurs, in local time: cron, intervals, single instants, quiet hours. Pure."""
+"""When something recurs, in local time: cron, intervals, days, single instants, quiet hours."""
 
 import re
 from collections.abc import Iterator
@@ -11,16 +11,19 @@ from cronsim import CronSim
 from pydantic import (
     AfterValidator,
     BeforeValidator,
+    Field,
     ValidationInfo,
     field_validator,
     model_validator,
 )
 
-from notify.config.types import Strict, parse_duration
+from notify.config.types import Strict, Whole, parse_duration
 from notify.config.zonenames import remark, zone
 from notify.schedules import cron
 
 TICK: Final = timedelta(microseconds=1)
+RULES: Final = ("cron", "every", "every_days", "at")
+"""The alternative ways to say when."""
 _DAY: Final = timedelta(days=1)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _EARLIEST: Final = datetime(1000, 1, 1, tzinfo=UTC)
@@ -56,6 +59,15 @@ def _parse_interval(value: Any) -> int:
     return int(seconds)
 
 
+def _parse_time_of_day(value: Any) -> str:
+    """Accepts "9:00", "09:00:00" and TOML's local times, and returns "09:00"."""
+    text = value.isoformat() if isinstance(value, time) else value
+    match = re.fullmatch(rf"{_TIME}(?::00)?", text.strip()) if isinstance(text, str) else None
+    if match is None or match[1] == "24":
+        raise ValueError('must be a time of day from "00:00" to "23:59"')
+    return f"{int(match[1]):02}:{match[2]}"
+
+
 def _parse_quiet_hours(value: Any) -> tuple[str, ...]:
     texts = [value] if isinstance(value, str) else value
     if not isinstance(texts, list | tuple) or not all(isinstance(text, str) for text in texts):
@@ -76,12 +88,13 @@ def _parse_dates(value: Any) -> tuple[date, ...]:
 
 
 class Recurrence(Strict):
-    """A rule with exactly one of ``cron``, ``every`` (seconds) and ``at`` (a single instant).
+    """A rule with exactly one of ``cron``, ``every`` (seconds), ``every_days`` and ``at``.
 
     Cron expressions, dates and quiet hours are in ``zone``, by default UTC. Nothing is planned
     before ``start``, after ``end``, or on the dates in ``exclude``. ``every`` counts real seconds
-    from ``start``, or from 1970-01-01T00:00Z, so it never drifts. An instant in ``quiet`` hours is
-    due when they end or, with the ``quiet_policy`` "skip", is not planned at all.
+    from ``start``, or from 1970-01-01T00:00Z, so it never drifts. ``every_days`` counts calendar
+    days from the day of ``start``, and fires at the local ``time``. ``at`` fires once. An instant
+    in ``quiet`` hours is due when they end or, with the ``quiet_policy`` "skip", is not planned.
 
     Instants are stored in UTC; one given without an offset is read in ``zone``. ``start`` and
     ``end`` may also be dates, both inclusive.
@@ -90,6 +103,8 @@ class Recurrence(Strict):
     zone: Annotated[str, AfterValidator(_check_zone)] | None = None
     cron: Annotated[str, AfterValidator(_check_cron)] | None = None
     every: Annotated[int, BeforeValidator(_parse_interval)] | None = None
+    every_days: Whole | None = Field(default=None, ge=1, le=366)
+    time: Annotated[str, BeforeValidator(_parse_time_of_day)] | None = None
     at: datetime | None = None
     start: datetime | None = None
     end: datetime | None = None
@@ -119,8 +134,14 @@ class Recurrence(Strict):
 
     @model_validator(mode="after")
     def _check_combination(self) -> Self:
-        if (self.cron, self.every, self.at).count(None) != 2:
-            raise ValueError("cron, every, at: exactly one of them must be given")
+        if sum(getattr(self, rule) is not None for rule in RULES) != 1:
+            raise ValueError(f"{', '.join(RULES)}: exactly one of them must be given")
+        if self.every_days is None and self.time is not None:
+            raise ValueError("time: applies only to every_days")
+        missing = [key for key in ("time", "start", "zone") if getattr(self, key) is None]
+        if self.every_days is not None and missing:
+            example = 'time "09:00", start 2027-03-01 and zone Europe/Berlin'
+            raise ValueError(f"{', '.join(missing)}: must be given with every_days, like {example}")
         if self.at is not None and (self.start or self.end or self.exclude):
             raise ValueError("start, end, exclude: have no meaning with at, which fires once")
         if "quiet_policy" in self.model_fields_set and not self.quiet:
@@ -134,6 +155,8 @@ class Recurrence(Strict):
     @property
     def smallest_gap(self) -> float | None:
         """The least seconds between two instants, ignoring clock changes; None with ``at``."""
+        if self.every_days is not None:
+            return self.every_days * _DAY.total_seconds()
         return self.every if self.cron is None else cron.smallest_gap(self.cron)
 
     def next_after(self, instant: datetime) -> datetime | None:
@@ -218,6 +241,9 @@ class Recurrence(Strict):
         elif self.cron is not None:
             words = CronSim(cron.cron_text(self.cron), cron.NAIVE).explain()
             parts.append(words[:1].lower() + words[1:])
+        elif self.every_days is not None:
+            days = "day" if self.every_days == 1 else f"{self.every_days} days"
+            parts.append(f"every {days} at {self.time}")
         else:
             seconds = self.every or 1
             size, unit = next(each for each in _UNITS if seconds % each[0] == 0)
@@ -247,11 +273,22 @@ class Recurrence(Strict):
             _, _, day, _, weekday = text.split()
             if not day.startswith("*") and not weekday.startswith("*"):
                 yield (
-                    "of day of month and weekday either is enough: it fires on all of these days;"
+                    "it fires on each day that matches either the day of the month or the weekday;"
                     " the first Monday of a month is MON#1"
                 )
+        if self.every and self.every % 86400 == 0 and self._has_clock_changes():
+            yield (
+                "every counts elapsed time, so its local time moves when the clock changes;"
+                " every_days with time keeps the local time"
+            )
         if about_zone := remark(self.zone or "UTC"):
             yield about_zone
+
+    def _has_clock_changes(self) -> bool:
+        """Whether the zone's offset differs within a year of the start."""
+        first = self.start or datetime.now(UTC)
+        offsets = {(first + days * _DAY).astimezone(self.tz).utcoffset() for days in range(366)}
+        return len(offsets) > 1
 
     def rule_after(self, instant: datetime) -> datetime | None:
         """Like ``next_after``, but ignores blackouts."""
@@ -261,12 +298,27 @@ class Recurrence(Strict):
         try:
             if self.cron is not None:
                 planned = cron.next_after(self.cron, instant.astimezone(UTC), self.tz)
+            elif self.every_days and self.time and self.start:
+                planned = _next_day(instant, self.start, self.every_days, self.time, self.tz)
             else:
                 anchor, step = self.start or _EPOCH, timedelta(seconds=self.every or 1)
                 planned = anchor + ((instant - anchor) // step + 1) * step
         except OverflowError:
             return None
         return None if planned is None or (self.end and planned > self.end) else planned
+
+
+def _next_day(instant: datetime, start: datetime, days: int, at: str, tz: tzinfo) -> datetime:
+    """The first instant after this one that is at a local time, every so many days from ``start``.
+
+    As with cron, a skipped time fires right after the clock change, and a repeated time only once.
+    """
+    first, step = start.astimezone(tz).date(), days * _DAY
+    day = first + max(0, (instant.astimezone(tz).date() - first) // step) * step
+    time_of_day = time.fromisoformat(at)
+    while (planned := cron.first_instant(datetime.combine(day, time_of_day), tz)) <= instant:
+        day += step
+    return planned
 
 
 @lru_cache(maxsize=1024)
@@ -327,9 +379,9 @@ def _parse_instant(value: Any, name: str | None, tz: tzinfo) -> datetime:
         raise ValueError("must be between the years 1000 and 9000") from None
     if len(instants) == 2:
         offsets = " or ".join(f"{each.astimezone(tz):%H:%M:%S%z}" for each in instants)
-        raise ValueError(f"happens twice in {name}; say which by an offset: {offsets}")
+        raise ValueError(f"happens twice in {name}; add an offset to choose one: {offsets}")
     if instants[0].astimezone(tz).replace(tzinfo=None) != given:
-        raise ValueError(f"does not exist in {name}, where the clock goes forward past it")
+        raise ValueError(f"does not exist in {name}, because the clock skips it")
     return instants[0]
 
 

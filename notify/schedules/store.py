@@ -44,6 +44,7 @@ from notify.ledger.connection import Command, Replication, Script, SharedRedis, 
 from notify.ledger.durability import wait_for_fsync
 from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.schedules import once
+from notify.schedules.recurrence import RULES
 from notify.schedules.schedule import (
     AUDIENCE,
     Schedule,
@@ -64,7 +65,6 @@ CHUNK: Final = 500
 # The beat checks an entry this often while one of its batches runs.
 _BATCH_POLL: Final = timedelta(seconds=2)
 _HISTORY: Final = 20
-_TIMES: Final = ("cron", "every", "at")
 _Item = TypeVar("_Item")
 
 # KEYS: the sorted set, then the entries. ARGV, five for each entry: the expected meta ("" for none)
@@ -339,7 +339,7 @@ class Schedules:
 
         def change(old: Schedule) -> Schedule:
             values = old.to_dict()
-            for alternatives in (_TIMES, AUDIENCE):
+            for alternatives in (RULES, AUDIENCE):
                 if not changes.keys().isdisjoint(alternatives):
                     values = {
                         key: value for key, value in values.items() if key not in alternatives
@@ -347,6 +347,12 @@ class Schedules:
             for key in cleared:
                 if values.pop(key, None) is None:
                     raise UsageError(f"there is no {key} to remove")
+            if old.every_days and old.start and "start" in values:
+                if "every_days" not in values | dict(changes):
+                    values.pop("time", None)
+                elif "zone" in changes:
+                    # The days are counted from the same date in the new zone.
+                    values["start"] = old.start.astimezone(old.tz).date()
             for key in once.outdated_by_edit(old, {*changes, *cleared}, self.templates):
                 values.pop(key, None)
             new, misfire = dict(changes), changes.get("misfire")
@@ -561,7 +567,7 @@ def _definition(schedule: Schedule) -> str:
     origin = {*once.ORIGIN_FIELDS} if schedule.rendered else set()
     kwargs = {"schedule": schedule.model_dump_json(exclude_defaults=True, exclude=origin)}
     if origin:
-        kwargs["rendered_from"] = schedule.model_dump_json(include=origin)
+        kwargs["rendered_from"] = schedule.model_dump_json(include=origin, exclude_none=True)
     values = {
         "name": schedule.name,
         "task": TASK,

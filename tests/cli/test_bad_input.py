@@ -71,7 +71,7 @@ SCHEDULES = [
     (("a", "sms", PHONE, "--every", "5s"), "body: is required for sms"),
     (("a", "sms", *TO, "--subject", "b", "--every", "5s"), "subject: is not used by channel sms"),
     (("a", "sms", *TO, "--priority", "high", "--every", "5s"), "'high' is not one of"),
-    (("a", "sms", *TO), "cron, every, at: exactly one of them must be given"),
+    (("a", "sms", *TO), "cron, every, every_days, at: exactly one of them must be given"),
     (("a", "sms", *TO, "--every", "5s", "--cron", "* * * * *"), "exactly one of them"),
     (("a", "sms", *TO, "--every", "often"), "every: must be a duration"),
     (("a", "sms", *TO, "--every", "0s"), "every: must be at least one second"),
@@ -118,8 +118,11 @@ LATER = [
     (("--zone", "UTC"), "--zone: is for --at"),
 ]
 MORE = [
-    (("schedule", "preview"), "give NAME, or --cron, --every or --at"),
-    (("schedule", "preview", "a", "--every", "5s"), "give NAME, or --cron, --every or --at"),
+    (("schedule", "preview"), "give NAME, or --cron, --every, --every-days or --at"),
+    (
+        ("schedule", "preview", "a", "--every", "5s"),
+        "give NAME, or --cron, --every, --every-days or --at",
+    ),
     (("schedule", "preview", "--every", "5s", "--from", "now"), "--from: must be like"),
     (("schedule", "preview", "--every", "5m", "--jitter", "5s"), "--jitter: depends on the name"),
     (("schedule", "edit", "a"), "give at least one option to change"),

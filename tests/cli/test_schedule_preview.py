@@ -23,6 +23,6 @@ def test_friday_the_thirteenth(offline: Callable[..., Ran]) -> None:
         *("schedule", "preview", "--cron", "0 9 13 * fri"),
         *("--from", "2027-03-06T00:00:00Z", "-n", "2"),
     )
-    assert "of day of month and weekday either is enough" in shown.out
+    assert "either the day of the month or the weekday" in shown.out
     assert [line[:10] for line in shown.out.splitlines()[-2:]] == ["2027-03-12", "2027-03-13"]
-    assert "either is enough" in " ".join(offline("schedule", "preview", "--help").out.split())
+    assert "either one matches" in " ".join(offline("schedule", "preview", "--help").out.split())

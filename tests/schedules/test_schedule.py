@@ -66,8 +66,8 @@ for _ in range(5000):
     DEEP = [DEEP]
 
 TIMES: list[tuple[dict[str, Any], str]] = [
-    ({}, "cron, every, at: exactly one"),
-    ({"cron": "0 9 * * *", "every": "1h"}, "cron, every, at: exactly one"),
+    ({}, "cron, every, every_days, at: exactly one"),
+    ({"cron": "0 9 * * *", "every": "1h"}, "cron, every, every_days, at: exactly one"),
     ({"every": "1h", "timezone": "UTC"}, "timezone: unknown key"),
     ({"every": "1h", "zone": "Europe/Berln"}, "zone: is not a known time zone; is Europe/Berlin"),
     ({"every": "1h", "zone": "GMT+8"}, "like Asia/Shanghai, Asia/Singapore"),
@@ -271,7 +271,7 @@ def test_in_words(values: dict[str, Any], words: str) -> None:
     ("values", "remark"),
     [
         ({"cron": "0 9 31 * *"}, "months without day 31 are skipped; L is the last day"),
-        ({"cron": "0 9 13 * FRI"}, "either is enough"),
+        ({"cron": "0 9 13 * FRI"}, "matches either"),
         ({"cron": "0 9 L * *", "zone": "Etc/GMT+8"}, "Etc/GMT+8 is 8 h behind UTC"),
         (DAILY, ""),
     ],
@@ -362,7 +362,7 @@ def test_a_template_sees_the_planned_instant(config: Settings) -> None:
     made = read(config, **DAILY, **content, variables={"text": "Stand-up"})
     sent = notification(made, PLANNED, Templates(config.templates))
     assert (sent.recipient, sent.template) == (PHONE, "standup")
-    assert sent.body == "Stand-up 2/3 09:00 08:00"
+    assert sent.body == "Stand-up 2/3 09:00 09:00"
 
 
 def test_the_shipped_example_is_valid_when_it_is_uncommented(config: Settings) -> None:

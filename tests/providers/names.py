@@ -19,11 +19,12 @@ class Resolver:
         rest = list(answers)
 
         class Resolving(pycurl.Curl):  # type: ignore[misc]
-            def perform(self) -> None:
-                found = rest.pop(0) if len(rest) > 1 else rest[0]
-                addresses = ",".join(f"[{each}]" if ":" in each else each for each in found)
-                self.setopt(pycurl.RESOLVE, [f"*:{port}:{addresses}"])
-                super().perform()
+            def setopt(self, option: int, value: Any) -> None:
+                if option == pycurl.TIMEOUT_MS:  # set once for each transfer
+                    found = rest.pop(0) if len(rest) > 1 else rest[0]
+                    addresses = ",".join(f"[{each}]" if ":" in each else each for each in found)
+                    super().setopt(pycurl.RESOLVE, [f"*:{port}:{addresses}"])
+                super().setopt(option, value)
 
         monkeypatch.setattr(pycurl, "Curl", Resolving)
 

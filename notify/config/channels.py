@@ -34,7 +34,8 @@ class QueueSettings(Strict):
 
     concurrency: Whole = Field(default=8, ge=1, le=1000)
     """The maximum number of concurrent sends per worker. With a provider that responds in 0.2 s, 8
-    gives 40 per second. Batches get additional threads, half as many as normal notifications."""
+    gives 40 per second. Batches get half as many again as normal notifications. If the worker
+    crashes, the outcome of each send in flight is unknown."""
     nice: Whole = Field(default=0, ge=0, le=19)
     """The CPU nice value. With a higher value, the worker yields more to other processes when the
     CPU is busy."""
@@ -48,7 +49,7 @@ class Queues(Strict):
 
     @property
     def bulk(self) -> QueueSettings:
-        """The worker for ``normal`` also serves ``bulk``, with half as many additional threads."""
+        """The worker for ``normal`` also serves ``bulk``, with half the concurrency on top."""
         half = max(1, self.normal.concurrency // 2)
         return self.normal.model_copy(update={"concurrency": half})
 
@@ -307,7 +308,7 @@ class WebhookSettings(ChannelSettings):
     """The channel webhook, which alone has endpoints that are given up."""
 
     DEFAULTS: ClassVar[Mapping[str, Any]] = {
-        # More threads, because among many receivers some are always slow.
+        # More concurrency, because among many receivers some are always slow.
         "queues": {"urgent": {"concurrency": 32}, "normal": {"concurrency": 32, "nice": 10}},
         # A receiver recognises the same webhook-id.
         "send": {"deadline": "15s", "unknown": "resend"},

@@ -12,7 +12,7 @@ from notify.config.zonenames import zone
 
 _SECONDS: dict[str, float] = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _RATE = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*/\s*([smhd])")
-# A thread holds a message while it waits for its turn; RabbitMQ takes it back after 30 minutes.
+# A worker holds a message while it waits for its turn; RabbitMQ takes it back after 30 minutes.
 MAX_RESERVATION_WAIT = 600.0
 
 

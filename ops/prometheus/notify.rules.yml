@@ -136,7 +136,7 @@ groups:
           summary: "{{ $labels.channel }} {{ $labels.priority }}: {{ $value }} outcomes cannot be stored"
           description: >-
             A worker is holding messages whose outcome it can neither write to Redis nor publish to
-            RabbitMQ. When all its threads are holding one, it sends nothing.
+            RabbitMQ. When it holds as many as its concurrency, it sends nothing.
           runbook_url: "{{ $externalURL }}/user/notify/outcomes-held.md"
 
       # A single unknown outcome is chance; six in 15 minutes have a common cause.

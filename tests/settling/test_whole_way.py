@@ -13,12 +13,14 @@ from unittest.mock import patch
 from uuid import uuid4
 
 import pytest
+import requests
 
 from notify.archive import RecordStore
 from notify.archiver.callbacks import CallbackRelay
 from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.config import BrokerSettings, load_settings
+from notify.config.receipts import ReceiptScope
 from notify.core.callbacks import callback_for
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
@@ -151,6 +153,22 @@ def test_a_dead_number_gets_nothing_more(site: Deployment) -> None:
     rows.write_text("id,channel,recipient,body\nagain,sms,+491701230004,Hello\n")
     assert site.cli("send", "--file", str(rows), "--callback", "shop").returncode == 0
     assert [(e["state"], e["reason"]) for e in events(site, "again")] == [("failed", "suppressed")]
+
+
+def report(site: Deployment, id: str, status: str) -> None:
+    address = site.settings.receipts.address(ReceiptScope("sms", "texts", id, "1"))
+    assert requests.post(address.url, json={"status": status}, timeout=30).status_code == 200
+
+
+def test_an_unknown_status_is_shown_and_a_later_receipt_still_counts(site: Deployment) -> None:
+    site.sandbox.script("+491701230005", Answer(receipts="none"))
+    site.send(sms(recipient="+491701230005", id="beamed", callback="shop"))
+    site.until_sent("beamed")
+    report(site, "beamed", "teleported")
+    eventually(lambda: "teleported" in site.cli("status", "beamed").stdout, "the unknown status")
+    site.until_logged(site.processes[1], '"status":"teleported"')
+    report(site, "beamed", "delivered")
+    assert [each["state"] for each in events(site, "beamed")] == ["delivered"]
 
 
 def test_a_reload_adds_and_moves_a_callback_and_missed_ones_are_replayed(site: Deployment) -> None:

@@ -24,6 +24,12 @@ from sqlalchemy.types import String
 
 from notify.archive.columns import clean, instant, micros
 from notify.archive.database import Database
+from notify.archive.erasing_copies import (
+    erase_in_letters,
+    erase_in_records,
+    letter_without_copy,
+    records_with_copy,
+)
 from notify.archive.letters import ERASED, ArchivedLetter, from_row
 from notify.archive.records.rows import label_key, record_from_row
 from notify.archive.records.writing import delete_records, delete_records_of_letters, lock_records
@@ -123,6 +129,28 @@ class PrivacyStore(Database):
         with self.reading() as connection:
             return [*map(record_from_row, connection.execute(query.order_by("created_at")))]
 
+    def copied_records(self, keys: Sequence[str]) -> list[NotificationRecord]:
+        """Return the records of emails of which the person has a copy, oldest first."""
+        with self.reading() as connection:
+            return records_with_copy(connection, keys)
+
+    def copied_letters(self, keys: Sequence[str]) -> list[int]:
+        """Return the numbers of the letters with a copy to the person."""
+        columns = DEAD_LETTERS.c
+        query = select(columns.seq, columns.notification)
+        rows = self._pages(query.where(columns.notification.contains('cc":')))
+        return [row.seq for row in rows if letter_without_copy(row, keys)]
+
+    def erase_copies(self, keys: Sequence[str]) -> int:
+        """Remove the person's copies from letters and records. Return how many of both changed."""
+        seqs, records = self.copied_letters(keys), self.copied_records(keys)
+        for start in range(0, max(len(seqs), len(records)), _ROWS_PER_TRANSACTION):
+            page = slice(start, start + _ROWS_PER_TRANSACTION)
+            with self.writing() as connection:
+                erase_in_records(connection, keys, records[page])
+                erase_in_letters(connection, keys, seqs[page])
+        return len(seqs) + len(records)
+
     def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:
         """Yield the other letters that name the person. This reads the whole archive."""
         columns = DEAD_LETTERS.c
@@ -130,7 +158,10 @@ class PrivacyStore(Database):
         for row in self._pages(select(columns.seq, columns.recipient_key, columns.raw, *texts)):
             if row.recipient_key in keys:
                 continue
-            found = [_unescape(row._mapping[name]) for name in _TEXTS if row._mapping[name]]
+            stored = row._asdict()
+            # A copy is no mere mention: ``erase_copies`` removes it.
+            stored["notification"] = letter_without_copy(row, keys) or row.notification
+            found = [_unescape(stored[name]) for name in _TEXTS if stored[name]]
             if row.raw is not None:
                 found.append(_unescape(row.raw.decode("utf-8", "replace")))
             if names("\n".join(found)):

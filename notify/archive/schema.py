@@ -152,6 +152,8 @@ NOTIFICATIONS: Final = Table(
     Column("labels", Text, nullable=False),
     Column("attempts", Text, nullable=False),
     Column("parts", Integer),
+    # An email's cc and bcc, each masked and with its digest.
+    Column("copies", Text),
     Index("notifications_id", "id", "generation", unique=True),
     Index("notifications_recipient_key", "recipient_key", "created_at"),
     Index(

@@ -8,7 +8,7 @@ from typing import Any, Final
 from notify.archive.columns import clean
 from notify.archive.records import RecordStore
 from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
-from notify.core.settlement import suppresses
+from notify.core.settlement import is_of_recipient, whom_to_suppress
 from notify.errors import MessageError
 from notify.ledger import Ledger
 from notify.ledger.suppressions import SuppressionList
@@ -77,9 +77,11 @@ class ReceiptArchive:
             if record is None:  # erased meanwhile
                 continue
             fields = event(id=record.id, provider=receipt.provider)
-            if receipt.state is ReceiptState.DELIVERED and self._ledger.confirm_delivery(record):
+            arrived = receipt.state is ReceiptState.DELIVERED and is_of_recipient(receipt, record)
+            if arrived and self._ledger.confirm_delivery(record):
                 log.info("dead letter closed by its receipt", extra=fields)
-            if suppresses(receipt, record.state) and self._suppressions.add_for(record, receipt):
+            named = whom_to_suppress(receipt, record)
+            if named and self._suppressions.add_for(named, receipt):
                 log.info("recipient suppressed by a receipt", extra=fields)
         if due:
             self._records.finish_receipts(due)

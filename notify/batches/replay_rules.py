@@ -391,9 +391,11 @@ def read_letter(
     provider = request.edits.provider
     names = [each.name for each in candidates(settings.channel(changed.channel).providers, changed)]
     accepts = not provider or provider in names
-    return LetterFacts(
-        row=row, notification=changed, digest=archived.digest, provider_accepts=accepts
-    )
+    digest = archived.digest
+    if archived.channel == "email" and letter.first_queued and letter.digest:
+        # An erasure may have removed a copy, and the ledger knows the email as it was before.
+        digest = letter.digest
+    return LetterFacts(row=row, notification=changed, digest=digest, provider_accepts=accepts)
 
 
 def decide_replay(

@@ -34,6 +34,8 @@ from notify.recipients import mask
 _COUNT_LABELS: Final = {
     "notifications": "records of notifications to them",
     "letters": "dead letters to them",
+    "copies": "records of emails to others with a copy to them",
+    "copied_letters": "dead letters to others with a copy to them",
     "unreadable_messages": "dead letters without a valid recipient that name them",
     "mentions": "dead letters to others that name them",
     "ledger": "records of the ledger, with what providers said",
@@ -106,10 +108,10 @@ def erase(
 ) -> None:
     """Erase a person permanently, and list what could not be erased.
 
-    The person's records, and schedules that send only to them, are removed. Each dead letter leaves
-    a stub without recipient or content, for statistics. A suppression is kept as a digest, so that
-    an opt-out still applies. Later notifications are stored as usual. A SQLite archive is rewritten
-    at the end, while the archiver waits.
+    The person's records, schedules that send only to them, and their copies of other people's
+    emails are removed. Each dead letter leaves a stub without recipient or content, for statistics.
+    A suppression is kept as a digest, so that an opt-out still applies. Later notifications are
+    stored as usual. A SQLite archive is rewritten at the end, while the archiver waits.
 
     The exit code is 5 if something is left to do.
     """

@@ -141,6 +141,11 @@ def read_mailbox(field: str, value: Any) -> str | None:
         raise InvalidNotification(field, str(error)) from None
 
 
+def split_mailboxes(text: str) -> list[str]:
+    """Splits a text at the commas and semicolons that are not inside a quoted name."""
+    return [trim(each) for each in _LIST_ITEM.findall(text) if trim(each)]
+
+
 def read_mailboxes(field: str, value: Any) -> tuple[str, ...]:
     """Reads a list of mailboxes, or one text in which commas or semicolons separate them."""
     if value is None:
@@ -148,7 +153,7 @@ def read_mailboxes(field: str, value: Any) -> tuple[str, ...]:
     if isinstance(value, str):
         if len(value) > MAX_COPIES * _MAX_MAILBOX:
             raise InvalidNotification(field, "is too long")
-        value = [each for each in _LIST_ITEM.findall(value) if trim(each)]
+        value = split_mailboxes(value)
     if not isinstance(value, list | tuple):
         raise InvalidNotification(field, "must be a list of addresses")
     if len(value) > MAX_COPIES:

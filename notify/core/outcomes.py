@@ -13,6 +13,8 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Final
 
+from notify.core.copies import LeftOut
+
 
 class Reason(StrEnum):
     """Why an attempt failed, or why a notification is dead."""
@@ -80,12 +82,14 @@ class Receipt:
     """A provider took responsibility for the message.
 
     ``parts`` is the number of parts of an SMS, if the provider reports on each of them.
+    ``left_out`` has the copies of an email that the provider did not accept.
     """
 
     provider: str
     provider_id: str = ""
     code: str = ""
     parts: int | None = None
+    left_out: tuple[LeftOut, ...] = ()
 
 
 class DeliveryFailure(Exception):
@@ -97,6 +101,9 @@ class DeliveryFailure(Exception):
     """
 
     kind = "failure"
+    about_recipient = False
+    """Whether it is certain that the failure is not about a copy of the email. If the email has
+    copies, ``suppress`` counts only then."""
 
     def __init__(
         self,

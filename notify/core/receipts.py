@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Final, get_type_hints
 
+from notify.core.copies import CopyRecord
 from notify.core.message import CONTENT_TYPE, Message
 from notify.core.untrusted_json import read_json
 from notify.errors import MessageError
@@ -61,12 +62,15 @@ class DeliveryReceipt:
 class AppliedReceipt:
     """A receipt with the generation that it belongs to.
 
-    It is a ``conflict`` if it says the opposite of that generation's state.
+    It is a ``conflict`` if it says the opposite of that generation's state. A receipt that is not
+    ``of_recipient`` does not affect that state: it is about a ``copy``, or does not say about whom.
     """
 
     receipt: DeliveryReceipt
     generation: int
     conflict: bool
+    of_recipient: bool = True
+    copy: CopyRecord | None = None
 
 
 _TYPES: Final = get_type_hints(DeliveryReceipt)

@@ -6,6 +6,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any
 
+from notify.core.copies import CopyRecord
+
 
 class State(StrEnum):
     """Where a notification stands. The command line, the API and the console use these words."""
@@ -61,3 +63,5 @@ class NotificationRecord:
     code: str | None = None
     attempts: tuple[dict[str, Any], ...] = ()
     parts: int | None = None
+    copies: tuple[CopyRecord, ...] = ()
+    """An email's ``cc`` and ``bcc``. The record's state is that of its recipient."""

@@ -4,8 +4,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
 
+from notify.core.copies import CopyRecord
 from notify.core.outcomes import Reason
-from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
 
 
@@ -53,7 +54,8 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
     receipts of its parts. If their number is unknown, the first part counts until another fails.
     """
     arrived: dict[str, set[str]] = defaultdict(set)  # the delivered parts, by provider
-    for receipt in sorted(receipts, key=lambda r: (r.received_at, r.at, r.state, r.code)):
+    own = (each for each in receipts if is_of_recipient(each, record))
+    for receipt in sorted(own, key=lambda r: (r.received_at, r.at, r.state, r.code)):
         parts = receipt.parts or (record.parts if receipt.provider == record.provider else None)
         if receipt.state is ReceiptState.DELIVERED:
             arrived[receipt.provider].add(receipt.part)
@@ -81,6 +83,61 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
                 code=code,
             )
     return record
+
+
+def is_of_recipient(receipt: DeliveryReceipt, record: NotificationRecord) -> bool:
+    """Whether a receipt can change the state of its record.
+
+    If an email went to copies too, the receipt must name the recipient. Otherwise it may also name
+    nobody, or an address to which the recipient forwards.
+    """
+    if not record.copies or receipt.recipient_key == record.recipient_key:
+        return True
+    return named_copy(receipt, record) is None and all(each.is_left_out for each in record.copies)
+
+
+def named_copy(receipt: DeliveryReceipt, record: NotificationRecord) -> CopyRecord | None:
+    key = receipt.recipient_key
+    return next((each for each in record.copies if key and each.recipient_key == key), None)
+
+
+def settle_copy(
+    record: NotificationRecord, copy: CopyRecord, receipts: Iterable[DeliveryReceipt]
+) -> NotificationRecord:
+    """Returns the record as it would be if the email had gone only to this copy's address."""
+    own = replace(record, recipient=copy.recipient, recipient_key=copy.recipient_key, copies=())
+    if record.state in (State.DELIVERED, State.UNDELIVERED):  # the recipient's receipts said so
+        own = replace(own, state=State.SENT, reason=None, code=None)
+    return settle(own, [each for each in receipts if named_copy(each, record) == copy])
+
+
+def apply_receipt(receipt: DeliveryReceipt, record: NotificationRecord) -> AppliedReceipt:
+    """Describes how a receipt relates to the settled record of its generation."""
+    of_recipient = is_of_recipient(receipt, record)
+    return AppliedReceipt(
+        receipt=receipt,
+        generation=record.generation,
+        conflict=of_recipient and contradicts(receipt, record.state),
+        of_recipient=of_recipient,
+        copy=named_copy(receipt, record),
+    )
+
+
+def whom_to_suppress(
+    receipt: DeliveryReceipt, record: NotificationRecord
+) -> NotificationRecord | None:
+    """Returns the settled record of the address that a receipt suppresses, or None.
+
+    That is only ever the address that the receipt names or, if it names none, the only address to
+    which the notification went.
+    """
+    if copy := named_copy(receipt, record):
+        record = settle_copy(record, copy, [receipt])
+    elif receipt.recipient_key not in ("", record.recipient_key):
+        return None
+    return (
+        record if is_of_recipient(receipt, record) and suppresses(receipt, record.state) else None
+    )
 
 
 def contradicts(receipt: DeliveryReceipt, state: State) -> bool:

@@ -123,7 +123,7 @@ def may_have_arrived(evidence: StatusEvidence) -> bool:
     denied = {
         (str(each.generation), each.receipt.provider)
         for each in evidence.receipts
-        if each.receipt.state is ReceiptState.UNDELIVERED
+        if each.receipt.state is ReceiptState.UNDELIVERED and each.of_recipient
     }
     if unanswered:
         return not unanswered <= denied

@@ -18,7 +18,8 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from notify.broker import Publisher
-from notify.config import ChannelSettings
+from notify.config import ChannelSettings, EmailSettings
+from notify.config.senders import SenderList
 from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
 from notify.core.outcomes import (
@@ -36,6 +37,7 @@ from notify.core.outcomes import (
     delay_for,
     overall_outcome,
 )
+from notify.delivery.copies import Copies
 from notify.delivery.outbox import Outbox
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import ReceiverBusy, Suppressed
@@ -134,14 +136,16 @@ class Pipeline:
         RabbitMQ has delivered the message before. ``on_trial`` means that it was fetched from a
         paused queue to probe a provider, and should wait until one is available.
         """
-        if problem := self._problem(envelope.notification):
+        notification = envelope.notification
+        if problem := self._problem(notification):
             return self.archive(envelope, Reason.INVALID, problem)
+        copies = Copies(notification, self._suppressions) if notification.has_copies else None
 
         try:
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
                 return self.postpone(envelope, reserved)
-            claim, reserved = self._claim(envelope, reserved, redelivered)
+            claim, reserved = self._claim(envelope, reserved, redelivered, copies)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         if not isinstance(claim, Claimed):  # duplicate, in flight, conflict, unpublished
@@ -149,10 +153,10 @@ class Pipeline:
             return self._without_sending(envelope, claim)
         envelope = _as_claimed(envelope, claim)
 
-        attempts = [self._send(envelope, reserved)]
+        attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
-            attempts.append(self._send(envelope, another))
+            attempts.append(self._send(envelope, another, copies))
 
         step = self._decide(envelope, attempts)  # None if sent, else a retry or a dead letter
         result = self._log_attempt(envelope, attempts[-1], step)
@@ -170,6 +174,7 @@ class Pipeline:
     def adopt(self, settings: ChannelSettings) -> None:
         """Applies the channel's settings, at start-up and after a reload."""
         self.settings = settings
+        self._senders = settings.senders if isinstance(settings, EmailSettings) else SenderList()
         self.terms = ClaimTerms(
             lease=settings.send.lease,
             retention=settings.send.retention,
@@ -190,6 +195,8 @@ class Pipeline:
             check_size(notification, self.settings.send.max_bytes)
         except InvalidNotification as error:
             return str(error)
+        if notification.sender and (problem := self._senders.problem(notification.sender)):
+            return f"sender: {problem}"
         return self.providers.problem(notification)
 
     def _reserve(
@@ -244,7 +251,11 @@ class Pipeline:
     # Claim the notification.
 
     def _claim(
-        self, envelope: Envelope, reserved: Reservation | PermanentFailure, redelivered: bool
+        self,
+        envelope: Envelope,
+        reserved: Reservation | PermanentFailure,
+        redelivered: bool,
+        copies: Copies | None,
     ) -> tuple[Claim, Reservation | PermanentFailure]:
         """Claims the right to send. A cancellation or suppression replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
@@ -257,7 +268,7 @@ class Pipeline:
                 self.terms,
                 redelivered=redelivered,
                 provider=reserved.name if isinstance(reserved, Reservation) else "",
-                commands=[lookup],
+                commands=[lookup, *copies.lookups] if copies else [lookup],
             )
         except LedgerUnavailable:
             self._release(reserved)
@@ -299,7 +310,9 @@ class Pipeline:
 
     # Send the notification, and fail over to another provider if that is safe.
 
-    def _send(self, envelope: Envelope, reserved: Reservation | PermanentFailure) -> Attempt:
+    def _send(
+        self, envelope: Envelope, reserved: Reservation | PermanentFailure, copies: Copies | None
+    ) -> Attempt:
         """Sends, and reports the outcome to the provider's limits and the suppression list."""
         notification = envelope.notification
         started, begun = self.now(), time.monotonic()
@@ -309,9 +322,13 @@ class Pipeline:
             self.providers.release(reserved)
             return Attempt(EXPIRED, started)
         provider = reserved.name
-        outcome = self.providers.send(reserved, notification, envelope.generation)
+        outgoing = copies.remaining() if copies else notification
+        outcome = self.providers.send(reserved, outgoing, envelope.generation)
         seconds = time.monotonic() - begun
         commands = self.providers.finish(reserved, outcome, seconds)
+        if copies:
+            outcome, suppressing = copies.conclude(outcome)
+            commands = (*commands, *suppressing)
         if isinstance(outcome, Receipt):
             commands = (*commands, *self._suppressions.success_commands(notification))
         else:

@@ -14,6 +14,7 @@ from functools import partial
 from hashlib import blake2b
 from typing import Any, Final, cast
 
+from notify.core.copies import encode_copies
 from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Receipt
@@ -55,6 +56,7 @@ from notify.ledger.records import (
 )
 from notify.recipients import digest as recipient_key
 from notify.recipients import mask
+from notify.recipients.copies import copy_records
 
 _PROGRESS_KEPT: Final = 7 * 86400
 # A paused worker renews its note every second; that of a dead worker ends after so many.
@@ -300,8 +302,7 @@ class Ledger:
         provider = _provider_parts(receipt.provider, receipt.provider_id)
         # The script puts the time in place of %.0f.
         text = f"v1|{claim.generation}|{claim.attempt}|{digest}|%.0f|{provider}"
-        extras = {"parts": receipt.parts} if receipt.parts else {}
-        entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id, extras)
+        entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id, receipt)
         outcome = ("sent", "", "", _ms(retention), text, *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
 
@@ -331,12 +332,16 @@ class Ledger:
         state: str,
         provider: str,
         provider_id: str,
-        extras: dict[str, Any] | None = None,
+        receipt: Receipt | None = None,
     ) -> tuple[str, int]:
         """Returns the entry that ``stream`` reads, or "" for none, and the stream's cap."""
         if envelope is None or not self._max_backlog:
             return "", 0
         notification = envelope.notification
+        extras: dict[str, Any] = {"parts": receipt.parts} if receipt and receipt.parts else {}
+        if notification.has_copies:
+            left_out = receipt.left_out if receipt else ()
+            extras["copies"] = encode_copies(copy_records(notification, left_out))
         entry = (
             notification.id,
             envelope.generation,

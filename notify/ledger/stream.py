@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from notify.core.copies import decode_copies
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.ledger.connection import SharedRedis, translated
@@ -103,6 +104,7 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
             code=failure.get("code") or None,
             attempts=attempts,
             parts=extras.get("parts"),
+            copies=decode_copies(extras.get("copies", ())),
         )
     except (KeyError, TypeError, ValueError, OverflowError):
         return None

@@ -19,6 +19,7 @@ from notify.batches.replay_rules import describe_change
 from notify.batches.store import FAILED, SENT, BatchStore
 from notify.config import Settings
 from notify.config.types import parse_duration
+from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.outcomes import Reason
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.core.times import utc
@@ -166,7 +167,7 @@ def format_history(facts: Mapping[str, Any]) -> str:
     if labels := ", ".join(f"{name}={value}" for name, value in facts["labels"].items()):
         lines.append(f"  labels {labels}")
     content = facts.get("notification") or {}
-    for name in ("subject", "body", "data"):
+    for name in (*EMAIL_FIELDS, "subject", "body", "data"):
         if content.get(name) is not None:
             lines.append(f"  {name}: {content[name]}")
     if facts.get("raw"):

@@ -146,4 +146,7 @@ def how_long_kept(settings: Settings) -> str:
 
 def record_facts(record: NotificationRecord) -> dict[str, Any]:
     """A record for JSON, without the digest, from which a phone number could be worked out."""
-    return {name: value for name, value in asdict(record).items() if name != "recipient_key"}
+    facts = asdict(record)
+    for each in (facts, *facts["copies"]):
+        del each["recipient_key"]
+    return facts

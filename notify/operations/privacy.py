@@ -12,6 +12,8 @@ from notify.archive.database import chunks
 from notify.archiver.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
+from notify.core.email_fields import COPY_FIELDS
+from notify.core.receipts import AppliedReceipt
 from notify.core.record import NotificationRecord
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
@@ -20,7 +22,10 @@ from notify.ledger.suppressions import Suppression
 from notify.operations.dead_letters import export_facts
 from notify.operations.find import record_facts
 from notify.operations.person import Person
+from notify.operations.story import copy_status
 from notify.recipients import digest
+from notify.recipients.copies import without_copies
+from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
 
@@ -34,6 +39,7 @@ UNREACHABLE: Final[Mapping[str, str]] = {
 # Letters may arrive during an erasure. After this many rounds, somebody is evidently sending to the
 # person right now.
 _MAX_ROUNDS: Final = 20
+_OF_COPIED_RECORD: Final = ("id", "generation", "template", "provider", "created_at", "sent_at")
 _JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
 
 
@@ -46,6 +52,10 @@ class PersonReport:
     """The records of what was addressed to them, in the archive or on the way there."""
     letters: Mapping[str, Counter[str]]
     """Dead letters to them, counted by channel, by reason and by state."""
+    copies: Sequence[NotificationRecord]
+    """The records of other people's emails, of which they have a copy."""
+    copied_letters: Sequence[int]
+    """The numbers of other people's dead letters with a copy to them."""
     mentions: Sequence[Mention]
     """Other dead letters that name them."""
     texts: Mapping[str, int]
@@ -70,6 +80,8 @@ class PersonReport:
             "notifications": len(self.notifications),
             "letters": self.letters["channel"].total(),
             **{f"letters_by_{name}": dict(counts) for name, counts in self.letters.items()},
+            "copies": len(self.copies),
+            "copied_letters": list(self.copied_letters),
             "mentions": [each.seq for each in self.mentions if not each.theirs],
             "unreadable_messages": [each.seq for each in self.mentions if each.theirs],
             "texts": self.texts,
@@ -125,7 +137,13 @@ class PersonalData:
     def find(self, person: Person) -> PersonReport:
         """Reads the whole archive, and all schedules."""
         # The stream comes first, so that a record that is being moved is not missed.
-        waiting = [each for each in self._stream if each.recipient_key in person.keys]
+        waiting, copied = [], []
+        for record in self._stream:
+            if record.recipient_key in person.keys:
+                waiting.append(record)
+            elif any(each.recipient_key == person.key for each in record.copies):
+                copied.append(record)
+        copied += self.archive.copied_records([person.key])
         notifications = {
             (each.id, each.generation): each for each in self.archive.records(person.keys) + waiting
         }
@@ -146,13 +164,17 @@ class PersonalData:
             person=person,
             notifications=list(notifications.values()),
             letters=letters,
+            copies=list({(each.id, each.generation): each for each in copied}.values()),
+            copied_letters=self.archive.copied_letters([person.key]),
             mentions=mentions,
             texts=self.archive.texts(person.keys, person.is_in),
-            schedules=[each for each in schedules if _may_name(person, each)],
+            schedules=[
+                each for each in schedules if _may_name(person, each) or _without_copy(person, each)
+            ],
             records=[
-                record
+                found
                 for id in ids
-                if id is not None and (record := self._ledger.record(id)) is not None
+                if id is not None and (found := self._ledger.record(id)) is not None
             ],
             suppression=self._suppressions.get(person.channel, person.recipient),
             files=sorted({*self.archive.files(), *files}),
@@ -177,7 +199,11 @@ class PersonalData:
         return {name: number for name, number in sorted(counts.items()) if number}
 
     def export(self, report: PersonReport) -> dict[str, Any]:
-        """The report with all content: the answer to a person's request for their data."""
+        """The report with all content: the answer to a person's request for their data.
+
+        It does not reveal who got a hidden copy of their emails, or whose emails they were copied
+        on.
+        """
         records = [asdict(record) for record in report.records]
         for record in records:
             del record["digest"]
@@ -187,18 +213,37 @@ class PersonalData:
             for ids in chunks({id for id, _ in theirs})
             for id, found in self._stores.records.receipts(ids).items()
             for each in found
-            if (id, each.generation) in theirs
+            if (id, each.generation) in theirs and each.of_recipient
         ]
+        letters = [export_facts(row, True) for row in self.archive.letters(report.person.keys)]
+        for letter in letters:
+            (letter["notification"] or {}).pop("bcc", None)
         return report.facts | {
             "recipient": report.person.recipient,
-            "dead_letters": [
-                export_facts(row, True) for row in self.archive.letters(report.person.keys)
-            ],
-            "records": [record_facts(each) for each in report.notifications],
+            "dead_letters": letters,
+            "records": [record_facts(replace(each, copies=())) for each in report.notifications],
+            "copy_records": self._export_copies(report),
             "receipts": receipts,
             "ledger_records": records,
             "suppression": report.suppression and asdict(report.suppression),
         }
+
+    def _export_copies(self, report: PersonReport) -> list[dict[str, Any]]:
+        applied: dict[str, list[AppliedReceipt]] = {}
+        for ids in chunks({each.id for each in report.copies}):
+            applied |= self._stores.records.receipts(ids)
+        exported = []
+        for record in report.copies:
+            copy = next(each for each in record.copies if each.recipient_key == report.person.key)
+            receipts = [
+                each.receipt
+                for each in applied.get(record.id, ())
+                if each.generation == record.generation and each.copy == copy
+            ]
+            facts = {name: getattr(record, name) for name in _OF_COPIED_RECORD}
+            facts |= asdict(copy_status(record, copy, receipts))
+            exported.append(facts | {"receipts": [*map(asdict, receipts)]})
+        return exported
 
     def erase(self, report: PersonReport, *, actor: str, mentions: bool = False) -> ErasureResult:
         """Erases the person. A second call changes nothing, or completes a call that raised.
@@ -210,6 +255,7 @@ class PersonalData:
         theirs = {each.seq: each.id for each in report.mentions if each.theirs}
         others = [each.seq for each in report.mentions if not each.theirs]
         schedules = self._remove_schedules(person)
+        copies = self._remove_copies_from_schedules(person)
         # What still waits in Redis would bring the person back, so it is moved first.
         for _ in range(0, len(self._stream), BATCH_SIZE):
             move_batch(self._stream, self.archive)
@@ -221,6 +267,7 @@ class PersonalData:
             "letters": letters,
             "messages": self.archive.erase(list(theirs)),
             "mentions": self.archive.erase(others) if mentions else 0,
+            "copies": copies + self.archive.erase_copies([person.key]),
             "records": records,
             "suppressions": int(suppressed is not None and suppressed.recipient != "erased"),
         }
@@ -254,6 +301,17 @@ class PersonalData:
                 self._ledger.forget_admission(each.name)
         return removed
 
+    def _remove_copies_from_schedules(self, person: Person) -> int:
+        """Returns how many schedules no longer send the person a copy."""
+        changed = 0
+        while edited := [
+            replace(each, schedule=schedule)
+            for each in self._schedules.entries()
+            if (schedule := _without_copy(person, each))
+        ]:
+            changed += sum(self._schedules.write(edited))
+        return changed
+
     def _erase_addressed(self, person: Person) -> tuple[int, int, int]:
         """Returns how many records of the archive, letters and ledger records were erased."""
         notifications = letters = records = 0
@@ -276,12 +334,25 @@ def schedule_remark(person: Person, entry: Entry) -> str:
     """Tells the operator what erasing does with a schedule, or what to do about it."""
     if _is_only_to(person, entry):
         return "has no other recipient: erasing removes it"
+    if _without_copy(person, entry):
+        return "sends them a copy: erasing removes that copy"
     if entry.schedule is None:
         finding = "names them" if entry.definition else "was not searched"
         return f"cannot be read, and {finding}: notify schedule remove {entry.name} --yes"
     if entry.schedule.origin == "file":
         return "names them in config/schedules: edit it there, then notify schedule apply --yes"
     return f"names them: notify schedule edit {entry.name}, or remove it"
+
+
+def _without_copy(person: Person, entry: Entry) -> Schedule | None:
+    """Returns the schedule without the person's copy, if it has one that erasing may remove."""
+    schedule = entry.schedule
+    if schedule is None or schedule.origin == "file" or not (schedule.cc or schedule.bcc):
+        return None
+    copies = {name: getattr(schedule, name) for name in COPY_FIELDS}
+    kept = without_copies(copies, [person.key])
+    changes = {name: tuple(kept.get(name, ())) for name in COPY_FIELDS}
+    return None if changes == copies else schedule.evolve(**changes)
 
 
 def _may_name(person: Person, entry: Entry) -> bool:

@@ -7,11 +7,12 @@ from typing import Any, Final
 
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.compat.operations.wording import attempt_json, letter_json
+from notify.core.receipts import AppliedReceipt
 from notify.errors import Unavailable
 from notify.operations.advice import advise
 from notify.operations.find import record_facts
 from notify.operations.queues import delay_queues, read_queues
-from notify.operations.story import Details, Story
+from notify.operations.story import CopyStatus, Details, Story
 from notify.operations.timeline import join_lines, timeline, timeline_lines
 from notify.stores import Stores
 
@@ -56,7 +57,8 @@ def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[
         "advice": asdict(advise(story, datetime.now(UTC))) if story.state else None,
         "records": [record_facts(record) for record in story.records],
         "attempts": attempts,
-        "receipts": [asdict(each.receipt) | {"conflict": each.conflict} for each in story.receipts],
+        "receipts": [*map(_receipt_facts, story.receipts)],
+        "copies": [*map(asdict, story.copies)],
         "callbacks": [asdict(each) for each in story.callbacks],
         "ledger": None,
         "archive": [*map(letter_json, story.letters)],
@@ -74,11 +76,19 @@ def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[
     return status
 
 
+def _receipt_facts(applied: AppliedReceipt) -> dict[str, Any]:
+    """Shows the masked copy that a receipt names, and not the digest of an address."""
+    facts = asdict(applied.receipt) | {"conflict": applied.conflict}
+    del facts["recipient_key"]
+    return facts | {"copy": applied.copy and applied.copy.recipient}
+
+
 def format_status(story: Story, queues: Queues, others: Sequence[Story]) -> str:
     """The same as text."""
     lines = [f"{story.id}: {story.headline}"]
     if story.state is not None:
         lines += filter(None, [_describe(story.details)])
+        lines += map(_describe_copy, story.copies)
         lines += timeline_lines(timeline(story))
         lines += advise(story, datetime.now(UTC)).lines()
         if others:
@@ -102,6 +112,12 @@ def _describe(details: Details) -> str:
         *(f"{name}={value}" for name, value in (details.labels or {}).items()),
     ]
     return f"  {', '.join(filter(None, parts))}".rstrip()
+
+
+def _describe_copy(copy: CopyStatus) -> str:
+    cause = ", ".join(filter(None, (copy.reason, copy.code)))
+    state = copy.state.replace("_", " ")
+    return f"  {copy.kind} {copy.recipient}: {state}{f' ({cause})' if cause else ''}"
 
 
 def _queue_lines(queues: Queues) -> Iterator[str]:

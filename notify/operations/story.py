@@ -1,13 +1,15 @@
 """``Story``: everything that is known of one notification. ``status.look_up`` collects it."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 from notify.core.callbacks import CallbackEvent
-from notify.core.receipts import AppliedReceipt
+from notify.core.copies import CopyRecord
+from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
+from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, PENDING_STATES
 from notify.ledger import Cancellation, Record
 from notify.ledger.admissions import Admission
@@ -24,6 +26,18 @@ class Details:
     """Masked."""
     template: str | None = None
     labels: Mapping[str, str] | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CopyStatus:
+    """What became of one copy of an email. ``state`` is a ``State``, or ``left_out``."""
+
+    kind: str
+    recipient: str
+    """Masked."""
+    state: str
+    reason: str | None = None
+    code: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -69,6 +83,14 @@ class Story:
         return self.hold.until if self.hold and pending and self.hold.until > now else None
 
     @property
+    def copies(self) -> list[CopyStatus]:
+        """The email's ``cc`` and ``bcc``, which are known once it has a record."""
+        if (record := self.record) is None:
+            return []
+        receipts = [each.receipt for each in self.receipts if each.generation == record.generation]
+        return [copy_status(record, each, receipts) for each in record.copies]
+
+    @property
     def awaits_letter(self) -> bool:
         """Whether it has ended as a dead letter that the archive does not have (yet).
 
@@ -77,3 +99,17 @@ class Story:
         if self.state not in DEAD_STATES or self.letter or not self.ledger or self.cancellation:
             return False
         return self.state is not State.CANCELLED or bool(self.ledger.attempts)
+
+
+def copy_status(
+    record: NotificationRecord, copy: CopyRecord, receipts: Iterable[DeliveryReceipt]
+) -> CopyStatus:
+    """A copy shares the state of its email until it is left out, or a receipt names it."""
+    if copy.is_left_out:
+        state, reason, code = "left_out", copy.reason, copy.code
+    else:
+        own = settle_copy(record, copy, receipts)
+        state, reason, code = own.state.value, own.reason, own.code
+    return CopyStatus(
+        kind=copy.kind, recipient=copy.recipient, state=state, reason=reason, code=code
+    )

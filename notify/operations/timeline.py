@@ -229,6 +229,13 @@ def _acceptance(story: Story, generation: int) -> Iterator[Event]:
         return
     details = _texts(provider_id and f"the provider's id for it is {provider_id}")
     yield Event(at=at, title=f"sent through {provider}", details=details, tone="info")
+    for copy in sent[-1].copies if sent else ():
+        if copy.reason is not None:
+            title = f"{copy.kind} {copy.recipient} was left out"
+            details = _texts(
+                f"{explain(copy.reason).means} ({copy.reason})", _code(copy.code or "", "")
+            )
+            yield Event(at=at, title=title, details=details, tone="warn")
 
 
 def _receipts(story: Story, generation: int) -> Iterator[Event]:
@@ -238,10 +245,14 @@ def _receipts(story: Story, generation: int) -> Iterator[Event]:
             details = _texts(
                 _code(receipt.code, receipt.detail) or receipt.detail,
                 each.conflict and "this contradicts what else is known, and does not count",
+                not (each.of_recipient or each.copy)
+                and "it names neither the recipient nor a copy, and does not count",
             )
+            about = f" for {each.copy.kind} {each.copy.recipient}" if each.copy else ""
+            state = receipt.state.replace("_", " ")
             yield Event(
                 at=receipt.at,
-                title=f"receipt from {receipt.provider}: {receipt.state.replace('_', ' ')}",
+                title=f"receipt from {receipt.provider}{about}: {state}",
                 details=details,
                 tone=_RECEIPT_TONES.get(receipt.state, "warn"),
             )

@@ -51,12 +51,8 @@ def read_bounces(mail: bytes, settings: Settings, now: datetime) -> list[Deliver
         receipt = read_receipt(report | {"diagnostic-code": reply}, spec, scope, now)
         if not isinstance(receipt, DeliveryReceipt):
             continue
-        if receipt.state is not ReceiptState.OPTED_OUT and not _is_about(report, addressed):
-            # An alias is not dead just because it forwards to an address that is.
-            receipt = replace(receipt, suppress=False)
-            if addressed & _addresses(report, "original-recipient"):
-                alias = bare_address(report["original-recipient"])
-                receipt = replace(receipt, recipient_key=digest("email", alias))
+        if receipt.state is not ReceiptState.OPTED_OUT:
+            receipt = _attributed(receipt, report, addressed)
         receipts.append(receipt)
     if not receipts:
         raise InvalidInput("its type of feedback is not a complaint")
@@ -108,7 +104,17 @@ def _addresses(headers: Fields, *names: str) -> set[str]:
     return {canonical("email", each) for each in map(bare_address, entries) if each}
 
 
-def _is_about(report: Fields, addressed: set[str]) -> bool:
-    """Whether the address that failed is one to which the original was addressed."""
-    named = _addresses(report, "final-recipient")
-    return bool(named & addressed) if named else len(addressed) == 1
+def _attributed(receipt: DeliveryReceipt, report: Fields, addressed: set[str]) -> DeliveryReceipt:
+    """Returns the receipt for the address to which the original was sent, if the report names it.
+
+    An address that is not ``addressed`` may be a hidden copy, which only the record knows. The
+    archiver suppresses it only if it is one.
+    """
+    final, original = (_addresses(report, f"{each}-recipient") for each in ("final", "original"))
+    if not final:
+        return receipt if len(addressed) == 1 else replace(receipt, suppress=False)
+    if final & addressed or original <= final:
+        return receipt
+    # An alias is not dead just because it forwards to an address that is.
+    alias = digest("email", bare_address(report["original-recipient"]))
+    return replace(receipt, recipient_key=alias, suppress=False)

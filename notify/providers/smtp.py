@@ -13,7 +13,7 @@ import socket
 import ssl
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -27,6 +27,7 @@ from notify.config import AttachmentSettings
 from notify.config.certificates import tls_reason, verifying_context
 from notify.config.providers import SmtpProvider
 from notify.config.receipts import ReceiptAddress
+from notify.core.copies import LeftOut
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Receipt, TemporaryFailure
 from notify.providers.mail_message import Mail, MailComposer
@@ -77,21 +78,34 @@ class MailProvider:
         try:
             with self._pool.connection(deadline) as connection:
                 eight_bit = connection.has_extn("8bitmime")
-                mail = self._composer.compose(
-                    notification, datetime.now(UTC), eight_bit=eight_bit, extra_headers=headers
-                )
+                email = self._composer.prepare(notification, headers)
+                if email.copies and not connection.takes_utf8_addresses:
+                    email = email.with_ascii_copies()
+                mail = self._composer.write(email, datetime.now(UTC), eight_bit=eight_bit)
                 recipient, subject = mail.recipient, notification.subject or ""
-                code, text = connection.deliver(mail)
+                code, text, refused_copies = connection.deliver(mail)
         except SmtpRefusal as refused:
             failure = refusal(
                 refused.stage, refused.code, refused.text, recipient=recipient, subject=subject
             )
+            # A refusal at RCPT is the recipient's: that of a copy does not end the conversation.
+            failure.about_recipient = refused.stage is SmtpStage.RCPT
             token = receipts_to.token if receipts_to else ""
             # The server got the recipient with an ASCII domain, so redact that spelling too.
             private = private_to(notification, (*refused.secrets, recipient, token))
             failure.answer = excerpt(readable(refused.text).encode(), private)
             raise failure from None
-        return Receipt(provider=self.name, provider_id=queue_id(text), code=str(code))
+        left_out = (*email.left_out, *(_left_out(*each) for each in refused_copies.items()))
+        return Receipt(
+            provider=self.name, provider_id=queue_id(text), code=str(code), left_out=left_out
+        )
+
+
+def _left_out(address: str, refused: "SmtpRefusal") -> LeftOut:
+    failure = refusal(refused.stage, refused.code, refused.text, recipient=address)
+    return LeftOut(
+        address=address, reason=failure.reason, code=failure.code, suppress=failure.suppress
+    )
 
 
 class SmtpRefusal(Exception):
@@ -294,8 +308,13 @@ class SmtpConnection(smtplib.SMTP):
         self.ends = ends
         return alive
 
-    def deliver(self, mail: Mail) -> tuple[int, str]:
-        """Send one mail, and return the code and text of the final reply.
+    @property
+    def takes_utf8_addresses(self) -> bool:
+        """RFC 6531 requires servers with SMTPUTF8 to offer 8BITMIME too."""
+        return self.has_extn("smtputf8") and self.has_extn("8bitmime")
+
+    def deliver(self, mail: Mail) -> tuple[int, str, dict[str, SmtpRefusal]]:
+        """Send one mail. Return the code and text of the final reply, and the refused copies.
 
         Raises ``PermanentFailure`` if the server's capabilities rule the mail out, and otherwise
         ``SmtpRefusal`` or ``OSError``.
@@ -306,6 +325,7 @@ class SmtpConnection(smtplib.SMTP):
         self._check(self.docmd("MAIL", f"FROM:<{mail.sender}>{options}"))
         self.stage = SmtpStage.RCPT
         self._check(self.docmd("RCPT", f"TO:<{mail.recipient}>"))
+        refused_copies = self._add_copies(mail.copies)
         self.stage = SmtpStage.DATA
         try:
             reply = self.data(mail.content)
@@ -313,7 +333,23 @@ class SmtpConnection(smtplib.SMTP):
             raise self._refusal(error.smtp_code, error.smtp_error) from None
         self._check(reply)
         self.reusable = True
-        return reply[0], reply[1].decode(errors="replace")
+        return reply[0], reply[1].decode(errors="replace"), refused_copies
+
+    def _add_copies(self, addresses: Sequence[str]) -> dict[str, SmtpRefusal]:
+        """Name each copy to the server, and return its refusals by address.
+
+        Even a temporary refusal leaves the copy out: a retry would either delay the recipient's
+        mail or send it twice.
+        """
+        refused = {}
+        for address in addresses:
+            code, text = self.docmd("RCPT", f"TO:<{address}>")
+            if code // 100 == 2:
+                continue
+            if not is_reusable_after(self.stage, code):
+                raise self._refusal(code, text)
+            refused[address] = SmtpRefusal(self.stage, code, text)
+        return refused
 
     def _mail_parameters(self, mail: Mail) -> str:
         """Return the parameters of the MAIL command, checked against the server's capabilities."""
@@ -328,9 +364,8 @@ class SmtpConnection(smtplib.SMTP):
             options += f" SIZE={size}"
         if not mail.content.isascii():
             options += " BODY=8BITMIME"
-        if not mail.recipient.isascii():
-            # RFC 6531 has servers with SMTPUTF8 offer 8BITMIME too.
-            if not (self.has_extn("smtputf8") and self.has_extn("8bitmime")):
+        if not all(map(str.isascii, (mail.recipient, *mail.copies))):
+            if not self.takes_utf8_addresses:
                 detail = "the server takes no addresses outside ASCII"
                 raise PermanentFailure(Reason.RECIPIENT_REFUSED, detail)
             options += " SMTPUTF8"

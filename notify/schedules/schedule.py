@@ -26,9 +26,8 @@ from notify.core.channels import ChannelName
 from notify.core.email_fields import (
     COPY_FIELDS,
     EMAIL_FIELDS,
-    Mailbox,
     read_email_fields,
-    read_mailboxes,
+    split_mailboxes,
 )
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
@@ -136,11 +135,9 @@ class Schedule(Recurrence):
 
     @field_validator(*COPY_FIELDS, mode="before")
     @classmethod
-    def _read_copies(cls, value: Any) -> tuple[str, ...]:
-        try:
-            return read_mailboxes("copies", value)
-        except InvalidNotification as error:
-            raise ValueError(error.problem) from None
+    def _split_copies(cls, value: Any) -> Any:
+        """The addresses are checked later: an erasure may have replaced one in a stored batch."""
+        return split_mailboxes(value) if isinstance(value, str) else value
 
     @model_validator(mode="after")
     def _has_an_audience(self) -> Self:
@@ -200,7 +197,7 @@ class Schedule(Recurrence):
         if "recipient" in values:
             values["recipient"] = mask(values["recipient"])
         for key in values.keys() & COPY_FIELDS:
-            values[key] = [mask(Mailbox.parse(each).address) for each in values[key]]
+            values[key] = [mask(each.rpartition("<")[2].rstrip("> ")) for each in values[key]]
         has_content = any("content" in each for each in self.attachments)
         for key in values.keys() & (*_PRIVATE, *(["attachments"] if has_content else [])):
             text = values[key]

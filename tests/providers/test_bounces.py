@@ -139,7 +139,7 @@ def test_a_reply_means_the_same_however_it_arrives(settings, original):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "suppress"),
+    ("old", "new", "is_ada"),
     [
         (b"message/rfc822", b"text/rfc822-headers", True),
         (b"message/rfc822", b"message/global-headers", True),
@@ -148,9 +148,11 @@ def test_a_reply_means_the_same_however_it_arrives(settings, original):
         (b"<Ada@example.com>", b"forwarded@example.org", False),
     ],
 )
-def test_other_forms_of_a_report(settings, original, old, new, suppress):
+def test_other_forms_of_a_report(settings, original, old, new, is_ada):
     receipt = read(bounced(original).replace(old, new), settings)
-    assert (receipt.state, receipt.suppress) == ("undelivered", suppress)
+    assert (receipt.state, receipt.suppress) == ("undelivered", True)
+    # The other address may be a hidden copy. If it is not, the archiver suppresses nobody.
+    assert (receipt.recipient_key == digest("email", ADA)) == is_ada
 
 
 EXIM = """This message was created automatically by mail delivery software.

@@ -1,6 +1,7 @@
 """Converts records to rows and back, and derives the record of a dead letter."""
 
 import json
+from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Any, Final
 
@@ -13,11 +14,13 @@ from notify.archive.schema import (
     META,
 )
 from notify.core.channels import CHANNELS
+from notify.core.copies import CopyRecord, decode_copies, encode_copies
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.status import DEAD_STATES, Ending, dead_state
 from notify.recipients import digest, mask
+from notify.recipients.copies import stored_copies
 
 # The states that a record can have. It only ever moves to the right: a mail can bounce after it was
 # delivered, and a copy that died says nothing against the one that was sent.
@@ -50,11 +53,16 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
         "latest": latest,
         "generation": record.generation,
         "parts": record.parts,
+        "copies": copies_column(record.copies),
         "state": record.state.value,
         "application": application if colon else None,
         "labels": _encode(dict(record.labels)),
         "attempts": _encode(record.attempts),
     }
+
+
+def copies_column(copies: Sequence[CopyRecord]) -> str | None:
+    return _encode(encode_copies(copies)) if copies else None
 
 
 def record_from_row(row: Row[Any]) -> NotificationRecord:
@@ -67,6 +75,7 @@ def record_from_row(row: Row[Any]) -> NotificationRecord:
         state=State(row.state),
         labels=json.loads(row.labels),
         attempts=tuple(json.loads(row.attempts)),
+        copies=decode_copies(json.loads(row.copies)) if row.copies else (),
     )
 
 
@@ -98,5 +107,6 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
         labels=letter.labels,
         reason=letter.reason,
         attempts=tuple(attempts),
+        copies=stored_copies(content),
         **valid,
     )

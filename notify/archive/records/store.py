@@ -37,7 +37,7 @@ from notify.core.callbacks import CallbackEvent
 from notify.core.channels import CHANNELS
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
-from notify.core.settlement import contradicts
+from notify.core.settlement import apply_receipt
 from notify.core.status import DEAD_STATES
 
 _IDS_PER_QUERY: Final = 2000
@@ -89,21 +89,21 @@ class RecordStore(Database):
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
         """Return the receipts of those notifications that have any, oldest first."""
         columns, records = RECEIPTS.c, NOTIFICATIONS.c
-        query = select(RECEIPTS, records.state.label("result")).where(
-            columns.id.in_([clean(id) for id in ids]),
-            ~columns.unmatched,
-            records.id == columns.id,
-            records.generation == columns.generation,
+        query = select(RECEIPTS).where(
+            columns.id.in_([clean(id) for id in ids]), ~columns.unmatched
         )
         found: dict[str, list[AppliedReceipt]] = {}
         with self.reading() as connection:
-            for row in connection.execute(query.order_by(columns.received_at, columns.at)):
-                receipt = receipt_from_row(row)
-                conflict = contradicts(receipt, State(row.result))
-                applied = AppliedReceipt(
-                    receipt=receipt, generation=row.generation, conflict=conflict
-                )
-                found.setdefault(row.id, []).append(applied)
+            rows = connection.execute(query.order_by(columns.received_at, columns.at)).all()
+            if not rows:
+                return found
+            theirs = select(NOTIFICATIONS).where(records.id.in_({row.id for row in rows}))
+            known = {
+                (row.id, row.generation): record_from_row(row) for row in connection.execute(theirs)
+            }
+        for row in rows:
+            if record := known.get((row.id, row.generation)):
+                found.setdefault(row.id, []).append(apply_receipt(receipt_from_row(row), record))
         return found
 
     def due_receipts(self, limit: int) -> list[DueReceipt]:

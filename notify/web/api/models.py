@@ -273,6 +273,18 @@ class ReceiptSummary(_Answer):
     detail: str
 
 
+class CopySummary(_Answer):
+    """What became of one copy of an email."""
+
+    kind: str = Field(examples=["cc", "bcc"])
+    recipient: str
+    """Masked."""
+    state: str = Field(examples=["sent", "left_out", "delivered", "undelivered"])
+    """`left_out` if the address was suppressed or refused. Otherwise a notification's state."""
+    reason: str | None = None
+    code: str | None = None
+
+
 class NotificationStatus(NotificationSummary):
     """The status of a notification, with its attempts and receipt."""
 
@@ -283,6 +295,9 @@ class NotificationStatus(NotificationSummary):
     attempts: list[AttemptSummary]
     receipt: ReceiptSummary | None = None
     """The receipt that decided the state, or else the latest."""
+    copies: list[CopySummary] = Field(default_factory=list)
+    """An email's `cc` and `bcc`, from its first outcome on. The notification's own state is that of
+    its recipient."""
 
 
 class NotificationPage(_Answer):

@@ -195,7 +195,8 @@ def _status(story: Story) -> NotificationStatus:
     attempts = [{name: value for name, value in each.items() if value} for each in story.attempts]
     if sent_at := facts.get("sent_at"):
         attempts.append({"at": sent_at, "provider": facts["provider"], "outcome": "sent"})
-    receipts = [e.receipt for e in story.receipts if e.generation == facts.get("generation")]
+    own = (each for each in story.receipts if each.of_recipient)
+    receipts = [each.receipt for each in own if each.generation == story.generation]
     deciding = [each for each in receipts if each.state == str(story.state)]
     reason = facts.get("reason")
     facts |= {
@@ -203,6 +204,7 @@ def _status(story: Story) -> NotificationStatus:
         "state": story.state,
         "explanation": f"{story.headline}: {explain(reason).means}" if reason else story.headline,
         "attempts": attempts,
+        "copies": [*map(asdict, story.copies)],
         "receipt": next(map(asdict, deciding or reversed(receipts)), None),
     }
     return NotificationStatus(**facts)

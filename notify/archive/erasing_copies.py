@@ -1,0 +1,64 @@
+"""Finds and erases a person in other people's emails, of which the person got a copy.
+
+The record or dead letter belongs to its recipient, and stays. A record keeps an anonymous entry, so
+that a later bounce of that copy is not taken for the recipient's.
+"""
+
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from sqlalchemy import Connection, Row, delete, or_, select, update
+
+from notify.archive.records.rows import copies_column, record_from_row
+from notify.archive.records.writing import lock_records
+from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS, RECEIPTS
+from notify.core.record import NotificationRecord
+from notify.recipients.copies import without_copies
+
+_ERASED: Final = {"recipient": "erased", "recipient_key": "", "code": None}
+
+
+def records_with_copy(connection: Connection, keys: Sequence[str]) -> list[NotificationRecord]:
+    """Return the records that have a copy to the person, oldest first. This reads all records."""
+    columns = NOTIFICATIONS.c
+    query = select(NOTIFICATIONS).where(or_(*(columns.copies.contains(f'"{key}"') for key in keys)))
+    return [*map(record_from_row, connection.execute(query.order_by(columns.created_at)))]
+
+
+def erase_in_records(
+    connection: Connection, keys: Sequence[str], records: Sequence[NotificationRecord]
+) -> None:
+    """Remove the person from these records, and delete the receipts about them."""
+    lock_records(connection)
+    columns, receipts = NOTIFICATIONS.c, RECEIPTS.c
+    ids = {each.id for each in records}
+    for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))).all():
+        copies = [
+            replace(each, **_ERASED) if each.recipient_key in keys else each
+            for each in record_from_row(row).copies
+        ]
+        change = update(NOTIFICATIONS).where(columns.seq == row.seq)
+        connection.execute(change.values(copies=copies_column(copies)))
+    theirs = receipts.id.in_(ids), receipts.recipient_key.in_(keys)
+    connection.execute(delete(RECEIPTS).where(*theirs))
+
+
+def letter_without_copy(row: Row[Any], keys: Sequence[str]) -> str | None:
+    """Return a letter's ``notification`` without the person's copy, or None if it has none."""
+    if 'cc":' not in (row.notification or ""):
+        return None
+    values = json.loads(row.notification)
+    changed = without_copies(values, keys)
+    return None if changed == values else json.dumps(changed, separators=(",", ":"))
+
+
+def erase_in_letters(connection: Connection, keys: Sequence[str], seqs: Sequence[int]) -> None:
+    """Remove the person's copy from these letters, which can still be replayed to the others."""
+    columns = DEAD_LETTERS.c
+    query = select(columns.seq, columns.notification).where(columns.seq.in_(seqs))
+    for row in connection.execute(query.with_for_update()).all():
+        if changed := letter_without_copy(row, keys):
+            letter = update(DEAD_LETTERS).where(columns.seq == row.seq)
+            connection.execute(letter.values(notification=changed))

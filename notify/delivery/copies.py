@@ -1,0 +1,61 @@
+"""The pipeline's work for an email with ``cc`` or ``bcc``, which is still sent only once."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from notify.core.copies import LeftOut
+from notify.core.email_fields import COPY_FIELDS
+from notify.core.notification import Notification
+from notify.core.outcomes import DeliveryFailure, Outcome, Reason, Receipt
+from notify.ledger import Command
+from notify.ledger.suppressions import SuppressionList
+from notify.recipients.copies import copies_of
+
+
+class Copies:
+    """The copies of one email during one delivery.
+
+    Execute ``lookups`` first. They share the round trip of the claim.
+    """
+
+    def __init__(self, notification: Notification, suppressions: SuppressionList) -> None:
+        self._notification = notification
+        self._suppressions = suppressions
+        self._copies = copies_of(notification)
+        self.lookups = [
+            suppressions.get_command(notification.channel, mailbox.address)
+            for _, mailbox in self._copies
+        ]
+
+    def remaining(self) -> Notification:
+        """Returns the email that a provider gets: without suppressed and repeated copies."""
+        fields: dict[str, list[str]] = {kind: [] for kind in COPY_FIELDS}
+        for (kind, mailbox), lookup in zip(self._copies, self.lookups, strict=True):
+            if lookup.reply is None:
+                fields[kind].append(str(mailbox))
+        return self._notification.evolve(**fields)
+
+    def conclude(self, outcome: Outcome) -> tuple[Outcome, Sequence[Command[Any]]]:
+        """Returns the outcome with all that was left out, and commands that suppress dead copies.
+
+        A failure suppresses the recipient only if it cannot be about a copy.
+        """
+        suppressed = [
+            LeftOut(address=mailbox.address, reason=Reason.SUPPRESSED)
+            for (_, mailbox), lookup in zip(self._copies, self.lookups, strict=True)
+            if lookup.reply is not None
+        ]
+        if isinstance(outcome, DeliveryFailure):
+            if len(suppressed) < len(self._copies) and not outcome.about_recipient:
+                outcome.suppress = False
+            return outcome, ()
+        return replace(outcome, left_out=(*suppressed, *outcome.left_out)), self._suppress(outcome)
+
+    def _suppress(self, receipt: Receipt) -> list[Command[Any]]:
+        channel = self._notification.channel
+        return [
+            self._suppressions.left_out_command(channel, each, receipt.provider)
+            for each in receipt.left_out
+            if each.suppress
+        ]

@@ -255,14 +255,19 @@ if form == 'string' then
     and sent[ATTEMPT] == attempt
   return {steps, repeated and 'ok' or 'lost'}
 end
-local state = form == 'hash' and state_under_claim(owner, generation, attempt)
+-- One read serves the whole script. A missing record has no fields, and so no claim.
+local state, its_owner, its_generation, its_attempt, history_length, earlier_digests, tags = get(
+  $state, $owner, $generation, $attempt, $history_length, $earlier_digests, $tags)
+if its_owner ~= owner or its_generation ~= generation or its_attempt ~= attempt then
+  return {steps, 'lost'}
+end
 if state ~= 'sending' then return {steps, state == new_state and 'ok' or 'lost'} end
 
 -- An error in the stream is counted, and does not fail the delivery.
-local function add_to_stream()
+local function add_to_stream(attempts)
   if entry == '' then return end
   local history = {}
-  for n = 1, tonumber(get($history_length) or 0) do history[n] = get($history .. n) end
+  for n = 1, tonumber(attempts or 0) do history[n] = get($history .. n) end
   local id = redis.pcall('XADD', KEYS[3], '*', 'r', entry, 'h', table.concat(history, ','))
   local dropped = 1
   if type(id) == 'string' then
@@ -272,15 +277,14 @@ local function add_to_stream()
 end
 
 if new_state == 'sent' then
-  add_to_stream()
-  local earlier_digests, tags = get($earlier_digests, $tags)
+  add_to_stream(history_length)
   local suffix = string.gsub('|' .. (earlier_digests or '') .. '|' .. (tags or ''), '|+$$', '')
   redis.call('SET', key, string.format(sent_format, now) .. suffix, 'PX', retention)
 else
   add_to_history(attempt_json)
   if new_state == 'waiting' and entry ~= '' and get($reported) ~= generation then
     redis.call('HSET', key, $reported, generation)
-    add_to_stream()
+    add_to_stream(get($history_length))
   end
   redis.call('HSET', key, $state, new_state, $unpublished, '1', $next_step, next_step,
     $changed_at, now)

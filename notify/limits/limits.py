@@ -142,9 +142,13 @@ class Limits:
         if limits.concurrency is None and not (unused and taken):
             return []
         priority = "urgent" if granted.urgent else "normal"
+        if not unused:
+            return [
+                Command("ZREM", *self._keys(account, priority), granted.token, optional=optional)
+            ]
         count = "du" if granted.urgent else "dn"
         taken_then = granted.day, granted.before, granted.after
-        values = (self._now(), granted.token, int(unused), granted.cost, count, *taken_then)
+        values = (self._now(), granted.token, granted.cost, count, *taken_then)
         keys = self._keys(account, "pace", priority)
         return [scripts.RELEASE.command(keys, values, optional=optional)]
 

@@ -146,12 +146,16 @@ if daily then
 end
 
 if concurrency then
-  redis.call('ZREMRANGEBYSCORE', normal_tokens, '-inf', exact(now))
-  redis.call('ZREMRANGEBYSCORE', urgent_tokens, '-inf', exact(now))
-  local normal = redis.call('ZCARD', normal_tokens) + (gives_way and 1 or 0)
-  local full = normal + redis.call('ZCARD', urgent_tokens) >= concurrency
-  if full or (not urgent and normal >= normal_concurrency) then
-    return denied('concurrency', 0.25 * SECOND)
+  local function is_full()
+    local normal = redis.call('ZCARD', normal_tokens) + (gives_way and 1 or 0)
+    return normal + redis.call('ZCARD', urgent_tokens) >= concurrency
+      or (not urgent and normal >= normal_concurrency)
+  end
+  -- The tokens of workers that died matter only when they are in the way.
+  if is_full() then
+    redis.call('ZREMRANGEBYSCORE', normal_tokens, '-inf', exact(now))
+    redis.call('ZREMRANGEBYSCORE', urgent_tokens, '-inf', exact(now))
+    if is_full() then return denied('concurrency', 0.25 * SECOND) end
   end
 end
 
@@ -198,12 +202,12 @@ return {'granted', wait, daily and exact(day) or '', before, after}
 )
 
 
+# Gives back a reservation under which nothing was sent.
 RELEASE: Final = Script(
     """
 local pace, tokens = unpack(KEYS)
-local token, unused, cost, daily_field, day, before, after = unpack(ARGV, 2)
+local token, cost, daily_field, day, before, after = unpack(ARGV, 2)
 redis.call('ZREM', tokens, token)
-if unused ~= '1' then return end
 local tat, today, used = unpack(redis.call('HMGET', pace, 'tat', 'day', daily_field))
 if after ~= '' and tat == after then redis.call('HSET', pace, 'tat', before) end
 if day ~= '' and today == day then

@@ -4,7 +4,7 @@ import re
 import tomllib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from datetime import date, time
-from functools import cache
+from functools import cache, cached_property
 from importlib.resources import files
 from math import isfinite
 from typing import Annotated, Any, Literal, Self
@@ -12,6 +12,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, model_validator
 
+from notify.config.email_placeholders import EMAIL_PLACEHOLDERS
 from notify.config.limits import Zone
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
@@ -24,14 +25,30 @@ PLACEHOLDER = re.compile(r"\{([a-z_]+(?:\.[a-z][a-z0-9_]*)?)\}")
 PLACEHOLDERS = frozenset(
     {"id", "recipient", "digits", "subject", "body", "html", "text", "message", "data"}
     | {"priority", "encoding", "timestamp", "timestamp_ms", "validity", "validity_ms"}
+    | {"validity_minutes", "generation"}
 )
+# The keys of a table that is optional, or that is repeated with the placeholders of an item.
+IF, EACH = "{if}", "{each}"
+_ITEM_FIELDS = (
+    "name",
+    "word",
+    "value",
+    "address",
+    "type",
+    "base64",
+    "disposition",
+    "cid",
+    "cid_url",
+)
+_ITEM_PLACEHOLDERS = frozenset(f"item.{name}" for name in _ITEM_FIELDS)
 # A value in the query of the URL that is the recipient, as in {recipient.chat_id}.
 OF_RECIPIENT = "recipient."
 # The placeholder for the access token, in profiles that fetch one.
 TOKEN = "token"
 # The placeholder for the URL to which the provider sends receipts about this notification.
 RECEIPT_URL = "receipt_url"
-_WITH_PLACEHOLDERS = {"url", "headers", "basic", "bearer", "query", "content", "form", "plain"}
+_BODIES = ("content", "form", "multipart", "plain")
+_WITH_PLACEHOLDERS = {"url", "headers", "basic", "bearer", "query", *_BODIES}
 _START = re.compile(r"https?://[^/?#{}]+|\{(?:recipient|value\.[a-z0-9_]+|secret\.[a-z0-9_]+)\}")
 _FOLDER = files("notify").joinpath("providers", "profiles")
 
@@ -55,9 +72,27 @@ REASONS: dict[str, tuple[Reason, ...]] = {
     "unknown": (Reason.CONNECTION_LOST, Reason.DEADLINE_PASSED),
 }
 
-Signer = Literal["aliyun", "dingtalk", "feishu", "standard-webhooks", "tencent"]
-# These signers put the key's name into the signature, and so need the value ``key_id``.
-_NAMES_ITS_KEY = ("aliyun", "tencent")
+Signer = Literal[
+    "aliyun", "aws-ses", "aws-sns", "dingtalk", "feishu", "standard-webhooks", "tencent"
+]
+# The values that signers put into the signature.
+_SIGNED_VALUES = {
+    **dict.fromkeys(("aliyun", "tencent"), ("key_id",)),
+    **dict.fromkeys(("aws-ses", "aws-sns"), ("key_id", "region")),
+}
+Check = Literal[
+    "secret",
+    "mailgun",
+    "meta",
+    "plivo",
+    "sendgrid",
+    "standard-webhooks",
+    "telnyx",
+    "twilio",
+    "vonage",
+]
+# The format that a signature requires, if it is not JSON.
+_SIGNED_FORMATS = {"plivo": "form", "twilio": "form", "vonage": "any"}
 Action = Literal["suppress", "slow_down", "check_clock", "refresh_token"]
 Named = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,31}$")]
 HeaderName = Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")]
@@ -147,7 +182,12 @@ class RequestSpec(Strict):
     query: dict[str, Any] = Field(default_factory=dict)
     content: Any = Field(default=None, alias="json")
     form: dict[str, Any] | None = None
+    multipart: dict[Annotated[str, Field(pattern=r"^[\w.:-]+$")], str] | None = None
     plain: str | None = None
+    # A notification for which one of these placeholders has no value is invalid.
+    required: tuple[str, ...] = ()
+    # {id} has no value for a longer id, which the vendor would refuse.
+    max_id_characters: Whole | None = Field(default=None, ge=1)
     # Send the notification's ``data``, if it has any, unchanged as the JSON body.
     data_as_is: bool = False
     # The bounds of {validity}, the seconds until the notification expires.
@@ -159,6 +199,10 @@ class RequestSpec(Strict):
     def _check(self) -> Self:
         if sum(body is not None for body in (self.content, self.form, self.plain)) > 1:
             raise ValueError("json, form and plain exclude each other")
+        if sum(getattr(self, name) is not None for name in _BODIES) > 1:
+            raise ValueError("multipart and the other bodies exclude each other")
+        for key in ("query", "form", "content"):
+            _check_tables("json" if key == "content" else key, getattr(self, key))
         if not _START.match(self.url):
             raise ValueError("url: must start with http(s)://host, {recipient}, or one value")
         return self
@@ -208,12 +252,27 @@ def _texts(key: str, value: Any) -> Iterator[tuple[str, str]]:
         yield key, value
     elif isinstance(value, dict | list | tuple):
         for name, item in value.items() if isinstance(value, dict) else enumerate(value):
-            yield key, str(name)
+            if name not in (IF, EACH):
+                yield key, str(name)
             yield from _texts(f"{key}.{name}", item)
     elif isinstance(value, date | time):
         raise ValueError(f"{key}: JSON has no dates and times: write it as a text, in quotes")
     elif isinstance(value, float) and not isfinite(value):
         raise ValueError(f"{key}: JSON has no such number")
+
+
+def _check_tables(key: str, value: Any, *, in_list: bool = False) -> None:
+    """Checks the keys ``{if}`` and ``{each}`` of all nested tables."""
+    if isinstance(value, list):
+        for number, item in enumerate(value):
+            _check_tables(f"{key}.{number}", item, in_list=True)
+    elif isinstance(value, dict):
+        if EACH in value and not in_list:
+            raise ValueError(f"{key}: a table with {EACH} must be an item of a list")
+        for name, item in value.items():
+            if name in (IF, EACH) and not (isinstance(item, str) and PLACEHOLDER.fullmatch(item)):
+                raise ValueError(f"{key}.{name}: must be one placeholder")
+            _check_tables(f"{key}.{name}", item)
 
 
 class TextSpec(Strict):
@@ -293,18 +352,26 @@ class ResponseSpec(Strict):
     success unless it has a code.
     """
 
-    format: Literal["json", "text"] = "json"
-    """"json" or "text"."""
+    format: Literal["json", "xml", "text"] = "json"
+    """"json", "xml" or "text". In XML, paths start below the root element."""
     id: str | None = Field(default=None, min_length=1)
     """The JSON path of the provider's message id."""
+    id_header: HeaderName | None = None
+    """The header with that id, if the body lacks it."""
     parts: Paths = ()
     """The JSON path of the number of parts of a long SMS, if each part gets its own receipt."""
     code: Paths = ()
     """The JSON path of the provider's code. With the format "text", the whole body is the code."""
+    code_header: HeaderName | None = None
+    """The header with that code, up to the first colon, if the body lacks it."""
     message: Paths = ()
     """The JSON path of the provider's error message."""
+    left_out: str | None = Field(default=None, min_length=1)
+    """For email: the words after which the message of a success lists refused addresses."""
     retry_after: str | None = Field(default=None, min_length=1)
     """The JSON path of the number of seconds to wait, used if no header gives it."""
+    retry_after_ms: str | None = Field(default=None, min_length=1)
+    """The same, in milliseconds."""
     retry_after_header: HeaderName | None = None
     """The only header to trust for that delay."""
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)
@@ -323,6 +390,16 @@ class ResponseSpec(Strict):
         return self.model_copy(update={**changed, "codes": (*own.codes, *self.codes)})
 
 
+class HandshakeSpec(Strict):
+    """The request with which a vendor verifies a receipt URL before it uses it."""
+
+    # The query parameter that must equal one of the profile's secrets, and that secret.
+    token: str = Field(min_length=1)
+    secret: Named
+    # The query parameter that the response must repeat.
+    echo: str = Field(min_length=1)
+
+
 class ReceiptSpec(Strict):
     """How a vendor's delivery receipts are checked and read."""
 
@@ -330,9 +407,10 @@ class ReceiptSpec(Strict):
     # "any" is whichever of the first three a request has. The last two are for mail servers.
     format: Literal["json", "form", "query", "any", "sns", "dsn"] = "json"
     # The secret in the URL is always checked; the others are signatures besides it.
-    check: Literal["secret", "mailgun", "standard-webhooks", "twilio", "vonage"] = "secret"
+    check: Check = "secret"
     # Which of the profile's secrets is the key of the signature.
     secret: Named | None = None
+    handshake: HandshakeSpec | None = None
     # Appended to {receipt_url}.
     url_suffix: str = Field(default="", pattern=r"^([&#][!-~]+)?$")
     # Where the events are in a body; "*" stands for every item of a list.
@@ -375,8 +453,8 @@ class ReceiptSpec(Strict):
             raise ValueError(f"states: {twice[0]} is listed twice")
         if self.parts and not self.part:
             raise ValueError("parts: needs part, which tells the parts apart")
-        signed = {"twilio": "form", "vonage": "any", "secret": self.format}.get(self.check, "json")
-        if self.format != signed:
+        signed = _SIGNED_FORMATS.get(self.check, "json")
+        if self.check != "secret" and self.format != signed:
             raise ValueError(f"format: check {self.check} goes with {signed}")
         return self
 
@@ -405,6 +483,8 @@ class MailProfile(Strict):
             raise ValueError("receipts: needs id or provider_id")
         if self.receipts.secret is not None:
             raise ValueError("receipts.secret: the key is the provider's receipts_secret_file")
+        if self.receipts.handshake is not None:
+            raise ValueError("receipts.handshake: is for profiles with a request")
         return self
 
     def headers_for(self, id: str, address: ReceiptAddress) -> dict[str, str]:
@@ -430,6 +510,8 @@ class Profile(Strict):
     match: tuple[Match, ...] = ()
     # Numbers with these codes would be misread, so they are sent only if ``countries`` lists them.
     ambiguous_countries: tuple[CountryCode, ...] = ()
+    # The vendor mishandles an attachment whose type is not the one that its name suggests.
+    attachment_types_match_names: bool = False
     values: dict[Named, ProfileValue] = Field(default_factory=dict)
     secrets: dict[Named, ProfileSecret] = Field(default_factory=dict)
     # What {priority} and {encoding} stand for.
@@ -440,6 +522,17 @@ class Profile(Strict):
     text: TextSpec = TextSpec()
     answers: ResponseSpec = ResponseSpec()
     receipts: ReceiptSpec | None = None
+
+    @field_validator("receipts", mode="before")
+    @classmethod
+    def _inherit_receipts(cls, table: Any) -> Any:
+        """With ``like``, the table starts from that of a built-in profile for mail servers."""
+        if not isinstance(table, dict) or "like" not in table:
+            return table
+        own = dict(table)
+        if (name := own.pop("like")) not in (names := sorted(_mail_names())):
+            raise ValueError(f"like: must be one of {', '.join(names)}")
+        return _read_mail_profile(name)["receipts"] | own
 
     @field_validator("priorities")
     @classmethod
@@ -457,9 +550,10 @@ class Profile(Strict):
         if self.token is not None:
             _require_known(self.token.texts(), given)
         own = () if self.token is None else (TOKEN,)
-        _require_known(
-            self.request.texts(), {*PLACEHOLDERS, RECEIPT_URL, *given, *own}, OF_RECIPIENT
-        )
+        known = {*PLACEHOLDERS, *EMAIL_PLACEHOLDERS, *_ITEM_PLACEHOLDERS, RECEIPT_URL}
+        _require_known(self.request.texts(), {*known, *given, *own}, OF_RECIPIENT)
+        for name in set(self.request.required) - self.placeholders():
+            raise ValueError(f"request.required: nothing in the request has {{{name}}}")
 
         if self.token is not None and TOKEN not in self.placeholders():
             raise ValueError("token: nothing in the request has {token}")
@@ -470,8 +564,23 @@ class Profile(Strict):
         signer = self.request.signer
         if signer is not None and "secret" not in self.secrets:
             raise ValueError(f"request.signer: {signer} needs secrets.secret")
-        if signer in _NAMES_ITS_KEY and "key_id" not in self.values:
-            raise ValueError(f"request.signer: {signer} needs values.key_id")
+        for name in _SIGNED_VALUES.get(signer or "", ()):
+            if name not in self.values:
+                raise ValueError(f"request.signer: {signer} needs values.{name}")
+        return self
+
+    @model_validator(mode="after")
+    def _check_email(self) -> Self:
+        if not self.composes_email:
+            return self
+        if self.channels != ("email",):
+            raise ValueError('channels: must be ["email"], because of the placeholders for email')
+        sender = self.values.get("sender")
+        if sender is None or sender.optional:
+            raise ValueError("values.sender: is required by the placeholders for email")
+        files = [text for text in (self.request.multipart or {}).values() if text == "{email.mime}"]
+        if len(files) != sum("{email.mime}" in text for _, text in self.request.texts()):
+            raise ValueError("request: {email.mime} must be a whole field of multipart")
         return self
 
     @model_validator(mode="after")
@@ -480,7 +589,7 @@ class Profile(Strict):
         if spec is None:
             if has_url:
                 raise ValueError("receipts: is required, because the request has {receipt_url}")
-        elif spec.format in ("sns", "dsn"):
+        elif spec.format == "dsn":
             raise ValueError(f"receipts.format: {spec.format} is for profiles without a request")
         elif not (has_url or spec.id or spec.provider_id):
             raise ValueError("receipts: needs id or provider_id, or {receipt_url} in the request")
@@ -488,7 +597,14 @@ class Profile(Strict):
             raise ValueError("receipts.secret: is the key of a signature, and check names none")
         elif spec.check != "secret" and spec.secret not in self.secrets:
             raise ValueError(f"receipts.secret: check {spec.check} needs the name of a secret")
+        elif spec.handshake is not None and spec.handshake.secret not in self.secrets:
+            raise ValueError("receipts.handshake.secret: must be the name of a secret")
         return self
+
+    @cached_property
+    def composes_email(self) -> bool:
+        """Whether the request is built from a whole email, with sender, headers and attachments."""
+        return not EMAIL_PLACEHOLDERS.isdisjoint(self.placeholders())
 
     def placeholders(self) -> frozenset[str]:
         """The names of the placeholders that the request uses."""
@@ -547,11 +663,17 @@ def mail_profile_named(value: Any, info: ValidationInfo) -> MailProfile | None:
         return value
     profiles = (info.context or {}).get("profiles", {})
     own = {name: each for name, each in profiles.items() if isinstance(each, MailProfile)}
-    paths = {path.name.removesuffix(".toml"): path for path in _FOLDER.joinpath("mail").iterdir()}
-    known = sorted({*paths, *own})
+    known = sorted({*_mail_names(), *own})
     if value not in known:
         raise ValueError(f"there is no such profile of receipts; known: {', '.join(known)}")
     if value in own:
         return own[value]
-    text = paths[value].read_text(encoding="utf-8")
-    return MailProfile.model_validate({**tomllib.loads(text), "name": value})
+    return MailProfile.model_validate({**_read_mail_profile(value), "name": value})
+
+
+def _mail_names() -> list[str]:
+    return [path.name.removesuffix(".toml") for path in _FOLDER.joinpath("mail").iterdir()]
+
+
+def _read_mail_profile(name: str) -> dict[str, Any]:
+    return tomllib.loads(_FOLDER.joinpath("mail", f"{name}.toml").read_text(encoding="utf-8"))

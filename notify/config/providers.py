@@ -20,6 +20,7 @@ from pydantic import (
 )
 
 from notify.config.dkim import DkimSettings
+from notify.config.email_placeholders import carried_by, has_mistyped_attachment
 from notify.config.limits import BreakerSettings, LimitSettings
 from notify.config.profiles import (
     PLACEHOLDER,
@@ -45,6 +46,7 @@ from notify.config.types import (
     SecretFile,
     Strict,
     Whole,
+    check_public_key,
     is_loopback,
     read_signing_secret,
 )
@@ -62,6 +64,8 @@ TopicArn = Annotated[str, Field(pattern=r"^arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{1
 IgnorableFeature = Literal["recipient_name", "reply_to", "headers", "unsubscribe", "attachments"]
 
 GROUP = "notify.providers"
+# A raw Ed25519 key, and a P-256 key in DER.
+_PUBLIC_KEY_BYTES = {"telnyx": 32, "sendgrid": 91}
 _TEXT_PLACEHOLDERS = {"body": ("body", "text", "message"), "html": ("html",)}
 
 
@@ -105,6 +109,19 @@ class AnyProvider(Strict):
         return False
 
     @cached_property
+    def is_email_api(self) -> bool:
+        """Whether it sends email through a vendor's HTTP API.
+
+        Such a vendor sets its own Message-ID, so a mailbox cannot recognize a duplicate.
+        """
+        return False
+
+    @cached_property
+    def may_resend(self) -> bool:
+        """Whether ``send.unknown = "resend"`` applies to its unknown outcomes."""
+        return True
+
+    @cached_property
     def receipt_spec(self) -> ReceiptSpec | None:
         """How its receipts are read, if it can send any."""
         return None
@@ -136,11 +153,15 @@ class AnyProvider(Strict):
 
     def _check_receipt_key(self, name: str) -> None:
         spec = self.receipt_spec
-        if spec and spec.check == "standard-webhooks" and self.receipt_key:
-            try:
+        if spec is None or self.receipt_key is None:
+            return
+        try:
+            if spec.check == "standard-webhooks":
                 read_signing_secret(self.receipt_key)
-            except ValueError as error:
-                raise ValueError(f"{name}: {error}") from None
+            elif spec.check in _PUBLIC_KEY_BYTES:
+                check_public_key(self.receipt_key, _PUBLIC_KEY_BYTES[spec.check])
+        except ValueError as error:
+            raise ValueError(f"{name}: {error}") from None
 
 
 class ProfileProvider(AnyProvider):
@@ -163,6 +184,8 @@ class ProfileProvider(AnyProvider):
     ignores: tuple[IgnorableFeature, ...] = ()
     """For email: what may be dropped if the profile cannot carry it, such as ["unsubscribe"] for a
     provider that adds its own link. Otherwise such an email goes to the next provider."""
+    receipts_topics: tuple[TopicArn, ...] = ()
+    """The ARNs of the Amazon SNS topics from which receipts are accepted."""
     url_file: SecretFile | None = None
     """A file with the URL to which requests go, instead of the recipient's URL."""
     allow: Networks = ()
@@ -215,6 +238,8 @@ class ProfileProvider(AnyProvider):
                     raise ValueError(f"secrets.{name}: {error}") from None
         if self.receipt_spec is not None:
             self._check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
+        if self.receipts_topics and not (self.receipt_spec and self.receipt_spec.format == "sns"):
+            raise ValueError(f"receipts_topics: is not used by the profile {self.profile.name}")
         return self
 
     @model_validator(mode="after")
@@ -268,11 +293,21 @@ class ProfileProvider(AnyProvider):
             getattr(notification, name) for name in self._carried_texts
         ):
             return f"cannot carry {'body' if notification.body else 'html'}"
+        if self.profile.attachment_types_match_names and has_mistyped_attachment(notification):
+            return "cannot carry an attachment whose type differs from its name's extension"
         return super().cannot_send(notification)
 
     @cached_property
+    def is_email_api(self) -> bool:
+        return self.profile.composes_email
+
+    @cached_property
+    def may_resend(self) -> bool:
+        return self.takes_idempotency_key or not self.is_email_api
+
+    @cached_property
     def carried(self) -> frozenset[str]:
-        return frozenset(self.ignores)
+        return carried_by(self.profile.placeholders()).union(self.ignores)
 
     @cached_property
     def _carried_texts(self) -> list[str]:
@@ -304,6 +339,10 @@ class ProfileProvider(AnyProvider):
         """The values of the placeholders ``value.*`` and ``secret.*``. Must never be shown."""
         defaults = {n: v.default for n, v in self.profile.values.items() if v.default is not None}
         values = {f"value.{name}": text for name, text in {**defaults, **self.values}.items()}
+        # A default can contain other values, as a URL contains its region.
+        for name in defaults.keys() - self.values.keys():
+            filled = PLACEHOLDER.sub(lambda found: values.get(found[1], found[0]), defaults[name])
+            values[f"value.{name}"] = filled
         secrets = {
             f"secret.{name.removesuffix('_file')}": secret.get_secret_value()
             for name, secret in self.secrets.items()

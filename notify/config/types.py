@@ -147,6 +147,16 @@ def read_signing_secret(value: Any) -> SecretStr:
     return secret
 
 
+def check_public_key(key: SecretStr, size: int) -> None:
+    """Raises ``ValueError`` unless the key is ``size`` bytes in base64."""
+    try:
+        valid = len(b64decode(key.get_secret_value().strip(), validate=True)) == size
+    except ValueError:
+        valid = False
+    if not valid:
+        raise ValueError(f"must be the provider's public key: {size} bytes in base64, on one line")
+
+
 def _certificates(value: Any) -> str:
     """Reads the certificates of a PEM file, without the comments that surround them."""
     if not isinstance(value, str) or not value:

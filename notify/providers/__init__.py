@@ -72,7 +72,7 @@ def build_provider(
     if isinstance(settings, ProfileProvider):
         from notify.providers.http_provider import HttpProvider
 
-        return HttpProvider(settings)
+        return HttpProvider(settings, attachments=attachments)
     return _from_class(cast(PythonProvider, settings))
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Final
+from xml.etree import ElementTree
 
 from notify.config.profiles import REASONS, CodeRule, ResponseSpec
 from notify.core.outcomes import (
@@ -51,6 +52,7 @@ _TEMPORARY_STATUSES: Final = {
 }
 
 MAX_WAIT: Final = 86400.0
+_MAX_XML_DEPTH: Final = 16
 
 _SECONDS: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?)(?: *(?:s|secs?|seconds?))?", re.IGNORECASE)
 _RESET_HEADERS: Final = (
@@ -225,6 +227,18 @@ def _normalise_code(value: int | float | str) -> str:
 
 def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
     """Read the fields that the profile names. An incomplete body has no fields."""
+    parsed = _read_fields(response, answers)
+    if answers.id_header and not parsed.id:
+        id = response.headers.get(answers.id_header.lower(), "")
+        parsed = replace(parsed, id=id if PROVIDER_ID.fullmatch(id) else "")
+    if answers.code_header and parsed.code is None:
+        # AWS appends a namespace, as in "MessageRejected:http://internal.amazon.com/...".
+        code = response.headers.get(answers.code_header.lower(), "").partition(":")[0]
+        parsed = replace(parsed, code=code or None)
+    return parsed
+
+
+def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
     if not response.whole:
         return ParsedBody()
     if answers.format == "text":
@@ -233,7 +247,7 @@ def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
             text = text[1:-1]
         return ParsedBody(code=text or None, message=text)
     try:
-        value = read_json(response.body)
+        value = _read_xml(response.body) if answers.format == "xml" else read_json(response.body)
     except ValueError:
         return ParsedBody()
     code, message = first(value, answers.code), first(value, answers.message)
@@ -245,6 +259,10 @@ def read_body(response: Response, answers: ResponseSpec) -> ParsedBody:
     found = find(value, answers.id) if answers.id else None
     id = str(found) if isinstance(found, str | int) and not isinstance(found, bool) else ""
     wait = find(value, answers.retry_after) if answers.retry_after else None
+    if wait is None and answers.retry_after_ms:
+        milliseconds = find(value, answers.retry_after_ms)
+        if type(milliseconds) is int and milliseconds >= 0:
+            wait = min(milliseconds, MAX_WAIT * 1000) / 1000
     return ParsedBody(
         code=code,
         message=message if isinstance(message, str) else "",
@@ -259,6 +277,24 @@ def read_parts(value: Any, paths: Sequence[str]) -> int | None:
     found = first(value, paths)
     text = str(found) if isinstance(found, int | str) else ""
     return int(text) if _PARTS.fullmatch(text) and int(text) <= _MAX_PARTS else None
+
+
+def _read_xml(body: bytes) -> Any:
+    """Return the root element's content like JSON, without namespaces. Raises ``ValueError``."""
+
+    def content(element: ElementTree.Element, depth: int) -> Any:
+        if not len(element) or depth == _MAX_XML_DEPTH:
+            return (element.text or "").strip()
+        children = reversed(element)  # so that the first of a repeated name counts
+        return {each.tag.rpartition("}")[2]: content(each, depth + 1) for each in children}
+
+    # Entities can be declared only in a document type, and can expand enormously.
+    if "<!DOCTYPE" in (text := body.decode()):
+        raise ValueError("has a document type")
+    try:
+        return content(ElementTree.fromstring(text), 0)
+    except ElementTree.ParseError:
+        raise ValueError("is not XML") from None
 
 
 def find(value: Any, path: str) -> Any:

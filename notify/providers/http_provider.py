@@ -1,26 +1,24 @@
 """A provider over HTTP, as a profile describes it.
 
 ``RequestComposer`` fills the profile's placeholders from a notification, and ``HttpProvider`` sends
-that request and turns the response into an outcome. Each value is encoded for where it stands: URL,
-header, form or JSON. A field that is only one placeholder is omitted if that has no value.
+that request and turns the response into an outcome.
 """
 
-import json
 import re
 import time
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from time import monotonic
-from typing import Any, Final
-from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
 from notify.compat.providers import has_old_rules, with_old_rules
+from notify.config import AttachmentSettings
 from notify.config.profiles import (
     OF_RECIPIENT,
-    PLACEHOLDER,
     PLACEHOLDERS,
     RECEIPT_URL,
     TOKEN,
@@ -44,6 +42,16 @@ from notify.errors import ConfigError
 from notify.providers.addresses import AddressGuard
 from notify.providers.answers import TokenRefused, classify, read_body
 from notify.providers.http import HttpClient, Request, Response
+from notify.providers.placeholders import (
+    Placeholders,
+    add_query,
+    as_text,
+    encode_body,
+    encode_json,
+    fill_pairs,
+    fill_text,
+    fill_url,
+)
 from notify.providers.redaction import (
     PrivateData,
     excerpt,
@@ -55,11 +63,12 @@ from notify.providers.redaction import (
 from notify.providers.signatures import SIGNERS, SigningContext
 from notify.providers.tokens import TokenCache, fetch_token
 
-Placeholders = Mapping[str, Any]
+if TYPE_CHECKING:
+    from notify.providers.email_requests import EmailRequests
+    from notify.providers.mail_message import Email
+
 # Stands in for the token in a request that is only checked or shown.
 NO_TOKEN: Final = "***"
-_MISSING: Final = object()
-_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _UNSENDABLE: Final = re.compile(r"[\r\n\x00]|^\s|\s$")
 _TEXT_PLACEHOLDERS: Final = frozenset({"subject", "body", "text", "message"})
 _SECRET_NAME: Final = re.compile(r"authorization|signature|secret|token|key$", re.IGNORECASE)
@@ -84,12 +93,18 @@ class HttpProvider:
 
     parks_on_loop = True
 
-    def __init__(self, settings: ProfileProvider, clock: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self,
+        settings: ProfileProvider,
+        clock: Callable[[], float] = time.time,
+        *,
+        attachments: AttachmentSettings | None = None,
+    ) -> None:
         """Raises ``ConfigError`` if no notification could be sent with these settings."""
         self.name = settings.name
         self._to_recipient = settings.to_recipient
         self._answers = settings.all_answers
-        self._composer = RequestComposer(settings, clock)
+        self._composer = RequestComposer(settings, clock, attachments=attachments)
         self._secrets = tuple(_configured_secrets(settings))
         # Only URLs that publishers choose need the guard; the operator's own are trusted.
         guard = AddressGuard(allow=settings.allow, ports=settings.ports, schemes=settings.schemes)
@@ -104,10 +119,10 @@ class HttpProvider:
         self._tokens: TokenCache | None = None
         if (endpoint := settings.profile.token) is not None:
             given = settings.given
-            content_type, body = _encode_body(given, content=endpoint.content, form=endpoint.form)
+            content_type, body = encode_body(given, content=endpoint.content, form=endpoint.form)
             request = Request(
                 method=endpoint.method,
-                url=add_query(fill_url(endpoint.url, given), _fill_pairs(endpoint.query, given)),
+                url=add_query(fill_url(endpoint.url, given), fill_pairs(endpoint.query, given)),
                 headers={"Content-Type": content_type} if body else {},
                 body=body,
             )
@@ -141,8 +156,12 @@ class HttpProvider:
         ``DeliveryFailure`` if there is no response.
         """
         ends = monotonic() + deadline
-        compose = partial(self._composer.compose, notification, receipts_to=receipts_to)
-        exchange = partial(self._exchange, notification, receipts_to)
+        emails = self._composer.emails
+        email = emails.prepare(notification, receipts_to) if emails else None
+        compose = partial(
+            self._composer.compose, notification, receipts_to=receipts_to, email=email
+        )
+        exchange = partial(self._exchange, notification, receipts_to, email)
         # Compose first, so that no token is fetched for a notification that cannot be sent.
         request = compose()
         if self._tokens is None:
@@ -158,6 +177,7 @@ class HttpProvider:
         self,
         notification: Notification,
         receipts_to: ReceiptAddress | None,
+        email: "Email | None",
         request: Request,
         ends: float,
         *tokens: str,
@@ -181,6 +201,8 @@ class HttpProvider:
         if failure is None:
             code = str(response.status)
             outcome = Receipt(provider=self.name, provider_id=parsed.id, code=code)
+            if email is not None and self._composer.emails is not None:
+                outcome = self._composer.emails.outcome(email, outcome, parsed.message)
         else:
             # Only the status 410 from the recipient's own server suppresses that recipient.
             gone = failure.reason is Reason.ENDPOINT_GONE and response.status == 410
@@ -232,7 +254,13 @@ class HttpProvider:
 class RequestComposer:
     """Builds the requests of one provider. Thread-safe, and pure except for the clock."""
 
-    def __init__(self, settings: ProfileProvider, clock: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self,
+        settings: ProfileProvider,
+        clock: Callable[[], float] = time.time,
+        *,
+        attachments: AttachmentSettings | None = None,
+    ) -> None:
         """``clock`` returns the seconds since 1970.
 
         Raises ``ConfigError`` if no notification could be sent with these values and secrets.
@@ -247,6 +275,14 @@ class RequestComposer:
         url = settings.url_file
         self._url = url.get_secret_value() if url else settings.profile.request.url
         self._keys = {name.partition(".")[2]: text for name, text in self._configured.items()}
+        self.emails: EmailRequests | None = None
+        if settings.is_email_api:
+            # The import is lazy, so that other channels' workers do not load the mail modules.
+            from notify.providers import email_requests
+
+            self.emails = email_requests.EmailRequests(
+                settings, attachments or AttachmentSettings()
+            )
         # Report a mistake in the configuration now, instead of failing every notification.
         token = self._profile.token
         urls = [] if settings.to_recipient else [self._url]
@@ -267,8 +303,12 @@ class RequestComposer:
         token: str = NO_TOKEN,
         *,
         receipts_to: ReceiptAddress | None = None,
+        email: "Email | None" = None,
     ) -> Request:
-        """Build and sign the request for a notification. Raises ``PermanentFailure``."""
+        """Build and sign the request for a notification. Raises ``DeliveryFailure``.
+
+        ``email`` is the notification's email, if it has been prepared already.
+        """
         if self._matches and not any(each.holds(notification.recipient) for each in self._matches):
             # This recipient would receive a signature or token that is meant for others.
             problem = "the recipient is not one of this provider's"
@@ -280,15 +320,28 @@ class RequestComposer:
         values = {**self._configured, TOKEN: token, **self._notification_values(notification, now)}
         if receipts_to and receipts_to.url and profile.receipts:
             values[RECEIPT_URL] = receipts_to.url + profile.receipts.url_suffix
+        if receipts_to:
+            values["generation"] = receipts_to.generation
+        if self.emails is not None:
+            values |= self.emails.values(
+                email or self.emails.prepare(notification, receipts_to), now
+            )
+        for name in request.required:
+            if values.get(name) is None:
+                raise PermanentFailure(Reason.INVALID, f"{name}: is required by {profile.name}")
         if request.data_as_is and notification.data is not None:
-            content_type, body = "application/json", _encode_json(notification.data)
+            content_type, body = "application/json", encode_json(notification.data)
         else:
-            content_type, body = _encode_body(
-                values, content=request.content, form=request.form, plain=request.plain
+            content_type, body = encode_body(
+                values,
+                content=request.content,
+                form=request.form,
+                multipart=request.multipart,
+                plain=request.plain,
             )
         composed = Request(
             method=request.method,
-            url=add_query(fill_url(self._url, values), _fill_pairs(request.query, values)),
+            url=add_query(fill_url(self._url, values), fill_pairs(request.query, values)),
             headers={**({"Content-Type": content_type} if body else {}), **self._headers(values)},
             body=body,
             status_decides=self._status_decides,
@@ -299,6 +352,8 @@ class RequestComposer:
         limit = profile.text.max_request_bytes
         if limit is not None and len(composed.body) > limit:
             problem = f"the request has {len(composed.body)} bytes; {profile.name} takes {limit}"
+            if self.emails is not None:
+                raise CannotSend(Reason.UNSUPPORTED, problem)
             raise PermanentFailure(Reason.INVALID, problem)
         return composed
 
@@ -310,8 +365,8 @@ class RequestComposer:
     def _headers(self, values: Placeholders) -> dict[str, str]:
         """Fill in the headers. Raises ``PermanentFailure`` for a value that no header can carry."""
         request = self._profile.request
-        headers = _fill_pairs(request.headers, values)
-        bearer = _fill_text(request.bearer, values) if request.bearer else None
+        headers = fill_pairs(request.headers, values)
+        bearer = fill_text(request.bearer, values) if request.bearer else None
         if bearer is not None:
             headers["Authorization"] = bearer
         for name, text in headers.items():
@@ -337,10 +392,13 @@ class RequestComposer:
             "timestamp": str(int(now)),
             "timestamp_ms": str(int(now * 1000)),
         }
+        if request.max_id_characters and len(notification.id) > request.max_id_characters:
+            found["id"] = None
         if notification.expires_at is not None:
             remaining = notification.expires_at.timestamp() - now
             seconds = int(max(request.min_validity, min(remaining, request.max_validity)))
             found |= {"validity": seconds, "validity_ms": seconds * 1000}
+            found["validity_minutes"] = max(1, seconds // 60)
         if self._used_placeholders & _TEXT_PLACEHOLDERS:
             found |= self._texts(notification)
         if "encoding" in self._used_placeholders:
@@ -362,7 +420,7 @@ class RequestComposer:
             None if text is None else text.translate(table)
             for text in (notification.subject, notification.body)
         )
-        data = _as_text(notification.data).translate(table)
+        data = as_text(notification.data).translate(table)
         text = "\n".join(part for part in (subject, body) if part) or data
         found = {"subject": subject, "body": body, "text": text, "message": body or data or subject}
         as_is = self._profile.request.data_as_is and notification.data is not None
@@ -378,7 +436,7 @@ class RequestComposer:
 
 
 def _reads_body(answers: ResponseSpec) -> bool:
-    paths = answers.id, answers.code, answers.message, answers.retry_after
+    paths = answers.id, answers.code, answers.message, answers.retry_after, answers.retry_after_ms
     return answers.format == "text" or any(paths) or has_old_rules(answers)
 
 
@@ -399,7 +457,7 @@ def _truncate(text: str, rules: TextSpec) -> str:
 
 
 def _basic_credentials(pair: tuple[str, str], values: Placeholders) -> str:
-    login = ":".join(_fill_text(part, values) or "" for part in pair)
+    login = ":".join(fill_text(part, values) or "" for part in pair)
     return b64encode(login.encode()).decode()
 
 
@@ -414,96 +472,3 @@ def _configured_secrets(settings: ProfileProvider) -> Iterator[str]:
             yield from identifiers(text) if "://" in text else ()
         elif "://" in text:
             yield from url_credentials(text)
-
-
-# Filling in placeholders.
-
-
-def _encode_body(
-    values: Placeholders,
-    *,
-    content: Any = None,
-    form: Mapping[str, Any] | None = None,
-    plain: str | None = None,
-) -> tuple[str, bytes]:
-    """Return the Content-Type and the bytes of a JSON, form or plain body, or of no body."""
-    if form is not None:
-        return "application/x-www-form-urlencoded", urlencode(_fill_pairs(form, values)).encode()
-    if plain is not None:
-        return "text/plain; charset=utf-8", (_fill_text(plain, values) or "").encode()
-    if content is None:
-        return "", b""
-    filled = _fill_json(content, values)
-    return "application/json", _encode_json(None if filled is _MISSING else filled)
-
-
-def _fill_text(
-    template: str, values: Placeholders, encode: Callable[[str], str] = lambda text: text
-) -> str | None:
-    """Fill a text with encoded values; None if it is a single placeholder without a value."""
-    whole = PLACEHOLDER.fullmatch(template)
-    if whole and values.get(whole[1]) is None:
-        return None
-    return PLACEHOLDER.sub(lambda found: encode(_as_text(values.get(found[1]))), template)
-
-
-def _fill_json(template: Any, values: Placeholders) -> Any:
-    """Fill a JSON value. A string that is a single placeholder takes the type of its value."""
-    if isinstance(template, str):
-        whole = PLACEHOLDER.fullmatch(template)
-        value = values.get(whole[1]) if whole else _fill_text(template, values)
-        return _MISSING if value is None else value
-    if isinstance(template, dict):
-        pairs = ((_fill_text(n, values) or n, _fill_json(i, values)) for n, i in template.items())
-        return {name: item for name, item in pairs if item is not _MISSING}
-    if isinstance(template, list):
-        items = (_fill_json(item, values) for item in template)
-        return [item for item in items if item is not _MISSING]
-    return template
-
-
-def _fill_pairs(template: Mapping[str, Any], values: Placeholders) -> dict[str, str]:
-    """Fill a query, a form or headers, still unencoded. Other values than strings become JSON."""
-    filled = {
-        name: _fill_text(item, values)
-        if isinstance(item, str)
-        else _as_text(_fill_json(item, values))
-        for name, item in template.items()
-    }
-    return {name: text for name, text in filled.items() if text is not None}
-
-
-def fill_url(template: str, values: Placeholders) -> str:
-    """Fill a URL. A leading placeholder is the base URL, and the others are path segments.
-
-    Raises ``PermanentFailure`` if a value would lead to another path.
-    """
-
-    def segment(text: str) -> str:
-        if text in (".", ".."):
-            raise PermanentFailure(Reason.INVALID, "the URL cannot carry such a text")
-        return quote(text, safe=":")
-
-    start = PLACEHOLDER.match(template)
-    base = _as_text(values.get(start[1])) if start else ""
-    return base + (_fill_text(template[start.end() if start else 0 :], values, segment) or "")
-
-
-def add_query(url: str, pairs: Mapping[str, str]) -> str:
-    """Append parameters to a URL, leaving its existing query unchanged."""
-    if not pairs:
-        return url
-    separator = "?" if "?" not in url else "" if url.endswith(("?", "&")) else "&"
-    return f"{url}{separator}{urlencode(pairs, quote_via=quote, safe='')}"
-
-
-def _as_text(value: Any) -> str:
-    """Return a string unchanged, "" for None, and JSON for any other value."""
-    if value is None:
-        return ""
-    return value if isinstance(value, str) else _encode_json(value).decode()
-
-
-def _encode_json(value: Any) -> bytes:
-    """Encode a value as compact JSON in UTF-8."""
-    return _ENCODER.encode(value).encode()

@@ -7,12 +7,17 @@ receipt that is replayed changes nothing.
 import hashlib
 import hmac
 import re
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
+
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from notify.core.untrusted_json import read_json
 from notify.providers.answers import find
@@ -111,9 +116,57 @@ def _standard_webhooks(request: VendorRequest, key: str) -> bool:
     )
 
 
+def _meta(request: VendorRequest, key: str) -> bool:
+    """Checks an HMAC-SHA256 of the body, as Meta sends it for WhatsApp."""
+    digest = hmac.digest(key.encode(), request.body, "sha256")
+    return _same(f"sha256={digest.hex()}", request.headers.get("x-hub-signature-256"))
+
+
+def _plivo(request: VendorRequest, key: str) -> bool:
+    """Checks an HMAC-SHA256 of the URL without its query, and a nonce. It does not cover the event.
+
+    The header with "ma" is signed with the main account's token, the other with the subaccount's.
+    """
+    text = request.url.partition("?")[0] + request.headers.get("x-plivo-signature-v2-nonce", "")
+    expected = b64encode(hmac.digest(key.encode(), text.encode(), "sha256")).decode()
+    names = ("x-plivo-signature-v2", "x-plivo-signature-ma-v2")
+    return any(_same(expected, request.headers.get(name)) for name in names)
+
+
+def _sendgrid(request: VendorRequest, key: str) -> bool:
+    """Checks an ECDSA signature of the timestamp and the body. The key is public, in DER."""
+    timestamp, signature = (
+        request.headers.get(f"x-twilio-email-event-webhook-{name}", "")
+        for name in ("timestamp", "signature")
+    )
+    try:
+        public = load_der_public_key(b64decode(key))
+        if not isinstance(public, ec.EllipticCurvePublicKey):
+            return False
+        public.verify(b64decode(signature), timestamp.encode() + request.body, ec.ECDSA(SHA256()))
+    except (InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
+
+
+def _telnyx(request: VendorRequest, key: str) -> bool:
+    """Checks an Ed25519 signature of the timestamp and the body. The key is public."""
+    signature = b64decode(request.headers.get("telnyx-signature-ed25519", ""))
+    signed = f"{request.headers.get('telnyx-timestamp', '')}|".encode() + request.body
+    try:
+        ed25519.Ed25519PublicKey.from_public_bytes(b64decode(key)).verify(signature, signed)
+    except InvalidSignature:
+        return False
+    return True
+
+
 CHECKS: Final[Mapping[str, Callable[[VendorRequest, str], bool]]] = {
     "mailgun": _mailgun,
+    "meta": _meta,
+    "plivo": _plivo,
+    "sendgrid": _sendgrid,
     "standard-webhooks": _standard_webhooks,
+    "telnyx": _telnyx,
     "twilio": _twilio,
     "vonage": _vonage,
 }

@@ -7,14 +7,14 @@ No text of the vendor's is kept. It may quote the recipient, whom we do not know
 not redact; a receipt has the profile's words for its code instead.
 """
 
+import hmac
 import re
-from contextlib import suppress
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any, Final
-from urllib.parse import parse_qsl, urlencode
+from urllib.parse import parse_qsl
 
-from notify.config import AnyProvider, Settings, SmtpProvider
+from notify.config import AnyProvider, ProfileProvider, Settings, SmtpProvider
 from notify.config.profiles import REASONS, ReceiptSpec
 from notify.config.receipts import ReceiptScope
 from notify.config.zonenames import zone
@@ -22,21 +22,19 @@ from notify.core.channels import CHANNELS
 from notify.core.notification import ID_PATTERN
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
-from notify.core.untrusted_json import read_json
-from notify.errors import ForgedReceipt, InvalidInput, Unavailable
+from notify.errors import ForgedReceipt, InvalidInput
 from notify.providers.answers import (
     PROVIDER_ID,
     ParsedBody,
-    find,
     first,
     lookup,
     read_parts,
     same_code,
 )
-from notify.providers.http import HttpClient, Request
 from notify.providers.receipt_events import has_values, split_events
 from notify.providers.receipt_signatures import CHECKS, VendorRequest
 from notify.providers.smtp_reports import judge_report
+from notify.providers.sns import open_message
 from notify.recipients import digest
 
 _GENERATION: Final = re.compile(r"[1-9][0-9]{0,8}")
@@ -48,8 +46,7 @@ _ONE_LINE: Final = re.compile(r"[ -~]{1,64}")
 _ADDRESS: Final = re.compile(r"[^\r\n]{3,500}")
 _ANY_TEXT: Final = re.compile(r".*", re.DOTALL)
 _EARLIEST: Final = datetime(2000, 1, 1, tzinfo=UTC)
-# SNS waits 15 seconds for our answer.
-_SUBSCRIBE_TIMEOUT: Final = 10.0
+_CHALLENGE: Final = re.compile(r"[A-Za-z0-9._-]{1,256}")
 
 
 class IgnoredEvent(StrEnum):
@@ -102,36 +99,33 @@ def read_events(request: VendorRequest, provider: AnyProvider, spec: ReceiptSpec
         content = request.content(spec.format)
     except ValueError:
         raise InvalidInput(f"the body cannot be read as {spec.format}") from None
-    if spec.format == "sns" and isinstance(provider, SmtpProvider):
-        opened = _open_sns(content, provider.receipts_topics)
-        content = [each for each in opened if isinstance(each, dict)]
+    if spec.format == "sns" and isinstance(provider, ProfileProvider | SmtpProvider):
+        event = open_message(content, provider, request.received_at)
+        content = [event] if isinstance(event, dict) else []
     return split_events(content, spec)
 
 
-def _open_sns(envelope: Any, topics: tuple[str, ...]) -> list[Any]:
-    """Returns the event that a message of Amazon SNS carries as JSON in a string, if any."""
-    topic, kind = find(envelope, "TopicArn"), find(envelope, "Type")
-    if topic not in topics:
-        raise ForgedReceipt("topic")
-    if kind == "SubscriptionConfirmation":
-        # The host follows from the configured topic. The message's own SubscribeURL is not
-        # fetched, because it could lead anywhere.
-        _, partition, _, region, *_ = topic.split(":")
-        host = f"sns.{region}.amazonaws.com{'.cn' if partition == 'aws-cn' else ''}"
-        query = {"Action": "ConfirmSubscription", "TopicArn": topic}
-        query["Token"] = _text(envelope, ("Token",), _ANY_TEXT)
-        url = f"https://{host}/?{urlencode(query, errors='replace')}"
-        try:
-            response = HttpClient().send(Request(method="GET", url=url), _SUBSCRIBE_TIMEOUT)
-        except DeliveryFailure as failure:
-            raise Unavailable(f"the subscription is not confirmed: {host}: {failure}") from None
-        if response.status != 200:
-            raise Unavailable(f"the subscription is not confirmed: {host}: HTTP {response.status}")
-    if kind == "Notification":
-        # SES tests a new topic with a plain sentence.
-        with suppress(ValueError):
-            return [read_json(_text(envelope, ("Message",), _ANY_TEXT))]
-    return []
+def answer_handshake(
+    request: VendorRequest, provider: AnyProvider, spec: ReceiptSpec
+) -> str | None:
+    """Returns the response to a vendor's verification of the URL, or None for any other request.
+
+    Raises ``ForgedReceipt`` or ``InvalidInput``.
+    """
+    handshake = spec.handshake
+    if handshake is None or request.body or not isinstance(provider, ProfileProvider):
+        return None
+    try:
+        query = request.content("query")
+    except ValueError:
+        raise InvalidInput("the query cannot be read") from None
+    secret = provider.secrets.get(f"{handshake.secret}_file")
+    given = query.get(handshake.token, "").encode()
+    if secret is None or not hmac.compare_digest(secret.get_secret_value().encode(), given):
+        raise ForgedReceipt("signature")
+    if not (challenge := _text(query, (handshake.echo,), _CHALLENGE)):
+        raise InvalidInput(f"{handshake.echo} must be 1 to 256 letters, digits or . _ -")
+    return challenge
 
 
 def read_receipt(

@@ -10,6 +10,7 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import partial, reduce
 from hashlib import sha256
 from typing import Final
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
@@ -100,6 +101,32 @@ def aliyun(request: Request, signing: SigningContext) -> Request:
     return replace(request, headers={**headers, "Authorization": f"ACS3-HMAC-SHA256 {login}"})
 
 
+def aws(service: str, request: Request, signing: SigningContext) -> Request:
+    """Sign with AWS Signature Version 4, for the service in the provider's region."""
+    time = f"{datetime.fromtimestamp(signing.now, UTC):%Y%m%dT%H%M%SZ}"
+    headers = {**request.headers, "X-Amz-Date": time}
+    parts = urlsplit(request.url)
+    # libcurl leaves the default port out of the Host header.
+    host = _host(request).lower().removesuffix(":443" if parts.scheme == "https" else ":80")
+    pairs = parse_qsl(parts.query, keep_blank_values=True)
+    query = sorted((quote(name, safe=""), quote(text, safe="")) for name, text in pairs)
+    names, canonical = _canonical(
+        request.method,
+        # AWS encodes the path a second time.
+        quote(parts.path or "/"),
+        "&".join(map("=".join, query)),
+        {"host": host, **{name.lower(): " ".join(text.split()) for name, text in headers.items()}},
+        sha256(request.body).hexdigest(),
+    )
+    steps = (time[:8], signing.keys["region"], service, "aws4_request")
+    scope = "/".join(steps)
+    text = f"AWS4-HMAC-SHA256\n{time}\n{scope}\n{sha256(canonical.encode()).hexdigest()}"
+    signature = reduce(_hmac, (*steps, text), f"AWS4{signing.keys['secret']}".encode()).hex()
+    login = f"Credential={signing.keys['key_id']}/{scope}, SignedHeaders={names}"
+    headers["Authorization"] = f"AWS4-HMAC-SHA256 {login}, Signature={signature}"
+    return replace(request, headers=headers)
+
+
 def tencent(request: Request, signing: SigningContext) -> Request:
     """Signature v3 of Tencent Cloud (TC3-HMAC-SHA256), with a key for each day and service."""
     timestamp = str(int(signing.now))
@@ -136,6 +163,8 @@ def tencent(request: Request, signing: SigningContext) -> Request:
 
 SIGNERS: Final[Mapping[str, Signer]] = {
     "aliyun": aliyun,
+    "aws-ses": partial(aws, "ses"),
+    "aws-sns": partial(aws, "sns"),
     "dingtalk": dingtalk,
     "feishu": feishu,
     "standard-webhooks": standard_webhooks,
@@ -146,7 +175,7 @@ SIGNERS: Final[Mapping[str, Signer]] = {
 def _canonical(
     method: str, path: str, query: str, headers: Mapping[str, str], body_hash: str
 ) -> tuple[str, str]:
-    """Return the names of the signed headers and the canonical request, as both clouds want it."""
+    """Return the names of the signed headers and the canonical request, as all clouds want it."""
     names = ";".join(sorted(headers))
     lines = "".join(f"{name}:{headers[name].strip()}\n" for name in sorted(headers))
     return names, f"{method}\n{path}\n{query}\n{lines}\n{names}\n{body_hash}"

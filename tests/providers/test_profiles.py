@@ -59,7 +59,7 @@ def test_the_request_goes_out_like_that(name: str) -> None:
     target = re.sub(r"^https://[^/]+", "", expected["url"])
     assert head.startswith(f"{expected['method']} {target} HTTP/1.1\r\n".encode())
     # Clouds have the host in what they sign.
-    signs_host = shipped(name).request.signer in ("aliyun", "tencent")
+    signs_host = shipped(name).request.signer in ("aliyun", "aws-ses", "aws-sns", "tencent")
     for header, value in expected["headers"].items():
         shown = "" if signs_host and header == "Authorization" else value
         assert f"\r\n{header}: {shown}".encode() in head
@@ -103,10 +103,12 @@ def _keeps_nothing_private(error: DeliveryFailure, name: str) -> None:
 def test_every_listed_code_is_in_the_contract_and_the_other_way_round(name: str) -> None:
     answers = shipped(name).answers
     found: list[CodeRule | None] = []
-    for case in contract(name)["failures"]:
-        answer = Response(status=case["status"], body=case["body"].encode(), whole=True)
+    for case in (*contract(name)["failures"], *contract(name)["successes"]):
+        headers = {name.lower(): text for name, text in case.get("headers", {}).items()}
+        body = case["body"].encode()
+        answer = Response(status=case["status"], headers=headers, body=body, whole=True)
         listed = lookup(answers.codes, case["status"], read_body(answer, answers))
-        assert (listed is None) == case.get("unlisted", False), case
+        assert "expect" not in case or (listed is None) == case.get("unlisted", False), case
         found.append(listed)
     assert [code for code in answers.codes if code not in found] == []
 

@@ -7,7 +7,6 @@ from datetime import UTC, datetime, timedelta
 from email import message_from_bytes
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 
@@ -15,8 +14,7 @@ from notify.config import AttachmentSettings, Settings, SmtpProvider
 from notify.config.profiles import ReceiptSpec, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, decode_receipt, encode_receipt
-from notify.errors import ForgedReceipt, InvalidInput, Unavailable
-from notify.providers.http import HttpClient
+from notify.errors import ForgedReceipt, InvalidInput
 from notify.providers.http_provider import HttpProvider
 from notify.providers.mail_message import MailComposer
 from notify.providers.receipt_events import split_events
@@ -37,7 +35,13 @@ GATEWAYS = {
     "vonage": 'values = {key = "k", sender = "N"}\nsecrets.api_secret_file = "key"',
     "aliyun": 'values = {key_id="k", sign_name="N", template="T"}\nsecrets.secret_file = "key"',
     "tencent": 'values = {key_id = "k", app = "1", template = "T"}\nsecrets.secret_file = "key"',
+    "infobip": 'values = {api = "http://127.0.0.1", sender = "N"}\nsecrets.api_key_file = "key"',
+    "plivo": 'values = {auth_id = "MA1", sender = "N"}\nsecrets.auth_token_file = "key"',
+    "telnyx": 'values.sender = "N"\nsecrets.api_key_file = "key"',
+    "kannel": 'values = {api = "http://127.0.0.1", username = "u"}\nsecrets.password_file = "key"',
 }
+# The other email APIs share the receipts of their mail servers.
+EMAIL_APIS = {"sendgrid": 'values.sender = "n@example.com"\nsecrets.api_key_file = "key"'}
 MAIL_SERVERS = {
     "ses": f'receipts_topics = ["{TOPIC}"]',
     "mailgun": 'receipts_secret_file = "key"',
@@ -62,11 +66,14 @@ def with_secrets(root: Path) -> Path:
 @pytest.fixture(scope="module")
 def settings(tmp_path_factory: pytest.TempPathFactory) -> Settings:
     """Each shipped profile with receipts has a provider of its name."""
-    texts = "".join(
-        f'[[providers]]\nname = "{name}"\ntype = "profile"\nprofile = "{name}"\n{keys}\n'
-        for name, keys in GATEWAYS.items()
+    texts, mails = (
+        "".join(
+            f'[[providers]]\nname = "{name}"\ntype = "profile"\nprofile = "{name}"\n{keys}\n'
+            for name, keys in profiles.items()
+        )
+        for profiles in (GATEWAYS, EMAIL_APIS)
     )
-    mails = "".join(
+    mails += "".join(
         f'{EMAIL.replace("mails", name)}receipts = "{name}"\n{keys}\n'
         for name, keys in MAIL_SERVERS.items()
     )
@@ -86,15 +93,24 @@ def posted(body: str, url: str = "https://n.example/", **headers: str) -> Vendor
 
 
 def test_every_shipped_profile_with_receipts_has_examples() -> None:
-    assert {name for name in shipped_names() if shipped(name).receipts} == set(GATEWAYS)
-    assert {*EXAMPLES, "dsn"} == {*GATEWAYS, *MAIL_SERVERS}
+    reporting = {name for name in shipped_names() if shipped(name).receipts}
+    assert {*EXAMPLES, "dsn"} == {*GATEWAYS, *EMAIL_APIS, *MAIL_SERVERS} == {*reporting, "dsn"}
+
+
+@pytest.mark.parametrize("name", ["ses", "mailgun", "postmark", "resend"])
+def test_an_email_api_has_the_receipts_of_its_mail_server(settings: Settings, name: str) -> None:
+    own = shipped(name).receipts.model_copy(update={"secret": None})
+    assert own == provider_named(settings, name)[1].receipt_spec
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_vendors_events_are_read_without_personal_data(settings: Settings, name: str) -> None:
     scope, provider = provider_named(settings, name)
     for example in EXAMPLES[name]:
-        content = posted(example["body"]).content(provider.receipt_spec.format)
+        request = posted(example.get("body", ""), f"https://n.example/?{example.get('query')}")
+        if "query" in example:
+            scope = scope._replace(id="shop:7", generation="2")
+        content = request.content(provider.receipt_spec.format)
         (event,) = split_events(content, provider.receipt_spec)
         receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
         if isinstance(example["reads"], str):
@@ -245,34 +261,6 @@ def test_a_vendor_that_signs_is_not_believed_without(settings: Settings, name: s
     for body in (EXAMPLES[name][0]["body"], *odd):
         with pytest.raises(ForgedReceipt, match="signature"):
             read_events(posted(body, x_twilio_signature="ä"), provider, provider.receipt_spec)
-
-
-def from_sns(settings: Settings, **fields: Any) -> list[Any]:
-    _, provider = provider_named(settings, "ses")
-    body = json.dumps({"Type": "Notification", "TopicArn": TOPIC} | fields)
-    return read_events(posted(body), provider, provider.receipt_spec)
-
-
-def test_sns_carries_events_of_listed_topics_only(settings: Settings) -> None:
-    assert from_sns(settings, Message='{"eventType": "Send"}') == [{"eventType": "Send"}]
-    assert from_sns(settings, Message="Successfully validated SNS topic.") == []
-    for topic in (TOPIC + "2", [TOPIC], None):
-        with pytest.raises(ForgedReceipt, match="topic"):
-            from_sns(settings, Type="SubscriptionConfirmation", TopicArn=topic)
-
-
-def test_a_subscription_is_confirmed_at_amazon_wherever_it_points(settings: Settings) -> None:
-    asked = {"Type": "SubscriptionConfirmation", "Token": "a&b", "SubscribeURL": "http://10.0.0.1/"}
-    with patch.object(HttpClient, "send") as send:
-        send.return_value.status = 200
-        assert from_sns(settings, **asked) == []
-        assert [call.args[0].url for call in send.mock_calls] == [
-            "https://sns.eu-west-1.amazonaws.com/?Action=ConfirmSubscription"
-            f"&TopicArn={TOPIC.replace(':', '%3A')}&Token=a%26b"
-        ]
-        send.return_value.status = 500
-        with pytest.raises(Unavailable, match="not confirmed"):
-            from_sns(settings, **asked)
 
 
 # Asking for receipts.

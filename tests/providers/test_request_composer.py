@@ -16,7 +16,8 @@ from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.errors import ConfigError
 from notify.providers.http import Request
-from notify.providers.http_provider import RequestComposer, add_query, fill_url
+from notify.providers.http_provider import RequestComposer
+from notify.providers.placeholders import add_query, fill_url
 
 from .contracts import composer_of, described
 from .values import PHONE, hook, kind, sms
@@ -257,5 +258,5 @@ def test_get_and_query() -> None:
 def test_every_placeholder_that_is_known_is_filled() -> None:
     ours = profile(request={"url": URL, "json": {name: f"{{{name}}}" for name in PLACEHOLDERS}})
     notification = hook(URL, subject="S", body="B", data=[1])
-    missing = {"html", "validity", "validity_ms"}
+    missing = {"html", "validity", "validity_ms", "generation", "validity_minutes"}
     assert sent(ours, notification).keys() == PLACEHOLDERS - missing

@@ -52,6 +52,7 @@ OWNERS = {
     "certifi": {"providers"},
     "click": {"cli"},
     "cronsim": {"schedules"},
+    "cryptography": {"providers"},
     "dkim": {"config", "providers"},
     "fastapi": {"web"},
     "greenlet": {"loop"},

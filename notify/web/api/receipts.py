@@ -20,7 +20,7 @@ from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, encode_receipt
 from notify.errors import ConfigError, ForgedReceipt, InvalidInput, PublishError, Unavailable
 from notify.providers.receipt_signatures import VendorRequest
-from notify.providers.receipts import authorize, read_events, read_receipt
+from notify.providers.receipts import answer_handshake, authorize, read_events, read_receipt
 from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
 from notify.web.api.json_outline import outline_of
@@ -57,6 +57,8 @@ async def take_receipts(name: str, token: str, request: Request, services: Servi
             body=await request.body(),
             received_at=datetime.now(UTC),
         )
+        if (challenge := answer_handshake(sent, provider, spec)) is not None:
+            return PlainTextResponse(challenge)
         await run_in_threadpool(_publish, services, sent, scope, provider, spec)
     except ForgedReceipt as error:
         # Postmark stops retrying after a 403, but not after a 401.

@@ -1,0 +1,48 @@
+"""The placeholders with which a profile sends email, and which features of an email they carry."""
+
+import mimetypes
+from collections.abc import Set
+from typing import Final
+
+from notify.core.email_features import FEATURES
+from notify.core.notification import Notification
+
+# These forms of a field have all its mailboxes; "address" and "name" are those of the first.
+_WHOLE: Final = ("line", "list", "items")
+_MIME: Final = frozenset({"email.mime", "email.mime_base64"})
+
+
+def _forms(field: str, *more: str) -> set[str]:
+    return {f"{field}.{form}" for form in (*_WHOLE, *more)}
+
+
+EMAIL_PLACEHOLDERS: Final = _MIME.union(
+    {"email.recipients", "email.headers", "email.attachments"},
+    *(_forms(field, "address", "name") for field in ("from", "to", "cc", "bcc", "reply_to")),
+)
+# For each feature, the placeholders of which a request needs one. Copies must be in the envelope,
+# so the MIME message alone does not carry them.
+_CARRIERS: Final = {
+    "sender": _MIME | _forms("from", "address"),
+    "recipient_name": _MIME | _forms("to", "name"),
+    "reply_to": _MIME | _forms("reply_to", "address"),
+    "cc": {"email.recipients"} | _forms("cc"),
+    "bcc": {"email.recipients"} | _forms("bcc"),
+    "headers": _MIME | {"email.headers"},
+    "unsubscribe": _MIME | {"email.headers"},
+    "attachments": _MIME | {"email.attachments"},
+    "attachment_content": _MIME | {"email.attachments"},
+}
+
+
+def carried_by(placeholders: Set[str]) -> frozenset[str]:
+    """Returns the ``FEATURES`` that a request with these placeholders carries."""
+    return frozenset(each for each in FEATURES if not placeholders.isdisjoint(_CARRIERS[each]))
+
+
+def has_mistyped_attachment(notification: Notification) -> bool:
+    """Whether an attachment's name suggests another type than the attachment has."""
+    return any(
+        mimetypes.guess_type(each.name)[0] not in (None, each.type)
+        for each in notification.attachments
+    )

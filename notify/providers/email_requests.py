@@ -1,0 +1,116 @@
+"""Email through a vendor's HTTP API: the values of placeholders such as ``{cc.list}``, and the
+addresses that a successful response refuses."""
+
+import re
+from base64 import b64encode
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from notify.config import AttachmentSettings
+from notify.config.providers import ProfileProvider
+from notify.config.receipts import ReceiptAddress
+from notify.core.attachments import Attachment
+from notify.core.copies import LeftOut
+from notify.core.email_fields import Mailbox
+from notify.core.notification import Notification
+from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt
+from notify.core.recipient_syntax import address_problem
+from notify.errors import ConfigError
+from notify.providers.mail_message import Email, MailComposer, encode_mailbox
+
+_ADDRESS_VALUES: Final = ("sender", "reply_to", "unsubscribe_mailto")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Sender:
+    """The sender's settings, from a provider's values. The vendor signs with DKIM itself."""
+
+    name: str
+    sender: str
+    sender_name: str | None
+    reply_to: str | None
+    unsubscribe_mailto: str | None
+    dkim: None = None
+
+
+class EmailRequests:
+    """Prepares the emails of one provider. Raises ``ConfigError`` for an unusable address."""
+
+    def __init__(self, settings: ProfileProvider, attachments: AttachmentSettings) -> None:
+        given: dict[str, Any] = {
+            key: settings.given.get(f"value.{key}") for key in (*_ADDRESS_VALUES, "sender_name")
+        }
+        for key in _ADDRESS_VALUES:
+            if given[key] is not None and address_problem(given[key]):
+                problem = f"values.{key} must be one email address, without a name"
+                raise ConfigError([f"provider {settings.name}: {problem}"])
+        self._composer = MailComposer(_Sender(name=settings.name, **given), attachments)
+        self._used = settings.profile.placeholders()
+        self._left_out = settings.all_answers.left_out
+
+    def prepare(self, notification: Notification, receipts_to: ReceiptAddress | None) -> Email:
+        """Applies the defaults and reads the attachments. Raises ``DeliveryFailure``."""
+        generation = {"X-Notification-Generation": receipts_to.generation} if receipts_to else {}
+        return self._composer.prepare(notification, generation)
+
+    def mime(self, email: Email, now: float) -> bytes:
+        """Returns the email as a MIME message."""
+        return self._composer.write(email, datetime.fromtimestamp(now, UTC)).content
+
+    def values(self, email: Email, now: float) -> dict[str, Any]:
+        """Returns the placeholders' values. The large ones are made only if they are used."""
+        values: dict[str, Any] = {
+            **_mailbox_values("from", [email.sender]),
+            **_mailbox_values("to", [email.to]),
+            **_mailbox_values("cc", email.cc),
+            **_mailbox_values("bcc", email.bcc),
+            **_mailbox_values("reply_to", [email.reply_to] if email.reply_to else []),
+            "email.recipients": ", ".join((email.to.address, *email.copies)),
+            "email.headers": dict(email.headers),
+        }
+        if "email.attachments" in self._used:
+            values["email.attachments"] = [_attachment(*each) for each in email.files] or None
+        if "email.mime" in self._used:
+            values["email.mime"] = self.mime(email, now)
+        if "email.mime_base64" in self._used:
+            values["email.mime_base64"] = b64encode(self.mime(email, now)).decode()
+        return values
+
+    def outcome(self, email: Email, receipt: Receipt, message: str) -> Outcome:
+        """Completes a success with the addresses that did not get the email."""
+        listed = message.lower().partition(self._left_out.lower())[2] if self._left_out else ""
+        words = {word.strip(".:'\"") for word in re.split(r"[\s,;<>]+", listed)}
+        if email.to.address.lower() in words:
+            detail = "the provider refused the recipient, and sent only the copies"
+            return PermanentFailure(Reason.RECIPIENT_REFUSED, detail, code=receipt.code)
+        refused = (
+            LeftOut(address=address, reason=Reason.RECIPIENT_REFUSED)
+            for address in email.copies
+            if address.lower() in words
+        )
+        left_out = (*email.left_out, *refused)
+        return replace(receipt, left_out=left_out) if left_out else receipt
+
+
+def _mailbox_values(field: str, mailboxes: Sequence[Mailbox]) -> dict[str, Any]:
+    """Returns the forms in which APIs take mailboxes. Without mailboxes, none has a value."""
+    if not mailboxes:
+        return {}
+    encoded = [encode_mailbox(each) for each in mailboxes]
+    items = [{"address": each.address, "name": each.name or None} for each in mailboxes]
+    forms = {"line": ", ".join(encoded), "list": encoded, "items": items, **items[0]}
+    return {f"{field}.{form}": value for form, value in forms.items()}
+
+
+def _attachment(attachment: Attachment, content: bytes) -> dict[str, str]:
+    item = {
+        "name": attachment.name,
+        "type": attachment.type,
+        "base64": b64encode(content).decode(),
+        "disposition": "inline" if attachment.inline else "attachment",
+    }
+    if attachment.inline:
+        item |= {"cid": attachment.file, "cid_url": f"cid:{attachment.file}"}
+    return item

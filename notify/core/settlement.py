@@ -129,11 +129,13 @@ def whom_to_suppress(
     """Returns the settled record of the address that a receipt suppresses, or None.
 
     That is only ever the address that the receipt names or, if it names none, the only address to
-    which the notification went.
+    which the notification went. A complaint that names an unknown address counts as naming none,
+    because mailbox providers redact the address, and a recipient may forward their email.
     """
+    complaint = receipt.state is ReceiptState.OPTED_OUT
     if copy := named_copy(receipt, record):
         record = settle_copy(record, copy, [receipt])
-    elif receipt.recipient_key not in ("", record.recipient_key):
+    elif receipt.recipient_key not in ("", record.recipient_key) and not complaint:
         return None
     return (
         record if is_of_recipient(receipt, record) and suppresses(receipt, record.state) else None

@@ -20,7 +20,7 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import ForgedReceipt, InvalidInput
 from notify.providers.plain_bounces import read_plain_bounce
 from notify.providers.receipts import bare_address, read_receipt
-from notify.providers.returned_mail import Fields, ReturnedMail, decoded, read_returned_mail
+from notify.providers.returned_mail import Fields, ReturnedMail, read_returned_mail
 from notify.providers.smtp_reports import AFTER_RCPT
 from notify.recipients import canonical, digest
 
@@ -41,13 +41,11 @@ def read_bounces(mail: bytes, settings: Settings, now: datetime) -> list[Deliver
     scope, spec = _authorize(returned.original, settings)
 
     addressed = _addresses(returned.original, "to", "cc")
-    subject = decoded(returned.original.get("subject", ""))
     # Only the text for people says which command the server refused.
     stage = "after end of DATA: " if AFTER_RCPT.search(returned.text) else ""
     receipts = []
     for report in reports[:_MAX_REPORTS]:
-        reply = report.get("diagnostic-code", "")
-        reply = stage + (reply.replace(subject, " ") if subject else reply)
+        reply = stage + returned.without_subject(report.get("diagnostic-code", ""))
         receipt = read_receipt(report | {"diagnostic-code": reply}, spec, scope, now)
         if not isinstance(receipt, DeliveryReceipt):
             continue

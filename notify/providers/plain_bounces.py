@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from notify.providers.returned_mail import Fields, ReturnedMail, decoded
+from notify.providers.returned_mail import Fields, ReturnedMail, subject_of
 from notify.providers.smtp_replies import phrases
 from notify.providers.smtp_reports import REPLY_CODE
 
@@ -52,20 +52,18 @@ def read_plain_bounce(mail: ReturnedMail, senders: Collection[str]) -> list[Fiel
 
     ``senders`` are our own addresses in lower case, which the text may mention too.
     """
-    subject, text = decoded(mail.headers.get("subject", "")), mail.text[:_MAX_EXAMINED]
-    if ours := decoded(mail.original.get("subject", "")):
-        subject, text = subject.replace(ours, " "), text.replace(ours, " ")
+    subject = subject_of(mail.headers)
+    if ours := subject_of(mail.original):
+        subject = re.sub(rf"(?<!\w){re.escape(ours)}(?!\w)", " ", subject)
+    titled_as_bounce = _BOUNCE_SUBJECT.search(_words(subject))
     from_system = _MAIL_SYSTEM.search(mail.headers.get("from", "")[:500])
-    if _REPLY_SUBJECT.match(subject) or not (
-        from_system or _BOUNCE_SUBJECT.search(_words(subject))
-    ):
+    if _REPLY_SUBJECT.match(subject) or not (from_system or titled_as_bounce):
         return []
+    text = mail.without_subject(mail.text[:_MAX_EXAMINED])
     words = _words(text)
     if _DELAYED.search(words) and not _GAVE_UP.search(words):
         action = "delayed"
-    elif (
-        _FAILED.search(words) or REPLY_CODE.search(text) or _BOUNCE_SUBJECT.search(_words(subject))
-    ):
+    elif titled_as_bounce or _FAILED.search(words) or REPLY_CODE.search(text):
         action = "failed"
     else:
         return []

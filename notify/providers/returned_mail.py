@@ -4,6 +4,7 @@ The original may be attached, or quoted in the text. Its content is never read: 
 users may have written it, and could make it look like a report.
 """
 
+import codecs
 import html
 import re
 from collections.abc import Iterator
@@ -43,6 +44,11 @@ class ReturnedMail:
     text: str
     original: Fields
 
+    def without_subject(self, text: str) -> str:
+        """Removes our subject, whose words are not the server's. A single word may be both."""
+        subject = subject_of(self.original)
+        return text.replace(subject, " ") if " " in subject else text
+
 
 def read_returned_mail(mail: bytes) -> ReturnedMail:
     """Raises ``InvalidInput`` if the bytes cannot be parsed as an email."""
@@ -79,10 +85,11 @@ def read_returned_mail(mail: bytes) -> ReturnedMail:
     )
 
 
-def decoded(value: str) -> str:
-    """Decodes the encoded words (RFC 2047) in a header, if they are valid."""
+def subject_of(headers: Fields) -> str:
+    """Returns the subject, with its encoded words (RFC 2047) decoded if they are valid."""
+    value = headers.get("subject", "")[:2000]
     try:
-        return str(make_header(decode_header(value[:2000])))
+        return str(make_header(decode_header(value)))
     except (LookupError, ValueError, MessageError):
         return value
 
@@ -117,7 +124,9 @@ def _header_text(part: Message) -> str:
 def _body_text(part: Message) -> str:
     content = cast(bytes, part.get_payload(decode=True) or b"")[:_MAX_TEXT]
     try:
-        text = content.decode(part.get_content_charset("utf-8"), "replace")
+        # Python also knows Punycode as a charset, and takes quadratic time to decode it.
+        charset = codecs.lookup(part.get_content_charset("utf-8")).name
+        text = content.decode("utf-8" if charset == "punycode" else charset, "replace")
     except (LookupError, ValueError):
         text = content.decode(errors="replace")
     text = text.replace("\r\n", "\n")

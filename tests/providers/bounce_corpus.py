@@ -16,7 +16,6 @@ from email import message_from_bytes
 from pathlib import Path
 from quopri import encodestring
 from tempfile import TemporaryDirectory
-from unittest.mock import patch
 
 from click import echo
 
@@ -94,11 +93,9 @@ def main(checkout, verbose):
 
 
 def read(mail, settings):
-    """Reads the email as if its first reported address had been the original's recipient."""
+    """Returns what the email means for the first address that it reports on."""
     try:
-        # The samples' addresses were anonymized, and often differ from the returned To header.
-        with patch("notify.providers.bounces._is_about", return_value=True):
-            receipt = read_bounces(mail, settings, datetime.now(UTC))[0]
+        receipt = read_bounces(mail, settings, datetime.now(UTC))[0]
     except InvalidInput as error:
         return "ignored", str(error)
     dead = receipt.suppress and receipt.state == "undelivered"

@@ -70,6 +70,7 @@ def effects(mail, settings):
         ("Failed (for good)", "5.0.0", "550-5.1.1 Who?", ("undelivered", "5.1.1", True)),
         ("failed", "5.0.0", "550 No such user here", ("undelivered", "5.0.0", True)),
         ("failed", "5.4.4", "Host or domain name not found", ("undelivered", "5.4.4", True)),
+        ("failed", "5.0.0", f"550 Unknown user {ADA}", ("undelivered", "5.0.0", False)),
         ("failed", "5.2.2", "552 Full", ("undelivered", "5.2.2", False)),
         ("failed", "5.1.1", "552 5.1.1 Over quota", ("undelivered", "5.1.1", False)),
         ("failed", "5.1.1", "550 Client host blocked", ("undelivered", "5.1.1", False)),
@@ -240,6 +241,16 @@ def test_a_reply_that_quotes_our_headers_is_no_bounce(settings, original, head):
     text = "I cannot be reached until May; call 550 1234. My old address does not exist."
     with pytest.raises(InvalidInput, match="neither a bounce"):
         read_bounces(plain(original, text, head), settings, NOW)
+
+
+def test_our_subject_is_not_read_as_the_servers_words(settings, original):
+    titled = b"Subject: Undeliverable: user unknown\r\n" + original
+    quoting = '550 Rejected "Undeliverable: user unknown"'
+    for mail in (bounced(titled, status="5.0.0", reply=quoting), plain(titled, quoting)):
+        assert not read(mail, settings).suppress
+    away = f"From: {ADA}\nSubject: Abwesend: Undeliverable: user unknown\n"
+    with pytest.raises(InvalidInput, match="neither a bounce"):
+        read_bounces(plain(titled, "Back in May.", away), settings, NOW)
 
 
 def test_a_complaint_is_an_opt_out(settings, original):

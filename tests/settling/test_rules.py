@@ -17,7 +17,7 @@ from notify.core.message import check_id
 from notify.core.notification import Notification
 from notify.core.receipts import decode_receipt, encode_receipt
 from notify.core.record import State
-from notify.core.settlement import generation_of, settle, suppresses
+from notify.core.settlement import generation_of, settle, suppresses, whom_to_suppress
 from notify.errors import InvalidNotification, MessageError
 from notify.intake import prepare
 from notify.schedules.schedule import notification, read_schedule
@@ -124,6 +124,13 @@ def test_an_address_that_was_reached_is_not_dead_but_may_opt_out() -> None:
     assert not suppresses(dead_number, State.DELIVERED)
     assert not suppresses(receipt("undelivered"), State.UNDELIVERED)
     assert suppresses(receipt("opted_out"), State.DELIVERED)
+
+
+def test_a_redacted_complaint_suppresses_the_only_recipient_but_a_strangers_bounce_nobody() -> None:
+    record = sent(channel="email", state=State.UNDELIVERED)
+    assert whom_to_suppress(receipt("opted_out", recipient_key="redacted"), record) == record
+    bounce = receipt("undelivered", suppress=True, recipient_key="forwarded")
+    assert whom_to_suppress(bounce, record) is None
 
 
 def test_a_receipt_travels_as_versioned_json() -> None:

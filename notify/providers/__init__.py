@@ -4,7 +4,7 @@ Over HTTP, ``http_provider`` builds the request that a profile in ``profiles/`` 
 sends it, and ``answers`` maps the response to an outcome. For mail, ``mail_message`` writes the
 message, ``smtp`` sends it, and ``smtp_replies`` maps the replies. Both use ``redaction`` to remove
 personal data and secrets from what the other side said. What a vendor reports later is read by
-``receipts`` and ``bounces``.
+``receipts`` and ``bounces``; ``smtp_reports`` gives the replies that they quote the same meaning.
 
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
 the endpoints, files or commands that supply tokens. It also uses certifi, idna, dkimpy and

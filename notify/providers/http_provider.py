@@ -200,7 +200,9 @@ class HttpProvider:
         outcome: Outcome
         if failure is None:
             code = str(response.status)
-            outcome = Receipt(provider=self.name, provider_id=parsed.id, code=code)
+            outcome = Receipt(
+                provider=self.name, provider_id=parsed.id, code=code, parts=parsed.parts
+            )
             if email is not None and self._composer.emails is not None:
                 outcome = self._composer.emails.outcome(email, outcome, parsed.message)
         else:

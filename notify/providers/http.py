@@ -203,7 +203,10 @@ class HttpClient:
                 problem = "plain http through a proxy cannot be checked"
                 raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, problem)
         # Without "Expect", large bodies do not wait for an interim answer.
-        return url, [line.encode() for line in (*lines, "Expect:")]
+        lines.append("Expect:")
+        if not request.body and "content-type" not in map(str.lower, request.headers):
+            lines.append("Content-Type:")  # or libcurl would call an empty body a form
+        return url, [line.encode() for line in lines]
 
     def send(self, request: Request, deadline: float) -> Response:
         """Send a request once, within ``deadline`` seconds from the name lookup to the last byte.

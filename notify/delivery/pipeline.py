@@ -13,6 +13,7 @@ import secrets
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
@@ -175,10 +176,12 @@ class Pipeline:
         """Applies the channel's settings, at start-up and after a reload."""
         self.settings = settings
         self._senders = settings.senders if isinstance(settings, EmailSettings) else SenderList()
+        resending = tuple(each.name for each in settings.providers if each.may_resend)
         self.terms = ClaimTerms(
             lease=settings.send.lease,
             retention=settings.send.retention,
             resend_unknown=settings.send.unknown == "resend",
+            resend_only=resending if any(p.is_email_api for p in settings.providers) else None,
             first_delay=self._retry_delays[0],
         )
         self._policies = {priority: settings.policy(priority) for priority in PRIORITIES}
@@ -349,7 +352,9 @@ class Pipeline:
         # Never leave a provider that may have accepted an earlier attempt (``envelope.provider``).
         if fails_over and envelope.provider not in tried and not self.pause(0):
             with suppress(LedgerUnavailable):
-                return self.providers.reserve_another(envelope.notification, tried)
+                return self.providers.reserve_another(
+                    envelope.notification, tried, pinned=envelope.provider
+                )
         return None
 
     def _fail_over(
@@ -375,13 +380,16 @@ class Pipeline:
     def _decide(self, envelope: Envelope, attempts: list[Attempt]) -> NextStep | None:
         last = attempts[-1]
         outcome = self._overall_outcome(envelope, attempts)
+        policy = self._policies[envelope.notification.priority]
+        if self.terms.resend_only is not None and last.provider not in self.terms.resend_only:
+            policy = replace(policy, resend_unknown=False)
         decision = decide(
             outcome,
             attempt=max(1, envelope.attempt - envelope.rate_limited),
             refusals=envelope.refusals,
             first_queued=envelope.first_queued,
             expires_at=envelope.notification.expires_at,
-            policy=self._policies[envelope.notification.priority],
+            policy=policy,
             now=self.now(),
             random=self._draw(),
             outage_delay=self._outage_delay if self.providers.is_shared(last.provider) else None,
@@ -408,7 +416,7 @@ class Pipeline:
             return overall_outcome(outcomes, untried=False)
         if last.provider == envelope.provider:  # it may have sent an earlier attempt
             return last.outcome
-        untried = self.providers.untried(envelope.notification, outcomes)
+        untried = self.providers.untried(envelope.notification, outcomes, pinned=envelope.provider)
         return overall_outcome(outcomes, untried=bool(untried))
 
     def _record(

@@ -126,6 +126,7 @@ class Providers:
         self._limited = {each.name for each in settings.providers if each.limits.any}
         self._to_recipient = {each.name for each in settings.providers if each.to_recipient}
         self._configured = settings.providers
+        self._email_apis = {each.name for each in settings.providers if each.is_email_api}
         self._throttle = settings.throttle
         self.health.adopt(settings.providers)
 
@@ -180,7 +181,7 @@ class Providers:
         recipient's own server gets nothing now, ``Suppressed`` if a limit finds the recipient
         suppressed, ``CannotSend`` if no provider can send it, and ``LedgerUnavailable``.
         """
-        eligible = self._candidates(notification)
+        eligible = self._candidates(notification, pinned)
         if self._to_recipient.isdisjoint(eligible):
             return self._wait_for_provider(notification, eligible, pinned, on_trial)
         url = canonical(notification.channel, notification.recipient)
@@ -200,13 +201,13 @@ class Providers:
             raise
 
     def reserve_another(
-        self, notification: Notification, tried: Collection[str]
+        self, notification: Notification, tried: Collection[str], *, pinned: str = ""
     ) -> Reservation | None:
         """Reserves a provider that has not been ``tried``, if one is available at once.
 
         Raises ``LedgerUnavailable``.
         """
-        eligible = self.untried(notification, tried)
+        eligible = self.untried(notification, tried, pinned=pinned)
         with suppress(NoProvider, Suppressed):
             for status in self._best_first(notification, eligible, tried=tried):
                 try:
@@ -221,7 +222,9 @@ class Providers:
                 break
         return None
 
-    def untried(self, notification: Notification, tried: Collection[str]) -> Collection[str]:
+    def untried(
+        self, notification: Notification, tried: Collection[str], *, pinned: str = ""
+    ) -> Collection[str]:
         """Returns the providers that might still send the notification, available or not.
 
         If the recipient's own server has failed, all providers that send there count as tried.
@@ -229,7 +232,7 @@ class Providers:
         if not self._to_recipient.isdisjoint(tried):
             tried = self._to_recipient.union(tried)
         try:
-            return [name for name in self._candidates(notification) if name not in tried]
+            return [name for name in self._candidates(notification, pinned) if name not in tried]
         except CannotSend:  # the configuration was reloaded in the meantime
             return ()
 
@@ -324,9 +327,19 @@ class Providers:
         with suppress(LedgerUnavailable):
             self.health.report()
 
-    def _candidates(self, notification: Notification) -> Collection[str]:
-        """Returns the names of the providers that can send it. Raises ``CannotSend``."""
-        return {each.name for each in capable(self._configured, notification)}
+    def _candidates(self, notification: Notification, pinned: str = "") -> Collection[str]:
+        """Returns the names of the providers that can send it. Raises ``CannotSend``.
+
+        An email that may have arrived moves neither to nor from a vendor's API: the Message-ID
+        would change, and an idempotency key is known only to the provider that received it.
+        """
+        names = {each.name for each in capable(self._configured, notification)}
+        if pinned and self._email_apis:
+            names &= {pinned} if pinned in self._email_apis else names - self._email_apis
+            if not names:
+                detail = f"{pinned} may have sent it, and no other provider can resend it safely"
+                raise CannotSend(Reason.UNSUPPORTED, detail)
+        return names
 
     def _wait_for_provider(
         self, notification: Notification, eligible: Collection[str], pinned: str, on_trial: bool

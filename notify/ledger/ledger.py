@@ -79,6 +79,15 @@ class ClaimTerms:
     """Whether an attempt whose worker died is repeated, rather than archived."""
     first_delay: int = 5
     """How long to wait before that repeat."""
+    resend_only: tuple[str, ...] | None = None
+    """If set, an attempt is repeated only if it is known to have used one of these providers."""
+
+    @property
+    def on_unknown(self) -> str:
+        """The rule for unknown outcomes, as the claim script reads it."""
+        if not self.resend_unknown or self.resend_only == ():
+            return "archive"
+        return "resend" if self.resend_only is None else f",{','.join(self.resend_only)},"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -212,7 +221,7 @@ class Ledger:
             envelope.attempt,
             envelope.notification.digest,
             _ms(terms.lease),
-            "resend" if terms.resend_unknown else "archive",
+            terms.on_unknown,
             _ms(terms.retention),
             envelope.routing_key,
             envelope.first_queued.isoformat(),

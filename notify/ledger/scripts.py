@@ -165,8 +165,11 @@ local function record_unknown(its_generation, its_attempt, its_provider, reason,
     '"reason":"%s","detail":"%s","code":"","ms":0,"at_ms":%.0f}',
     its_generation, its_attempt, its_provider, reason, detail, at))
   local deaths = redis.call('HINCRBY', key, $worker_deaths, 1)
-  local poison = on_unknown == 'resend' and deaths >= 3
-  local retry = on_unknown == 'resend' and not poison
+  -- on_unknown is 'resend', 'archive', or the only providers that resend, as in ',one,two,'.
+  local resend = on_unknown == 'resend'
+    or string.find(on_unknown, ',' .. its_provider .. ',', 1, true)
+  local poison = resend and deaths >= 3
+  local retry = resend and not poison
   local step = string.format('{"do":"dead","reason":"%s","detail":"last: %s"}',
     poison and 'poison' or 'unknown_outcome', reason)
   if retry then

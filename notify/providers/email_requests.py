@@ -90,8 +90,7 @@ class EmailRequests:
             for address in email.copies
             if address.lower() in words
         )
-        left_out = (*email.left_out, *refused)
-        return replace(receipt, left_out=left_out) if left_out else receipt
+        return replace(receipt, left_out=(*email.left_out, *refused))
 
 
 def _mailbox_values(field: str, mailboxes: Sequence[Mailbox]) -> dict[str, Any]:

@@ -82,7 +82,7 @@ class Dependencies:
     def reserve(self, *_: Any, **__: Any) -> Reservation:
         return Reservation(provider=self.providers[0])
 
-    def reserve_another(self, notification: Any, tried: Any) -> Any:
+    def reserve_another(self, notification: Any, tried: Any, **_: Any) -> Any:
         left = [each for each in self.providers if each.name not in tried]
         return Reservation(provider=left[0]) if left else None
 

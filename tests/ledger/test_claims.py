@@ -128,6 +128,19 @@ def test_after_a_dead_worker_the_send_is_repeated_later_where_that_is_wanted(
     assert driver.claim(2, recorded + 1, resend=True) == ours(2, recorded + 1)
 
 
+@pytest.mark.parametrize(
+    ("only", "resent"), [(("other", "first"), True), (("first-b", "a-first"), False), ((), False)]
+)
+def test_after_a_dead_worker_only_the_listed_providers_resend(
+    only: tuple[str, ...], resent: bool, driver: LedgerDriver
+) -> None:
+    driver.arrange("expired", 2, 3)
+    terms = ClaimTerms(lease=30, retention=60, resend_unknown=True, resend_only=only)
+    claim = driver.ledger.claim(driver.envelope(2, 3), "me", terms)
+    assert claim.step.do == ("delay" if resent else "dead")
+    assert driver.ledger.record(ID).state == ("waiting" if resent else "unknown")
+
+
 def test_what_three_workers_died_of_is_poison(driver: LedgerDriver) -> None:
     for attempt in (1, 2, 3):
         driver.claimed(1, attempt, f"worker {attempt}")

@@ -4,14 +4,16 @@
 should not spend memory on them.
 """
 
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from importlib import import_module
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from notify.core.recipient_syntax import NUMBER_LIKE, phone_digits
 from notify.errors import InvalidNotification
+
+if TYPE_CHECKING:
+    from phonenumbers import PhoneNumber
 
 _CODE_NEEDED: Final = (
     "must be a phone number with its country code, like +491701234567:"
@@ -19,6 +21,7 @@ _CODE_NEEDED: Final = (
 )
 _SHORT: Final = "is too short for a phone number; short codes cannot be reached"
 _LONG: Final = "is too long for a phone number"
+_PLUS_MISSING: Final = "; if it begins with a country code, write it with +"
 # E.164 allows 15 digits with the country code; below 7 there is nothing to send to.
 _DIGITS: Final = range(7, 16)
 _SHORT_CODE: Final = 6
@@ -44,13 +47,8 @@ _KINDS: Final = {
     "UAN": "company number",
     "VOICEMAIL": "voicemail",
 }
-_RECEIVE_TEXTS: Final = (
-    "mobile",
-    "fixed line or mobile",
-    "personal number",
-    "pager",
-    "voice over IP",
-)
+_MOBILE: Final = ("mobile", "fixed line or mobile")
+_RECEIVE_TEXTS: Final = (*_MOBILE, "personal number", "pager", "voice over IP")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -94,7 +92,7 @@ def normalise_phone(text: str, region: str | None = None) -> Phone:
 def _look_up(digits: str, region: str | None) -> Phone:
     """Looks up a number, with or without a leading +, in the numbering plans."""
     import phonenumbers
-    from phonenumbers import NumberParseException, PhoneNumberType, ValidationResult
+    from phonenumbers import NumberParseException, ValidationResult
 
     def parse(text: str, region: str | None) -> tuple[phonenumbers.PhoneNumber, str]:
         try:
@@ -114,27 +112,46 @@ def _look_up(digits: str, region: str | None) -> Phone:
     # Without this, numbers of many countries take 20 times longer: Python caches 512 patterns.
     phonenumbers.enable_pattern_cache()
     parsed, number = parse(digits, region)
-    kind = _KINDS.get(PhoneNumberType.to_string(phonenumbers.number_type(parsed)), "unknown")
+    kind = _kind(parsed)
     national = "+" not in digits
     if national and kind == "unknown" and len(digits) <= _SHORT_CODE:
         raise _invalid(_SHORT)
+    # Spreadsheets drop the plus, and the remaining digits may also be a number of this region.
+    kind_with_plus = _kind_with_plus(digits) if national and f"+{digits}" != number else "unknown"
     result = phonenumbers.is_possible_number_with_reason(parsed)
     if result != ValidationResult.IS_POSSIBLE:
-        raise _invalid(_IMPOSSIBLE.get(ValidationResult.to_string(result), NUMBER_LIKE))
+        problem = _IMPOSSIBLE.get(ValidationResult.to_string(result), NUMBER_LIKE)
+        raise _invalid(problem if kind_with_plus == "unknown" else f"{problem}{_PLUS_MISSING}")
     if len(number) - 1 not in _DIGITS:
         raise _invalid(_SHORT if len(number) <= _DIGITS.start else _LONG)
-
-    # Spreadsheets drop the plus, and the remaining digits may be another number of this country.
-    if national and f"+{digits}" != number and digits.startswith(str(parsed.country_code)):
-        with suppress(NumberParseException):
-            if phonenumbers.is_valid_number(phonenumbers.parse(f"+{digits}")):
-                raise _invalid("can be read in two ways: write it with + and its country code")
+    if kind_with_plus != "unknown" and (
+        digits.startswith(str(parsed.country_code))
+        or kind == "unknown"
+        or (kind_with_plus in _MOBILE and kind not in _MOBILE)
+    ):
+        raise _invalid("can be read in two ways: write it with + and its country code")
     # The next program that reads the number would drop a surplus prefix (+49 00 170).
     if digits != number and parse(number, None)[1] != number:
         raise _invalid("has a national dialling prefix after its country code")
 
     code = phonenumbers.region_code_for_number(parsed) or ""
     return Phone(number=number, region=code if code.isalpha() else "", kind=kind)
+
+
+def _kind(number: "PhoneNumber") -> str:
+    from phonenumbers import PhoneNumberType, number_type
+
+    return _KINDS.get(PhoneNumberType.to_string(number_type(number)), "unknown")
+
+
+def _kind_with_plus(digits: str) -> str:
+    """The type of line if the digits begin with a country code."""
+    import phonenumbers
+
+    try:
+        return _kind(phonenumbers.parse(f"+{digits}"))
+    except phonenumbers.NumberParseException:
+        return "unknown"
 
 
 def _invalid(problem: str) -> InvalidNotification:

@@ -73,6 +73,8 @@ ELSEWHERE = [
     ("138 0013 8000", "CN", "+8613800138000"),
     ("090-1234-5678", "JP", "+819012345678"),
     ("090\u30fc1234\u30fc5678", "JP", "+819012345678"),
+    # A spreadsheet dropped the zero. With a plus, these digits would be a number in the USA.
+    ("15123456789", "DE", "+4915123456789"),
     # In Italy the zero belongs to the number.
     ("06 1234 5678", "IT", "+390612345678"),
     ("+39 06 1234 5678", None, "+390612345678"),
@@ -130,6 +132,18 @@ REFUSED = [
     ("491711234567", None, CODE),
     # A spreadsheet dropped the plus; in Germany +49 491 701234567 is another number.
     ("491701234567", "DE", TWO_WAYS),
+    # So it did with foreign numbers, whose digits are no mobile number of the default region.
+    ("447723456789", "DE", TWO_WAYS),
+    ("436641234567", "DE", TWO_WAYS),
+    ("41791234567", "DE", TWO_WAYS),
+    ("33612345678", "DE", TWO_WAYS),
+    ("48512345678", "DE", TWO_WAYS),
+    ("8613800138000", "DE", TWO_WAYS),
+    ("44 7723 456789", "DE", TWO_WAYS),
+    ("447723456789.0", "DE", TWO_WAYS),
+    ("491701234567", "AT", TWO_WAYS),
+    ("12025550123", "DE", TWO_WAYS),
+    ("447723456789", "US", "is too long for a phone number of its country; if it begins with a"),
     ("1-800-FLOWERS", "US", LETTERS),
     ("0170 ABCDEF", "DE", LETTERS),
     ("+49 170 1234567 (mobil)", "DE", LETTERS),

@@ -4,7 +4,8 @@ import click
 
 from notify.cli.context import Context, echo, json_option, pass_context
 from notify.cli.tables import show_rows
-from notify.config import load_settings
+from notify.config import load_settings, settings_directory
+from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
@@ -37,6 +38,9 @@ def check(context: Context) -> None:
             read_users(settings.directory)
     except ConfigError as error:
         problems.extend(error.problems)
+    root = settings_directory(context.directory)
+    for folder in (root, root / "channels", root / "providers"):
+        problems.extend(each for each in misnamed_files(folder) if each not in problems)
     problems.extend(check_templates(context.templates_directory))
     if problems:
         raise ConfigError(problems)

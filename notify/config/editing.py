@@ -4,7 +4,6 @@ import fcntl
 import json
 import os
 import re
-import tomllib
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Any
 
 from notify.config.folders import private_file
 from notify.config.shipped import require_config
+from notify.config.toml_files import decode_text, parse_toml
 from notify.errors import ConfigError
 
 
@@ -28,21 +28,21 @@ def set_table(directory: Path, file: str, name: str, values: Mapping[str, Any] |
         # Otherwise a command that runs at the same time could bring a removed table back.
         fcntl.flock(main, fcntl.LOCK_EX)
         try:
-            text = path.read_text(encoding="utf-8") if path.exists() else ""
-            others = tomllib.loads(text)
+            text = decode_text(path.read_bytes()) if path.exists() else ""
+            others = parse_toml(text)
             existed = others.pop(name, None) is not None
             # The table ends before the comments that stand above the next one.
             table = rf"^{re.escape(header)}.*?(?=^(?:#[^\n]*\n)*\[|\Z)"
             text = re.sub(table, "", text, flags=re.MULTILINE | re.DOTALL)
-            if tomllib.loads(text) != others:
+            if parse_toml(text) != others:
                 raise ConfigError([f"{path}: {name}: remove it with an editor"])
             if values is not None:
                 # Texts, truth values and lists of texts are the same in JSON and TOML.
                 lines = "".join(f"{key} = {json.dumps(value)}\n" for key, value in values.items())
                 text = f"{text.rstrip()}\n\n{header}\n{lines}".lstrip()
-                tomllib.loads(text)
-        except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-            raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
+                parse_toml(text)
+        except ValueError as error:
+            raise ConfigError([f"{path}: {error}"]) from None
         if existed or values is not None:
             model = os.fstat(main.fileno())
             with private_file(path) as written:

@@ -5,7 +5,6 @@ An error in ``notify.toml`` stops every process; one in a channel's file disable
 
 import os
 import re
-import tomllib
 from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
@@ -22,6 +21,7 @@ from notify.config.providers import ProfileProvider, SmtpProvider
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
 from notify.config.shipped import require_config
+from notify.config.toml_files import misnamed_files, read_toml
 from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
@@ -130,6 +130,7 @@ class _Loader:
                 channels[path.stem] = channel
         if not channels and not self.problems:
             self._add_problem(folder, "no channel is configured")
+            self.problems[folder] += misnamed_files(folder)
         callbacks = dict(self._read_callbacks(channels.get("webhook")))
         if callbacks and (webhook := channels.get("webhook")):
             providers = (*webhook.providers, *(v.provider(k) for k, v in callbacks.items()))
@@ -273,11 +274,11 @@ class _Loader:
 
     def _read(self, path: Path) -> dict[str, Any] | None:
         try:
-            values = tomllib.loads(path.read_text(encoding="utf-8"))
+            values = read_toml(path)
         except OSError as error:
             self._add_problem(path, f"cannot be read: {error.strerror}")
-        except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-            self._add_problem(path, f"is not valid TOML: {error}")
+        except ValueError as error:
+            self._add_problem(path, str(error))
         else:
             return {key: self._expand(value, path, key) for key, value in values.items()}
         return None

@@ -2,7 +2,6 @@
 
 import os
 import re
-import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -13,6 +12,7 @@ from pydantic import SecretStr, ValidationError
 
 from notify.compat.config.keys import old_secret_names
 from notify.config.settings import ArchiveSettings, Settings
+from notify.config.toml_files import read_toml
 from notify.config.types import describe_error
 from notify.errors import UsageError
 
@@ -51,7 +51,7 @@ def secret_files(root: Path, environ: Mapping[str, str] | None = None) -> list[P
     found = {path for path in (root / "secrets").glob("*") if path.is_file()}
     for path in sorted(root.rglob("*.toml")):
         try:
-            values = tomllib.loads(path.read_text(encoding="utf-8"))
+            values = read_toml(path)
         except (OSError, ValueError):
             continue
         for key, text in _texts(values):

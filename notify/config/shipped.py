@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from notify.config.toml_files import misnamed_files
 from notify.errors import ConfigError, NotFound
 
 MAIN_FILE: Final = "notify.toml"
@@ -59,5 +60,7 @@ def require_config(directory: Path, *, main_file: bool = True) -> None:
             return
     except OSError as error:
         raise ConfigError([f"{directory}: cannot be read: {error.strerror}"]) from None
+    if misnamed := [*misnamed_files(directory)]:
+        raise ConfigError([problem, *misnamed])
     argument = "" if directory == DEFAULT_DIRECTORY else f" {shlex.quote(str(directory))}"
     raise ConfigError([f'{problem}; run "notify init{argument}" to create a configuration'])

@@ -4,13 +4,13 @@ import hashlib
 import hmac
 import re
 import secrets
-import tomllib
 import unicodedata
 from pathlib import Path
 from typing import Final
 
 from pydantic import Field, ValidationError
 
+from notify.config.toml_files import read_toml
 from notify.config.types import Strict, describe_error
 from notify.config.web import Role
 from notify.errors import ConfigError
@@ -45,13 +45,13 @@ def read_users(directory: Path) -> dict[str, ConsoleUser]:
     """Returns the users by name; none if there is no file. Raises ``ConfigError``."""
     path = directory / USERS_FILE
     try:
-        tables = tomllib.loads(path.read_text(encoding="utf-8"))
+        tables = read_toml(path)
     except FileNotFoundError:
         return {}
     except OSError as error:
         raise ConfigError([f"{path}: cannot be read: {error.strerror}"]) from None
     except ValueError as error:
-        raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
+        raise ConfigError([f"{path}: {error}"]) from None
     users, problems = {}, []
     for name, values in tables.items():
         if not USER_NAME.fullmatch(name):

@@ -8,7 +8,6 @@ copy has count as lost.
 
 import json
 import socket
-import tomllib
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -18,6 +17,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from notify.config import Settings, state_directory
+from notify.config.toml_files import misnamed_files, read_toml
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
 from notify.ledger.connection import translated
@@ -54,18 +54,16 @@ def read_folder(settings: Settings, templates: Templates) -> tuple[dict[str, Sch
     """
     schedules: dict[str, Schedule] = {}
     defined_in: dict[str, Path] = {}
-    problems: list[str] = []
+    # A file that is not read would look like the wish to remove its schedules.
+    problems = [*misnamed_files(folder(settings))]
     for path in sorted(folder(settings).glob("*.toml")):
         try:
-            tables = tomllib.loads(path.read_text(encoding="utf-8"))
+            tables = read_toml(path)
         except OSError as error:
             problems.append(f"{path}: cannot be read: {error.strerror}")
             continue
-        except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-            problems.append(f"{path}: is not valid TOML: {error}")
-            continue
-        except RecursionError:
-            problems.append(f"{path}: is nested too deeply")
+        except ValueError as error:
+            problems.append(f"{path}: {error}")
             continue
         for name, values in tables.items():
             location = f"{path}: {name}"

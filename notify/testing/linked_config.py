@@ -4,7 +4,6 @@ They can add API keys and callbacks to it without changing the user's files.
 """
 
 import json
-import tomllib
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,6 +11,7 @@ from notify.config.api_keys import KEYS_FILE
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.editing import set_table
 from notify.config.folders import private_file
+from notify.config.toml_files import read_toml
 
 LINKED_CONFIG: Final = "linked-config"
 _COPIED_KEYS: Final = ".copied-api-keys.json"
@@ -49,7 +49,7 @@ def sync_api_keys(source: Path, config: Path) -> None:
 def _read_keys(path: Path) -> dict[str, Any] | None:
     """Returns the file's tables as JSON values, or None if it cannot be read."""
     try:
-        tables = tomllib.loads(path.read_text(encoding="utf-8"))
+        tables = read_toml(path)
     except FileNotFoundError:
         return {}
     except (OSError, ValueError):

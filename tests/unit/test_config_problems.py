@@ -287,7 +287,7 @@ def test_files_that_are_not_there(tmp_path: Path) -> None:
 def test_a_file_in_another_encoding(tmp_path: Path) -> None:
     write(tmp_path, {})
     (tmp_path / MAIN).write_bytes("[redis] # Schlüssel".encode("utf-16"))
-    with pytest.raises(ConfigError, match=r"notify\.toml: is not valid TOML"):
+    with pytest.raises(ConfigError, match=r"notify\.toml: is UTF-16 text; save it as UTF-8"):
         load_settings(tmp_path, {})
 
 

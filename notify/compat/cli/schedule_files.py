@@ -149,7 +149,7 @@ def _read_files(
     # A schedule can name a file for the beat to read, or a function for it to call.
     context.caller.refuse_if_restricted("schedule import FILE")
     for path in map(Path, paths):
-        text = context.caller.read_text(path)
+        text = context.caller.read_text(path).removeprefix("\ufeff")
         try:
             if path.suffix in (".jsonl", ".ndjson"):
                 lines = [read_json(line) for line in text.split("\n") if line.strip()]

@@ -17,9 +17,11 @@ from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.errors import InvalidNotification
 from notify.intake import prepare
+from notify.recipients import normalise_phone
 
 _DAY: Final = 86400.0
-_MOST_CHANGED: Final = 5
+_MOST_CHANGED: Final = 20
+_FIRST_ROWS: Final = 3
 
 
 @dataclass(kw_only=True, slots=True)
@@ -76,12 +78,30 @@ class BatchPreview:
     same_id: int = 0
     """Rows with the id of an earlier row."""
     loads: dict[str, ChannelLoad] = field(default_factory=dict)
+    samples: list[tuple[int, Notification]] = field(default_factory=list)
+    """The first valid rows and the first of each channel, by line, as they would be published."""
+    not_mobile: int = 0
+    """SMS rows whose number is unassigned, or belongs to a line that may not receive SMS."""
+    first_not_mobile: int = 0
     normalised: int = 0
     """Phone numbers that were changed by normalising."""
     most_changed: list[tuple[int, int, str, str]] = field(default_factory=list)
     """A heap of those that changed most: digits changed, negated line, original, result."""
 
-    def add_normalised(self, row: Row, number: str) -> None:
+    def add(self, row: Row, notification: Notification) -> None:
+        """Counts a valid row."""
+        if len(self.samples) < _FIRST_ROWS or notification.channel not in self.loads:
+            self.samples.append((row.number, notification))
+        self.loads.setdefault(notification.channel, ChannelLoad()).add(notification)
+        if notification.channel != "sms":
+            return
+        if row.written:
+            self._add_normalised(row, notification.recipient)
+        if normalise_phone(notification.recipient).warning:
+            self.not_mobile += 1
+            self.first_not_mobile = self.first_not_mobile or row.number
+
+    def _add_normalised(self, row: Row, number: str) -> None:
         before, after = "".join(filter(str.isdigit, row.written)), number.removeprefix("+")
         pairs = zip(reversed(before), reversed(after), strict=False)
         common_suffix = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
@@ -112,13 +132,11 @@ def preview(
                 summary.first_rejected = summary.first_rejected or row
                 rejected(row)
             else:
-                summary.loads.setdefault(notification.channel, ChannelLoad()).add(notification)
+                summary.add(row, notification)
                 summary.repeated += seen.is_duplicate(
                     f"{notification.channel} {notification.recipient}"
                 )
                 summary.same_id += seen.is_duplicate(f"id {notification.id}")
-                if notification.channel == "sms" and row.written:
-                    summary.add_normalised(row, notification.recipient)
             watch(summary)
     return summary
 

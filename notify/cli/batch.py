@@ -1,10 +1,9 @@
-"""``notify batch``: what is published as a batch, and what became of it."""
+"""``notify batch``: follows, pauses and resumes batches."""
 
 import csv
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
-from dataclasses import replace
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -12,17 +11,14 @@ from typing import Any, BinaryIO
 import click
 
 from notify.archive import Filter
-from notify.batches import Batch, Row, check_name, open_batches
-from notify.batches.batch import CANCELLED, PAUSED
+from notify.batches import Batch, Row
 from notify.batches.outcomes import RowOutcome, count_outcomes, reconcile
-from notify.batches.preview import BatchPreview, estimate, preview
-from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
+from notify.batches.recipient_file import STDIN, RecipientFile, open_recipient_file
 from notify.batches.replay import Replays
 from notify.batches.replay_rules import OWN, ReplayRequest
 from notify.batches.store import BatchStore
 from notify.cli.caller import Caller
 from notify.cli.context import (
-    FAILED,
     PARTLY,
     Context,
     NamedFile,
@@ -33,13 +29,12 @@ from notify.cli.context import (
     pass_context,
     show,
 )
-from notify.cli.progress import progress, run_watched
+from notify.cli.progress import run_watched
 from notify.cli.replay import plan_or_run, resume_replay
-from notify.cli.send_options import FileOptions
 from notify.cli.tables import show_fields, show_rows
 from notify.config import Settings
-from notify.core.times import duration, utc
-from notify.errors import InvalidInput, LedgerUnavailable, UsageError
+from notify.core.times import utc
+from notify.errors import LedgerUnavailable, UsageError
 from notify.operations.batches import (
     check_resumable,
     format_of,
@@ -138,7 +133,7 @@ def show_batch(
         counts = {"sent": 0, "delivered": counted.delivered, "undelivered": counted.undelivered}
         counts |= {"waiting": 0, "dead": 0, **counted.rows}
     except LedgerUnavailable as error:
-        echo(f"what became of its rows is not known: {error}", err=True)
+        echo(f"the results of its rows are not available: {error}", err=True)
         counts = {}
     facts = _facts(batches.get(name), counts) | {"errors": batches.errors(name)}
     complete = True
@@ -183,7 +178,7 @@ def _reopen_rows(context: Context, batch: Batch, path: str | None) -> Iterator[I
 
 def _refuse_file(batch: Batch, path: str | None) -> None:
     if path is not None:
-        raise UsageError(f"--file: {batch.name} has the file of its schedule")
+        raise UsageError(f"--file: {batch.name} reads the file of its schedule")
 
 
 @contextmanager
@@ -192,7 +187,7 @@ def _reopen_file(context: Context, batch: Batch, path: str | None) -> Iterator[R
     source = (
         _open_stored(context.caller, batch)
         if path is None
-        else nullcontext(_open_named(context.caller, path))
+        else nullcontext(open_named(context.caller, path))
     )
     with (
         source as opened,
@@ -202,7 +197,8 @@ def _reopen_file(context: Context, batch: Batch, path: str | None) -> Iterator[R
         yield file
 
 
-def _open_named(caller: Caller, path: str) -> BinaryIO:
+def open_named(caller: Caller, path: str) -> BinaryIO:
+    """Opens a file that the command line names, or standard input."""
     return sys.stdin.buffer if path == STDIN else caller.open(Path(path))
 
 
@@ -255,7 +251,7 @@ def resume(
         run_rest = partial(run_audience, context.settings, *firing_of(batch), resume=True)
         command.exit(report(batches, run_watched(batch, run_rest), as_json=as_json))
     with _reopen_file(context, batch, path) as file:
-        command.exit(_publish_file(context.settings, batches, batch, file, as_json=as_json))
+        command.exit(publish_and_report(context.settings, batches, batch, file, as_json=as_json))
 
 
 @batch.command("retry-failed")
@@ -291,7 +287,7 @@ def retry_failed(
     """
     replays = Replays.using(context.stores)
     if replays.batches.get(name).is_replay:
-        raise UsageError(f"{name} is a replay itself: notify batch resume {name} goes on with it")
+        raise UsageError(f"{name} is a replay; to continue it: notify batch resume {name}")
     wanted = Filter(batch=name, state="open", limit=None)
     if not replays.archive.count(wanted, 1):
         facts = {"batch": name, "done": yes, "results": {}}
@@ -303,129 +299,7 @@ def retry_failed(
     command.exit(plan_or_run(replays, request, yes=yes, as_json=as_json))
 
 
-def send_file(
-    context: Context, file_format: FileFormat, given: FileOptions, *, as_json: bool
-) -> int:
-    """``notify send --file``: checks all rows, then publishes them; returns the exit code.
-
-    Without a name the batch is named after the content, so the same file resumes the same batch.
-    """
-    if given.name:
-        check_name(given.name, context.settings.api_keys.values())
-    if given.on_error == "skip" and given.rejects is None:
-        raise UsageError("--on-error skip of standard input needs --rejects")
-    settings, source = context.settings, _open_named(context.caller, file_format.path)
-    with (
-        open_recipient_file(file_format, source, settings, context.templates) as file,
-        open_batches(settings) as batches,
-    ):
-        names = [given.name] if given.name else [f"file-{each[:16]}" for each in file.fingerprints]
-        batch = next(filter(None, map(batches.find, names)), None)
-        name = batch.name if batch else names[0]
-        if batch is None:
-            summary = _check_rows(context, file, name, given)
-            if sys.stdout.isatty() and not as_json:
-                echo("\n".join(_preview_lines(summary, settings, given.rate)))
-            # A person is asked; a program that calls this has decided.
-            asked = not given.yes and sys.stdin.isatty() and sys.stdout.isatty()
-            if asked and not click.confirm("Publish?", default=False):
-                echo("nothing was published")
-                return FAILED
-            path = (
-                file_format.path
-                if file_format.path == STDIN
-                else str(context.caller.absolute(Path(file_format.path)))
-            )
-            batch = Batch(
-                name=name,
-                source=replace(file_format, path=path).to_dict(),
-                fingerprint=file.fingerprint,
-                rate=given.rate,
-                total=summary.rows,
-                actor=context.by,
-            )
-            batches.add(batch)
-        elif batch.fingerprint not in file.fingerprints:
-            raise InvalidInput(
-                f"batch {name} exists with another file, other options or another version of"
-                " the template; take another --name"
-            )
-        elif batch.state == CANCELLED:
-            raise UsageError(f"batch {name} was cancelled; --name gives it another name")
-        elif batch.state == PAUSED:
-            raise UsageError(f"batch {name} is paused: notify batch resume {name}")
-        return _publish_file(settings, batches, batch, file, as_json=as_json)
-
-
-def _check_rows(
-    context: Context, file: RecipientFile, name: str, given: FileOptions
-) -> BatchPreview:
-    """Previews the file. Raises ``InvalidInput`` for invalid rows, unless they are skipped."""
-    rejects = given.rejects
-    with (
-        _rejects_writer(context.caller, rejects) as rejected,
-        progress(f"checking {file.name}", None) as update,
-    ):
-
-        def watch(summary: BatchPreview) -> None:
-            update(summary.rows, f"{summary.rejected} wrong" if summary.rejected else "")
-
-        summary = preview(file.rows(name), context.settings, rejected=rejected, watch=watch)
-    if summary.first_rejected is None:
-        return summary
-    listed = f"; all are in {rejects}" if rejects is not None else "; --rejects FILE lists all"
-    if given.on_error == "stop":
-        more = summary.rejected - 1
-        error = summary.first_rejected.error(file.name)
-        raise InvalidInput(f"{error} (and {more} more rows{listed})" if more else str(error))
-    echo(f"{summary.rejected} of {summary.rows} rows are wrong{listed}", err=True)
-    return summary
-
-
-@contextmanager
-def _rejects_writer(caller: Caller, path: str | None) -> Iterator[Callable[[Row], None]]:
-    """Yields a function that writes an invalid row's line, column and reason, never its content.
-    The file is created at the first such row."""
-    with ExitStack() as stack:
-        writer: Any = None
-
-        def add(row: Row) -> None:
-            nonlocal writer
-            if path is None:
-                return
-            if writer is None:
-                writer = csv.writer(stack.enter_context(caller.create_text(Path(path))))
-                writer.writerow(("line", "column", "reason"))
-            writer.writerow(map(csv_cell, (row.number, row.column, row.problem)))
-
-        yield add
-
-
-def _preview_lines(summary: BatchPreview, settings: Settings, rate: float) -> Iterator[str]:
-    """What would be sent, and how long it takes at least."""
-    times = estimate(summary.loads, settings)
-    for channel, load in sorted(summary.loads.items()):
-        segments = f", {load.segments} segments" if channel == "sms" else ""
-        time = times[channel]
-        at_limits = "no limit is configured" if time is None else f"about {duration(time)}"
-        yield f"{channel}: {load.messages} notifications{segments}; {at_limits}"
-    if summary.normalised:
-        yield f"{summary.normalised} phone numbers were read like this, the most changed first:"
-    for _, line, written, number in sorted(summary.most_changed, reverse=True):
-        shown = "".join(filter(str.isprintable, " ".join(written.split())))
-        yield f"  line {-line}: {shown} is {number}"
-    if summary.repeated:
-        yield f"{summary.repeated} rows name a recipient that an earlier row names: each is sent"
-    if summary.same_id:
-        yield f"{summary.same_id} rows have the id of an earlier row: they are sent once"
-    if summary.rejected:
-        yield f"{summary.rejected} rows are wrong and left out"
-    if rate:
-        good = summary.rows - summary.rejected
-        yield f"publishing at {rate:g} rows a second: about {duration(good / rate)}"
-
-
-def _publish_file(
+def publish_and_report(
     settings: Settings, batches: BatchStore, batch: Batch, file: RecipientFile, *, as_json: bool
 ) -> int:
     """Publishes the remaining rows and prints the result; returns the exit code."""
@@ -454,9 +328,9 @@ def report(batches: BatchStore, batch: Batch, *, as_json: bool) -> int:
     for error, number in errors.items():
         lines.append(f"  {number} not published: {error}")
     if batch.repeats:
-        lines.append(f"  at most {batch.repeats} were published again after a kill; their ids tell")
+        lines.append(f"  at most {batch.repeats} were published again; workers drop these copies")
     if incomplete:
-        state = "is published but for these" if batch.is_published else f"is {batch.state}"
-        lines.append(f"  batch {batch.name} {state}; to go on: notify batch resume {batch.name}")
+        state = "is published except for these" if batch.is_published else f"is {batch.state}"
+        lines.append(f"  batch {batch.name} {state}; to continue: notify batch resume {batch.name}")
     show(facts, "\n".join(lines), as_json=as_json)
     return PARTLY if batch.rejected or incomplete else 0

@@ -29,6 +29,7 @@ from notify.cli.context import (
 )
 from notify.cli.email_options import email_options, read_email_options
 from notify.cli.send_options import language_option
+from notify.cli.table_options import notation_options, table_options
 from notify.cli.tables import show_fields, show_rows
 from notify.compat.schedules.takeover import take_over_unless_led
 from notify.config.folders import private_file
@@ -39,7 +40,7 @@ from notify.errors import ConfigError, InvalidInput, NotFound, UsageError
 from notify.schedules import files
 from notify.schedules.planning import preview as planned_next
 from notify.schedules.recurrence import TICK
-from notify.schedules.schedule import Schedule, validation_problems
+from notify.schedules.schedule import FILE_OPTIONS, Schedule, validation_problems
 from notify.schedules.store import Entry, Schedules
 
 when_options = options(
@@ -75,10 +76,9 @@ when_options = options(
 content_options = options(
     click.argument("channel", required=False, type=click.Choice(CHANNELS)),
     click.argument("recipient", required=False),
-    click.option(
-        "--file", help="Read the recipients from this CSV or JSON Lines file at each firing."
-    ),
-    click.option("--encoding", help="Read the file in this encoding (default: UTF-8)."),
+    click.option("--file", help="Read the recipients from this file at each firing."),
+    table_options,
+    notation_options,
     click.option("--python", help="Get the recipients from package.module:function."),
     click.option("--spread", help="Spread the recipients over this long."),
     click.option(
@@ -129,8 +129,9 @@ def _schedule_values(caller: Caller, given: Mapping[str, Any]) -> dict[str, Any]
             values[key] = dict(pairs(values[key], option))
     if "data" in values:
         values["data"] = read_data(values["data"])
-    if "encoding" in values and "file" not in values:
-        raise InvalidInput("--encoding: applies only to --file")
+    for key in FILE_OPTIONS:
+        if key in values and "file" not in values:
+            raise InvalidInput(f"--{key.replace('_', '-')}: applies only to --file")
     if "file" in values:
         # The path is relative to this shell's directory; the beat runs in another.
         values["file"] = str(caller.absolute(Path(values["file"])))

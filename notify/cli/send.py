@@ -55,6 +55,7 @@ from notify.intake.building import check_sender
 from notify.intake.sms import preview_sms
 
 _STDOUT: Final = "-"
+_READING: Final = ("default_channel", "sheet", "ignore_extra_columns", "decimal", "date_order")
 
 
 @click.command()
@@ -85,7 +86,7 @@ _STDOUT: Final = "-"
     is_flag=False,
     flag_value=_STDOUT,
     metavar="[FILE]",
-    help="Show the notification instead of sending it, or write an email to FILE.",
+    help="Show what would be sent instead of sending it, or write an email to FILE.",
 )
 @time_options
 @file_options
@@ -112,17 +113,21 @@ def send(
     echo 552104 | notify send sms +491701234567 --template code --var code=-
     notify send sms +491701234567 --body "Today!" --at 2027-03-01T09:00 --zone Europe/Berlin
     notify send --file people.csv
+    notify send --file people.xlsx --sheet March --channel sms --template code --preview
     notify send --file people.jsonl.gz --template code --name spring --rate 200/s
 
     Every account on this host can see arguments. Give - as the value of --body, --html, --data,
     --var or --file to read it from standard input instead.
 
     All rows of a file are checked first, then published as a batch. Repeat an interrupted command
-    to continue where it stopped. With --at, the notification is stored and a beat sends it.
+    to continue where it stopped. A cell may have 131,072 characters, and a row 1,048,576. With
+    --at, the notification is stored and a beat sends it.
     """
     # Batches, schedules and previews are imported late: that takes longer than a plain send.
     if file.path is not None:
-        _send_file(context, file.path, file, content, as_json=as_json)
+        _send_file(context, file.path, file, content, preview, as_json=as_json)
+    elif option := _reading_option():
+        raise UsageError(f"{option}: applies only to --file")
     elif time.at is not None:
         # Attached files would have to stay unchanged until then, and a preview sends nothing.
         refused = {"attach": content.attached, "inline": content.inlined, "preview": preview}
@@ -205,29 +210,63 @@ def _send_later(
 
 
 def _send_file(
-    context: Context, path: str, file: FileOptions, content: ContentOptions, *, as_json: bool
+    context: Context,
+    path: str,
+    file: FileOptions,
+    content: ContentOptions,
+    preview: str | None,
+    *,
+    as_json: bool,
 ) -> None:
     from notify.batches.email_cells import email_cells
     from notify.batches.recipient_file import STDIN, FileFormat
-    from notify.cli.batch import send_file
+    from notify.cli.send_file import preview_file, send_file
+    from notify.templates.languages import read_language
 
     command = click.get_current_context()
     if path == STDIN and takes_piped_text(command):
         raise UsageError("--file -: no other option can also read standard input")
-    # Options that do not apply to a file are refused, not ignored: above all --preview.
-    allowed = {"template", "variables", "language", "callback", "as_json", "by", *EMAIL_FIELDS}
-    allowed |= {each.name for each in fields(file)}
+    if preview not in (None, _STDOUT):
+        raise UsageError("--preview: a file's preview is printed, and takes no FILE")
+    # Options that do not apply to a file are refused, not ignored.
+    allowed = {"template", "variables", "language", "callback", "preview", "as_json", "by"}
+    allowed |= {*EMAIL_FIELDS, *(each.name for each in fields(file))}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
             raise UsageError(
                 f"--file: the file's columns define the rows; remove {parameter.opts[0]}"
             )
     cells = {"template": content.template} if content.template else {}
-    cells |= {name: value for name in ("language", "callback") if (value := command.params[name])}
+    if callback := command.params["callback"]:
+        cells["callback"] = callback
+    if language := command.params["language"]:
+        # One spelling, because it is part of the fingerprint: pt_br must not send pt-BR again.
+        try:
+            cells["language"] = read_language(language)
+        except ValueError as error:
+            raise UsageError(f"--language: {error}") from None
     cells |= {f"var.{key}": text for key, text in pairs(content.variables, "--var").items()}
     cells |= email_cells(read_email_options(command.params))
-    file_format = FileFormat(path=path, encoding=file.encoding or "", defaults=cells)
-    command.exit(send_file(context, file_format, file, as_json=as_json))
+    if file.default_channel:
+        cells["channel"] = file.default_channel
+    file_format = FileFormat(
+        path=path,
+        encoding=file.encoding or "",
+        defaults=cells,
+        sheet=file.sheet or "",
+        decimal=file.decimal or "",
+        date_order=file.date_order or "",
+        ignore_extra_columns=file.ignore_extra_columns,
+    )
+    run = send_file if preview is None else preview_file
+    command.exit(run(context, file_format, file, as_json=as_json))
+
+
+def _reading_option() -> str:
+    """The first given option that says how to read a file. Ignoring ``--decimal`` for a single
+    notification would misread its ``--var``."""
+    given = given_parameters(click.get_current_context())
+    return next((each.opts[0] for each in given if each.name in _READING), "")
 
 
 def _show_preview(context: Context, notification: Notification, target: str) -> None:

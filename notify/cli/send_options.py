@@ -10,7 +10,9 @@ from notify.cli.context import (
     PipedText,
     option_group,
 )
+from notify.cli.table_options import notation_options, table_options
 from notify.config.limits import parse_rate
+from notify.core.channels import CHANNELS
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -99,7 +101,12 @@ class FileOptions:
     rate: float
     on_error: str
     rejects: str | None
+    default_channel: str | None
     encoding: str | None
+    sheet: str | None
+    ignore_extra_columns: bool
+    decimal: str | None
+    date_order: str | None
     yes: bool
 
 
@@ -110,7 +117,7 @@ file_options = option_group(
         "--file",
         "path",
         type=NamedFile(read=True),
-        help="Send each row of a CSV or JSON Lines file, which may be gzipped.",
+        help="Send each row of a CSV, Excel, OpenDocument, JSON or JSON Lines file.",
     ),
     click.option(
         "--name", default="", help="Name the batch (default: derived from the file's content)."
@@ -129,6 +136,13 @@ file_options = option_group(
         callback=_default_rejects,
         help="List invalid rows in this file.",
     ),
-    click.option("--encoding", help="Read the file in this encoding (default: UTF-8)."),
+    click.option(
+        "--channel",
+        "default_channel",
+        type=click.Choice(CHANNELS),
+        help="Use this channel for the file's rows that name none.",
+    ),
+    table_options,
+    notation_options,
     click.option("--yes", is_flag=True, help="Send the file without asking."),
 )

@@ -12,6 +12,7 @@ from notify.cli.context import (
     limit_option,
     pass_context,
 )
+from notify.cli.suppression_files import export, import_
 from notify.cli.tables import show_rows
 from notify.core.channels import CHANNELS
 from notify.core.times import utc
@@ -29,6 +30,10 @@ def suppression() -> None:
     are never removed automatically. A notification to one of them is archived as "suppressed" or,
     for a webhook, as "endpoint_disabled".
     """
+
+
+suppression.add_command(import_)
+suppression.add_command(export)
 
 
 @suppression.command("list")

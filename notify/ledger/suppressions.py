@@ -5,10 +5,11 @@ out, an address that does not exist and an endpoint that is gone are suppressed 
 that only fails, after some days. Notifications for them are archived.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
+from itertools import islice
 from typing import Any, Final, cast
 
 from notify.config import EndpointSettings
@@ -24,6 +25,9 @@ from notify.recipients import digest, mask
 
 # The reason for an endpoint that was given up after nothing but failures.
 ENDPOINT_FAILING: Final = "endpoint_failing"
+ERASED: Final = "erased"
+"""Stands for the recipient of an entry that has only its digest."""
+_PAGE: Final = 500
 # Longer than providers repeat their receipts.
 _ONCE_SECONDS: Final = 7 * 86400
 _WEBHOOK: Final = "webhook"
@@ -66,6 +70,19 @@ class Suppression:
         return PermanentFailure(
             reason, f"since {self.since:%Y-%m-%d}: {self.reason} ({self.source})"
         )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ImportedSuppression:
+    """An entry for ``add_many``, which the caller has checked. The fields are those of
+    ``Suppression``."""
+
+    channel: str
+    recipient: str
+    digest: str
+    reason: str
+    source: str
+    by: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -248,6 +265,21 @@ class SuppressionList:
         self._replication.confirm(self._prefix, added)
         return _read_added(channel, recipient, added.reply)
 
+    def add_many(self, entries: Iterable[ImportedSuppression]) -> int:
+        """Adds the entries, hundreds in each round trip, and returns how many were new."""
+        rest, added = iter(entries), 0
+        while page := [*islice(rest, _PAGE)]:
+            commands: list[Command[list[str]]] = [
+                _ADD.command(
+                    self._keys(each.channel, each.digest),
+                    ("", each.digest, each.recipient, each.reason, each.source, each.by),
+                )
+                for each in page
+            ]
+            self._replication.confirm(self._prefix, *commands)
+            added += sum(bool(command.reply) for command in commands)
+        return added
+
     def remove(self, channel: str, recipient: str) -> bool:
         """Ends a suppression and forgets the failures. Returns False if there was none."""
         return self.remove_by_key(channel, digest(channel, recipient))
@@ -263,7 +295,7 @@ class SuppressionList:
 
         The suppression itself stays, under the digest: a person who opted out remains opted out.
         """
-        erased = self._command(_ERASE, channel, recipient, "erased")
+        erased = self._command(_ERASE, channel, recipient, ERASED)
         self._replication.confirm(self._prefix, erased)
         return bool(erased.reply)
 
@@ -273,6 +305,16 @@ class SuppressionList:
         """Returns a channel's suppressions, newest first. ``before`` is in epoch microseconds."""
         newest = self._newest(f"{self._suppressions}:{channel}", limit, before)
         return [found for name, fields in newest if (found := _read(channel, name, fields))]
+
+    def scan(self, channel: str) -> Iterator[Suppression]:
+        """Yields all suppressions of a channel, in no order. While the list changes, an entry may
+        come twice, but none that stays is missed."""
+        index = f"{self._suppressions}:{channel}"
+        with translated(self._redis.client):
+            names = (name for name, _ in self._redis.client.zscan_iter(index, count=_PAGE))
+            while page := [*islice(names, _PAGE)]:
+                entries = (_read(channel, *each) for each in self._hashes(index, page))
+                yield from filter(None, entries)
 
     def count(self, channel: str) -> int:
         """Returns how many recipients of a channel are suppressed."""
@@ -319,11 +361,13 @@ class SuppressionList:
         with translated(self._redis.client):
             newest = "+inf" if before is None else f"({before}"
             found = self._redis.client.zrevrangebyscore(index, newest, "-inf", 0, limit)
-            names = cast("list[str]", found)
-            pipeline = self._redis.client.pipeline(transaction=False)
-            for name in names:
-                pipeline.hgetall(f"{index}:{name}")
-            return list(zip(names, pipeline.execute(), strict=True))
+            return self._hashes(index, cast("list[str]", found))
+
+    def _hashes(self, index: str, names: Sequence[str]) -> list[tuple[str, Mapping[str, str]]]:
+        pipeline = self._redis.client.pipeline(transaction=False)
+        for name in names:
+            pipeline.hgetall(f"{index}:{name}")
+        return list(zip(names, pipeline.execute(), strict=True))
 
 
 def _read_added(channel: str, recipient: str, reply: Sequence[str]) -> Suppression | None:

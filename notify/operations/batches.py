@@ -62,10 +62,10 @@ def format_of(batch: Batch, path: str | None = None) -> FileFormat:
     if batch.is_replay:
         raise UsageError(f"{batch.name} is a replay: notify dead replays show {batch.name}")
     if not batch.source:
-        raise UsageError(f"batch {batch.name} is from a program, which can run it again")
+        raise UsageError(f"batch {batch.name} was started by a program; run that again")
     file_format = FileFormat(**{**batch.source, "path": path or batch.source["path"]})
     if file_format.path == STDIN and path is None:
-        raise UsageError(f"batch {batch.name} came through a pipe: give --file")
+        raise UsageError(f"batch {batch.name} was read from a pipe; name its content with --file")
     return file_format
 
 

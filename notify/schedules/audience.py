@@ -33,7 +33,13 @@ from notify.config.folders import private_file
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.notification import Notification
 from notify.errors import InvalidInput, InvalidNotification, NotifyError
-from notify.schedules.schedule import Schedule, batch_name, firing_labels, template_texts
+from notify.schedules.schedule import (
+    FILE_OPTIONS,
+    Schedule,
+    batch_name,
+    firing_labels,
+    template_texts,
+)
 from notify.templates import Templates
 
 _CHECKED_ROWS: Final = 20
@@ -74,7 +80,8 @@ class Audience(RecipientFile):
             texts = template_texts(schedule, planned, templates)
             cells |= {f"var.{name}": text for name, text in texts.items()}
         path = schedule.file or schedule.python or ""
-        file_format = FileFormat(path=path, encoding=schedule.encoding, defaults=cells)
+        options = {name: getattr(schedule, name) for name in FILE_OPTIONS}
+        file_format = FileFormat(path=path, defaults=cells, **options)
         super().__init__(file_format, file, settings, templates)
         self._schedule = schedule
         self._planned = planned

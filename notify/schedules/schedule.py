@@ -110,6 +110,10 @@ class Schedule(Recurrence):
     recipient: str | None = None
     file: str | None = None
     encoding: str = ""
+    sheet: str = ""
+    ignore_extra_columns: bool = False
+    decimal: Literal["", "point", "comma"] = ""
+    date_order: Literal["", "dmy", "mdy"] = ""
     python: str | None = Field(default=None, pattern=f"^{_FUNCTION}$")
     channel: ChannelName | None = None
     priority: Literal["urgent", "normal", "bulk"] = "normal"
@@ -206,6 +210,8 @@ class Schedule(Recurrence):
         return values
 
 
+FILE_OPTIONS: Final = ("encoding", "sheet", "ignore_extra_columns", "decimal", "date_order")
+"""The fields that say how to read the ``file``; ``FileFormat`` has them under the same names."""
 REQUEST_FIELDS: Final = tuple(name for name in FIELDS if name in Schedule.model_fields)
 """The fields that a schedule shares with a ``SendRequest``."""
 

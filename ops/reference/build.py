@@ -21,7 +21,6 @@ from prometheus_client import Counter
 from prometheus_client.metrics import MetricWrapperBase
 
 import notify
-from notify.batches import recipient_file
 from notify.cli.main import cli
 from notify.config.reference import reference
 from notify.core import attachments, notification, recipient_syntax
@@ -31,6 +30,8 @@ from notify.operations import cancel
 from notify.providers import answers, http
 from notify.providers.explanations import explain
 from notify.schedules import once, recurrence
+from notify.tables import rows as table_rows
+from notify.tables import survey
 from notify.telemetry import metrics
 from notify.templates import environment, variables
 from notify.testing import FakeClient
@@ -261,8 +262,11 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
             ("Rendered content", environment._MAX_CHARACTERS, "characters"),
         ],
         "Batches and schedules": [
-            ("Row of a file", recipient_file.LONGEST_ROW, "characters"),
-            ("Cell of a CSV file", recipient_file.LONGEST_CELL, "characters"),
+            ("Row of a file", table_rows.LONGEST_ROW, "characters"),
+            ("Cell of a CSV file or workbook", table_rows.LONGEST_CELL, "characters"),
+            ("Columns of a file", table_rows.MAX_COLUMNS, "columns"),
+            ("Workbook, unpacked", survey.MAX_UNPACKED, "bytes"),
+            ("Cells of a workbook", survey.MAX_CELLS, "cells"),
             ("How far ahead `send_at` can be", once._MAX_AHEAD.days, "days"),
             ("Excluded dates of a schedule", recurrence._MAX_DATES, ""),
         ],

@@ -103,9 +103,7 @@ def test_numbers_are_shown_as_they_are_read_the_most_changed_first(tmp_path: Pat
     path.write_text("channel,recipient,body\n" + "".join(f"sms,{n},x\n" for n in numbers))
     exited, output = on_a_terminal(tmp_path, "n", "send", "--file", str(path))
     assert exited == 1
-    _, _, shown = output.partition(
-        "20 phone numbers were read like this, the most changed first:\n"
-    )
+    _, _, shown = output.partition("20 phone numbers reformatted, most changed first:\n")
     assert shown.splitlines()[:5] == [
         "  line 29: 1701234504.0 is +491701234504",
         "  line 30: +49 (0)170 1234505 is +491701234505",
@@ -125,8 +123,9 @@ def test_what_would_be_sent_is_shown_and_confirmed(tmp_path: Path, answer: str, 
     path.write_text("channel,recipient,body\n" + row * 30)
     command = ("send", "--file", str(path), "--rate", "2/s")
     exited, output = on_a_terminal(tmp_path, answer, *command)
+    assert f"line 2: sms to +49***67, 2 segments\n  | {'x' * 200}\n" in output
     assert "sms: 30 notifications, 60 segments; about 3 min\n" in output
-    assert "29 rows name a recipient that an earlier row names: each is sent\n" in output
+    assert "29 rows with the recipient of an earlier row: each is sent\n" in output
     assert "publishing at 2 rows a second: about 15 s\n" in output
     assert "Publish? [y/N]" in output
     assert ("nothing was published" in output) == (answer != "y")

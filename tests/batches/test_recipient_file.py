@@ -72,7 +72,7 @@ def test_latin_1_by_its_name(opening: Opening) -> None:
     content = (HEAD + "sms,+491701234567,Grüße\n").encode("latin-1")
     assert bodies(opening(content, encoding="latin-1")) == ["Grüße"]
     assert problems(opening(content)) == [
-        (2, "body", "has bytes that are invalid in this encoding; set --encoding")
+        (2, "body", 'is not UTF-8; try --encoding cp1252, or save it as "CSV UTF-8"')
     ]
 
 
@@ -140,12 +140,13 @@ def test_json_lines(opening: Opening) -> None:
     ('{"a": 1', "", "is not valid JSON: Expecting ',' delimiter at character 8"),
     ('{"x":' + "[" * 100_000, "", "is not valid JSON: too deeply nested"),
     ('{"channel": "sms"} []', "", "is not valid JSON: Extra data at character 20"),
-    ('{"channel": "sms", "recipient": "+491701234567", "colour": 1}', "colour", "is not a field"),
-    ('{"+4917012345": 1}', "of another name", "is not a field of a notification"),
+    ('{"channel": "sms", "recipient": "+491701234567", "colour": 1}', "colour", "is not a known"),
+    ('{"+4917012345": 1}', "of another name", "is not a known field"),
     ('{"channel": "sms", "body": "a"}', "recipient", "is missing"),
     ('{"channel": "sms", "recipient": 5, "body": "a"}', "recipient", "must be"),
     ('{"template": 5, "channel": "sms", "recipient": "+491701234567"}', "template", "must be text"),
-    ('{"template": "code", "body": "b"}', "body", "does not go with a template"),
+    ('{"channel": "sms", "recipient": "+491701234567", "template": "code", "body": "b"}', "body",
+     "comes from the template"),
     ('{"v": 2}', "v", "must be 1"),
     ('{"var": []}', "var", "must be an object"),
     ('{"channel": "sms", "body": "' + "x" * 2_000_000 + '"}', "body", "the row has more than"),

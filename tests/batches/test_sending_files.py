@@ -168,12 +168,12 @@ def test_a_signal_ends_it_cleanly_and_resume_goes_on(
     until_sent(deployment, process, "halt", 20)
     process.popen.send_signal(signal.SIGTERM)
     assert process.popen.wait(5) == 5
-    assert "to go on: notify batch resume halt" in process.text()
+    assert "to continue: notify batch resume halt" in process.text()
     with path.open("a") as file:
         file.write("sms,+4917000000,More\n")
     changed = deployment.cli("batch", "resume", "halt")
     assert changed.returncode == 2
-    assert "it or its template is not what it was" in changed.stderr
+    assert "it or its template has changed since the batch began" in changed.stderr
     assert deployment.cli("send", "--file", str(path), "--name", "halt").returncode == 2
     path.write_text(rows(600))
     assert deployment.cli("batch", "resume", "halt").stdout == "600 of 600 published\n"
@@ -228,7 +228,7 @@ def test_what_spreadsheets_and_pipes_bring(deployment: Deployment, tmp_path: Pat
     assert (latin.returncode, latin.stdout) == (0, b"1 of 1 published\n")
     wrong = piped(deployment, text.encode("latin-1"))
     assert wrong.returncode == 2
-    assert b"standard input:2: column body: has bytes" in wrong.stderr
+    assert b"standard input:2: column body: is not UTF-8" in wrong.stderr
     twins = HEAD + "sms,+491701234567,Hello\n" * 3
     assert piped(deployment, twins.encode()).stdout == b"3 of 3 published\n"
     assert piped(deployment, twins.encode()).stdout == b"3 of 3 published\n"

@@ -39,8 +39,8 @@ WRONG = [
     (("send", "sms", PHONE, "--body", "x" * 300_000), "bytes, sms takes at most 16384"),
     (("send", "--file", "no-such.csv"), "no-such.csv: cannot be read: No such file"),
     (
-        ("send", "--file", "a.csv", "--preview"),
-        "--file: the file's columns define the rows; remove --pre",
+        ("send", "--file", "a.csv", "--preview", "mail.eml"),
+        "--preview: a file's preview is printed",
     ),
     (("send", "--file", "a.csv", "--priority", "urgent"), "define the rows; remove --priority"),
     (("send", "sms", PHONE, "--file", "a.csv"), "define the rows; remove channel"),
@@ -174,12 +174,15 @@ def test_no_failure_shows_a_recipient_or_a_text(
     [
         (b"", "people.csv: is empty"),
         (b"channel,recipient\nsms,0170314159\n", "people.csv:2: column recipient: must be a phone"),
-        (b"sms,+4917031415926,Hello\n", "people.csv:1: unknown column 'sms'"),
-        (b"+4917031415926,sms,Hello\n", "people.csv:1: unknown column number 1"),
+        (b"sms,+4917031415926,Hello\n", "people.csv: has no header"),
+        (b"+4917031415926,sms,Hello\n", "people.csv: has no header"),
         (b"channel,recipient,body\nsms,+4917031415926\n", "people.csv:2: has 2 cells"),
         (b'channel,recipient,body\nsms,+4917031415926,"a\n', "people.csv:2: unexpected end of"),
-        (b"channel,recipient,body\nsms,+49170314159,\xff\n", "people.csv:2: column body: has"),
-        ("channel,recipient\n".encode("utf-16"), "people.csv: is not UTF-8; try --encoding utf-16"),
+        (b"channel,recipient,body\nsms,+49170314159,\xff\n", "people.csv:2: column body: is"),
+        (
+            "channel,recipient\n".encode("utf-16-le"),
+            "people.csv: is UTF-16; use --encoding utf-16-",
+        ),
     ],
 )
 def test_a_bad_file_is_refused_with_its_place(

@@ -16,6 +16,7 @@ ROOMS = (
     "errors",
     "core",
     "recipients",
+    "tables",
     "config",
     "loop",
     "telemetry",
@@ -66,6 +67,7 @@ OWNERS = {
     "pycurl": {"providers"},
     "pydantic": {"config", "templates", "schedules", "operations", "web", "cli"},
     "pydantic_core": {"config", "schedules"},
+    "python_calamine": {"tables"},
     "redbeat": {"schedules"},
     "redis": {"ledger", "schedules"},
     "requests": {"broker"},
@@ -75,6 +77,7 @@ OWNERS = {
     "starlette": {"web"},
     "tenacity": {"broker"},
     "uvicorn": {"web"},
+    "xlrd": {"tables"},
 }
 # Values and decisions: the standard library, and each other.
 PURE = ("errors", "core")

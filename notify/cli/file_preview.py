@@ -1,0 +1,124 @@
+"""Presents what a recipient file would send: as JSON, and as text for a person."""
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict
+from textwrap import indent
+from typing import Any, Final
+
+from notify.batches.preview import BatchPreview, estimate
+from notify.config import Settings
+from notify.core.notification import Notification
+from notify.core.segments import count
+from notify.core.times import duration
+from notify.intake.request import RENDERED
+from notify.recipients import mask
+from notify.tables import Layout, shown_name
+
+_SHOWN_CHARACTERS: Final = 1000
+_SHOWN_COLUMNS: Final = 10
+
+
+def preview_facts(
+    summary: BatchPreview, layout: Layout, settings: Settings, rate: float
+) -> dict[str, Any]:
+    """Recipients are masked, except for phone numbers that were reformatted and need a look."""
+    times = estimate(summary.loads, settings)
+    return {
+        "rows": summary.rows,
+        "rejected": summary.rejected,
+        "layout": asdict(layout),
+        "messages": [_message(line, notification) for line, notification in summary.samples],
+        "channels": {
+            channel: {"messages": load.messages, "seconds": times[channel]}
+            | ({"segments": load.segments} if channel == "sms" else {})
+            for channel, load in sorted(summary.loads.items())
+        },
+        "reformatted": summary.normalised,
+        "most_changed": [
+            {"line": -line, "written": written, "number": number}
+            for _, line, written, number in sorted(summary.most_changed, reverse=True)
+        ],
+        "not_mobile": summary.not_mobile,
+        "first_not_mobile": summary.first_not_mobile or None,
+        "repeated_recipients": summary.repeated,
+        "repeated_ids": summary.same_id,
+        "rate": rate or None,
+    }
+
+
+def _message(line: int, notification: Notification) -> dict[str, Any]:
+    message = {
+        "line": line,
+        "channel": notification.channel,
+        "recipient": mask(notification.recipient),
+    }
+    if notification.channel == "sms":
+        message["segments"] = count(notification.body or "").segments
+    content = notification.to_dict()
+    return message | {name: content[name] for name in RENDERED if content.get(name) is not None}
+
+
+def preview_text(facts: Mapping[str, Any]) -> str:
+    lines = [*_layout_lines(facts["layout"])]
+    for message in facts["messages"]:
+        lines += _message_lines(message)
+    return "\n".join([*lines, *_total_lines(facts), *_warning_lines(facts)])
+
+
+def _layout_lines(layout: Mapping[str, Any]) -> Iterator[str]:
+    if layout["sheet"]:
+        yield f"sheet: {shown_name(layout['sheet'])}"
+    if layout["title_rows"]:
+        skipped = _counted(layout["title_rows"], "row")
+        yield f"the header is in line {layout['header_line']}; skipped above it: {skipped}"
+    if ignored := layout["ignored"]:
+        more = ", …" if len(ignored) > _SHOWN_COLUMNS else ""
+        yield f"ignored columns: {', '.join(map(shown_name, ignored[:_SHOWN_COLUMNS]))}{more}"
+
+
+def _message_lines(message: Mapping[str, Any]) -> Iterator[str]:
+    segments = f", {_counted(message['segments'], 'segment')}" if "segments" in message else ""
+    yield f"line {message['line']}: {message['channel']} to {message['recipient']}{segments}"
+    if "subject" in message:
+        yield f"  Subject: {message['subject']}"
+    text = message.get("body") or message.get("html") or ""
+    if "data" in message:
+        text = json.dumps(message["data"], ensure_ascii=False)
+    cut = " …" if len(text) > _SHOWN_CHARACTERS else ""
+    # The bar keeps a message's own lines apart from those of the summary.
+    lines = "\n".join(text[:_SHOWN_CHARACTERS].splitlines()) + cut
+    yield indent(lines, "  | ", lambda _: True)
+
+
+def _total_lines(facts: Mapping[str, Any]) -> Iterator[str]:
+    for channel, load in facts["channels"].items():
+        segments = f", {_counted(load['segments'], 'segment')}" if "segments" in load else ""
+        time = load["seconds"]
+        at_limits = "no limit is configured" if time is None else f"about {duration(time)}"
+        yield f"{channel}: {_counted(load['messages'], 'notification')}{segments}; {at_limits}"
+    if rate := facts["rate"]:
+        valid = facts["rows"] - facts["rejected"]
+        yield f"publishing at {rate:g} rows a second: about {duration(valid / rate)}"
+
+
+def _warning_lines(facts: Mapping[str, Any]) -> Iterator[str]:
+    if facts["reformatted"]:
+        yield f"{_counted(facts['reformatted'], 'phone number')} reformatted, most changed first:"
+    for each in facts["most_changed"]:
+        written = "".join(filter(str.isprintable, " ".join(each["written"].split())))
+        yield f"  line {each['line']}: {written} is {each['number']}"
+    notes = {
+        "not_mobile": f"without a mobile number, first in line {facts['first_not_mobile']}:"
+        " SMS may not arrive",
+        "repeated_recipients": "with the recipient of an earlier row: each is sent",
+        "repeated_ids": "with the id of an earlier row: each id is sent once",
+        "rejected": "with an error: not sent",
+    }
+    for key, note in notes.items():
+        if facts[key]:
+            yield f"{_counted(facts[key], 'row')} {note}"
+
+
+def _counted(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"

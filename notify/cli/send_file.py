@@ -1,0 +1,156 @@
+"""``notify send --file``: checks all rows of a file, then previews or publishes them."""
+
+import csv
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+
+from notify.batches import Batch, Row, check_name, open_batches
+from notify.batches.batch import CANCELLED, PAUSED
+from notify.batches.preview import BatchPreview, preview
+from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
+from notify.cli.batch import open_named, publish_and_report
+from notify.cli.caller import Caller
+from notify.cli.context import FAILED, PARTLY, Context, echo, show
+from notify.cli.file_preview import preview_facts, preview_text
+from notify.cli.progress import progress
+from notify.cli.send_options import FileOptions
+from notify.errors import InvalidInput, UsageError
+from notify.operations.spreadsheets import csv_cell
+
+
+def send_file(
+    context: Context, file_format: FileFormat, given: FileOptions, *, as_json: bool
+) -> int:
+    """Checks all rows, then publishes them; returns the exit code.
+
+    Without a name the batch is named after the content, so the same file resumes the same batch.
+    """
+    if given.on_error == "skip" and given.rejects is None:
+        raise UsageError("--on-error skip of standard input needs --rejects")
+    with _open(context, file_format, given) as file, open_batches(context.settings) as batches:
+        names = _names(file, given)
+        batch = next(filter(None, map(batches.find, names)), None)
+        if batch is None:
+            summary = _check_rows(context, file, names[0], given)
+            _report_invalid(summary, file, given)
+            if not _confirm(context, summary, file, given, as_json=as_json):
+                echo("nothing was published")
+                return FAILED
+            if file_format.path != STDIN:
+                path = context.caller.absolute(Path(file_format.path))
+                file_format = replace(file_format, path=str(path))
+            batch = Batch(
+                name=names[0],
+                source=file_format.to_dict(),
+                fingerprint=file.fingerprint,
+                rate=given.rate,
+                total=summary.rows,
+                actor=context.by,
+            )
+            batches.add(batch)
+        elif batch.fingerprint not in file.fingerprints:
+            raise InvalidInput(
+                f"batch {batch.name} exists with another file, other options or another version of"
+                " the template; use another --name"
+            )
+        elif batch.state == CANCELLED:
+            raise UsageError(f"batch {batch.name} was cancelled; use another --name to send again")
+        elif batch.state == PAUSED:
+            raise UsageError(f"batch {batch.name} is paused: notify batch resume {batch.name}")
+        return publish_and_report(context.settings, batches, batch, file, as_json=as_json)
+
+
+def preview_file(
+    context: Context, file_format: FileFormat, given: FileOptions, *, as_json: bool
+) -> int:
+    """Shows what would be sent, and needs no server. Invalid rows give the exit code of sending."""
+    with _open(context, file_format, given) as file:
+        summary = _check_rows(context, file, _names(file, given)[0], given)
+    facts = preview_facts(summary, file.layout, context.settings, given.rate)
+    show(facts, f"{preview_text(facts)}\nnothing was published", as_json=as_json)
+    _report_invalid(summary, file, given)
+    return PARTLY if summary.rejected else 0
+
+
+@contextmanager
+def _open(context: Context, file_format: FileFormat, given: FileOptions) -> Iterator[RecipientFile]:
+    if given.name:
+        check_name(given.name, context.settings.api_keys.values())
+    source = open_named(context.caller, file_format.path)
+    with open_recipient_file(file_format, source, context.settings, context.templates) as file:
+        yield file
+
+
+def _names(file: RecipientFile, given: FileOptions) -> list[str]:
+    """The name for a new batch, followed by those that earlier releases gave to this file."""
+    return [given.name] if given.name else [f"file-{each[:16]}" for each in file.fingerprints]
+
+
+def _check_rows(
+    context: Context, file: RecipientFile, name: str, given: FileOptions
+) -> BatchPreview:
+    with (
+        _rejects_writer(context.caller, given.rejects) as rejected,
+        progress(f"checking {file.name}", None) as update,
+    ):
+
+        def watch(summary: BatchPreview) -> None:
+            update(summary.rows, f"{summary.rejected} invalid" if summary.rejected else "")
+
+        summary = preview(file.rows(name), context.settings, rejected=rejected, watch=watch)
+    if not summary.rows:
+        echo(f"notify: warning: {file.name}: has no rows, so there is nothing to send", err=True)
+    return summary
+
+
+def _report_invalid(summary: BatchPreview, file: RecipientFile, given: FileOptions) -> None:
+    """Raises ``InvalidInput`` for invalid rows, unless they are to be skipped."""
+    if summary.first_rejected is None:
+        return
+    listed = f"all are in {given.rejects}" if given.rejects else "--rejects FILE lists all"
+    if given.on_error == "stop":
+        more = summary.rejected - 1
+        error = summary.first_rejected.error(file.name)
+        raise InvalidInput(f"{error} (and {more} more rows; {listed})" if more else str(error))
+    echo(f"{summary.rejected} of {summary.rows} rows are invalid; {listed}", err=True)
+
+
+def _confirm(
+    context: Context,
+    summary: BatchPreview,
+    file: RecipientFile,
+    given: FileOptions,
+    *,
+    as_json: bool,
+) -> bool:
+    """A person at a terminal sees the preview and is asked. A program has decided already."""
+    if not sys.stdout.isatty():
+        return True
+    if not as_json:
+        echo(preview_text(preview_facts(summary, file.layout, context.settings, given.rate)))
+    return given.yes or not sys.stdin.isatty() or click.confirm("Publish?", default=False)
+
+
+@contextmanager
+def _rejects_writer(caller: Caller, path: str | None) -> Iterator[Callable[[Row], None]]:
+    """Yields a function that writes an invalid row's line, column and reason, never its content.
+    The file is created at the first such row."""
+    with ExitStack() as stack:
+        writer: Any = None
+
+        def add(row: Row) -> None:
+            nonlocal writer
+            if path is None:
+                return
+            if writer is None:
+                writer = csv.writer(stack.enter_context(caller.create_text(Path(path))))
+                writer.writerow(("line", "column", "reason"))
+            writer.writerow(map(csv_cell, (row.number, row.column, row.problem)))
+
+        yield add

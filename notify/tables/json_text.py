@@ -1,0 +1,138 @@
+"""Reads the objects of a JSON Lines file or of a JSON array, one at a time."""
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, TextIO
+
+from notify.core.untrusted_json import TooDeep, read_json
+from notify.errors import InvalidInput
+from notify.tables.damage import has_undecoded_bytes, spreadsheet_damage
+from notify.tables.rows import (
+    IGNORE_REMEDY,
+    LONGEST_ROW,
+    ROW_TOO_LONG,
+    Columns,
+    Layout,
+    TableRow,
+    plain_name,
+)
+
+# A key of another form may be personal data, and is not shown.
+_NAME: Final = re.compile(r"[A-Za-z_ ]{1,32}")
+_KEY: Final = re.compile(rf'"({_NAME.pattern})"\s*:')
+# A string, which may be cut off by the end of the text, a bracket or a comma.
+_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[\[\]{},]', re.DOTALL)
+_DEPTH_CHANGE: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
+_CHUNK: Final = 1 << 16
+_LISTED_KEYS: Final = 100
+
+
+def line_items(lines: Iterable[str], name: str) -> Iterator[tuple[int, str]]:
+    """Yields the number and the text of each line that is not empty."""
+    first = True
+    for number, line in enumerate(lines, 1):
+        text = line.removeprefix("\ufeff")
+        if first and text.strip() == "{":
+            raise InvalidInput(
+                f"{name}:{number}: has a JSON object that spans several lines; write one object"
+                " on each line (JSON Lines), or make the file an array of objects"
+            )
+        if text.strip():
+            first = False
+            yield number, text
+
+
+def array_items(file: TextIO, name: str) -> Iterator[tuple[int, str]]:
+    """Yields the number and the text of each item, without holding the array in memory.
+
+    The number is the line on which the item begins. Items that share a line are counted on from
+    there, so in an array on one line it is the item's position. Raises ``InvalidInput``.
+    """
+    before, _, text = file.read(_CHUNK).partition("[")
+    line, number, start = 1 + _line_breaks(before), 0, 0
+    while True:
+        end = _item_end(text, start)
+        if (len(text) if end is None else end) - start > LONGEST_ROW:
+            raise InvalidInput(
+                f"{name}:{line}: {ROW_TOO_LONG}: is a bracket or a quotation mark missing?"
+            )
+        if end is None:
+            if not (more := file.read(_CHUNK)):
+                raise InvalidInput(f"{name}:{line}: is not valid JSON: the array is not closed")
+            text, start = text[start:] + more, 0
+            continue
+        item = text[start:end]
+        if value := item.lstrip():
+            number = max(number + 1, line + _line_breaks(item[: -len(value)]))
+            yield number, value
+        line, start = line + _line_breaks(item), end + 1
+        if text[end] != ",":
+            break
+    rest = iter(lambda: file.read(_CHUNK), "")
+    if text[end] != "]" or text[start:].strip() or any(chunk.strip() for chunk in rest):
+        raise InvalidInput(
+            f"{name}:{line}: is not valid JSON: the array ends here, but the file does not"
+        )
+
+
+def _item_end(text: str, start: int) -> int | None:
+    """The position of the comma or bracket that ends the item, if the text reaches that far."""
+    depth = 0
+    for token in _TOKEN.finditer(text, start):
+        sign = text[token.start()]
+        depth += _DEPTH_CHANGE.get(sign, 0)
+        if depth < 0 or (depth == 0 and sign == ","):
+            return token.start()
+    return None
+
+
+def _line_breaks(text: str) -> int:
+    return text.count("\n") + text.count("\r") - text.count("\r\n")
+
+
+def json_row(number: int, text: str, columns: Columns, layout: Layout, undecoded: str) -> TableRow:
+    """Parses one object. ``undecoded`` is the problem of bytes that could not be decoded."""
+
+    def invalid(problem: str, column: str = "") -> TableRow:
+        return TableRow(number=number, column=column, problem=problem)
+
+    if len(text) > LONGEST_ROW:
+        return invalid(ROW_TOO_LONG, _key_of_longest_value(text))
+    if has_undecoded_bytes(text):
+        return invalid(undecoded)
+    try:
+        values = read_json(text.strip())
+    except json.JSONDecodeError as error:
+        return invalid(f"is not valid JSON: {error.msg} at character {error.pos + 1}")
+    except TooDeep:
+        return invalid("is not valid JSON: too deeply nested")
+    except ValueError:
+        return invalid("is not valid JSON: a number has too many digits")
+    if not isinstance(values, dict):
+        return invalid("is not a JSON object")
+    cells: dict[str, Any] = {}
+    for key, value in values.items():
+        plain = plain_name(key)
+        column = plain if plain in columns.json_keys else columns.name_of(key)
+        if column is None:
+            shown = key if _NAME.fullmatch(key) else "of another name"
+            if not columns.ignore_extra:
+                return invalid(f"is not a known field; rename or remove it, {IGNORE_REMEDY}", shown)
+            if shown not in layout.ignored and len(layout.ignored) < _LISTED_KEYS:
+                layout.ignored.append(shown)
+        elif column in cells:
+            return invalid("appears twice", column)
+        elif isinstance(value, str) and (problem := spreadsheet_damage(value)):
+            return invalid(problem, column)
+        else:
+            cells[column] = value
+    return TableRow(number=number, cells=cells, is_json=True)
+
+
+def _key_of_longest_value(text: str) -> str:
+    """A guess, from the beginning of an object that is too long to be parsed."""
+    keys = [*_KEY.finditer(text)]
+    ends = [*(key.start() for key in keys[1:]), len(text)]
+    lengths = {key[1]: end - key.end() for key, end in zip(keys, ends, strict=False)}
+    return max(lengths, key=lengths.__getitem__, default="")

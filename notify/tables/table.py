@@ -1,0 +1,210 @@
+"""Detects a file's format and encoding by its content, and reads it with the right module."""
+
+import codecs
+import gzip
+import io
+import os
+import re
+import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from shutil import copyfileobj
+from tempfile import TemporaryFile
+from typing import BinaryIO, Final, TextIO, cast
+
+from notify.errors import InvalidInput, UsageError
+from notify.tables.csv_text import csv_lines
+from notify.tables.grid import Grid
+from notify.tables.json_text import array_items, json_row, line_items
+from notify.tables.rows import LONGEST_ROW, Columns, Layout, TableRow
+
+_CHUNK: Final = 1 << 16
+_GZIP: Final = b"\x1f\x8b"
+# A ZIP archive (.xlsx, .ods), and Microsoft's older container (.xls).
+_WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
+# The mark of UTF-32 begins like that of UTF-16, so it comes first.
+_MARKS: Final = {
+    "utf-32": (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE),
+    "utf-16": (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE),
+    "utf-8": (codecs.BOM_UTF8,),
+}
+_UNMARKED: Final = {
+    "utf-16-le": re.compile(rb"(?:[^\0]\0){4}"),
+    "utf-16-be": re.compile(rb"(?:\0[^\0]){4}"),
+}
+_OTHER_FORMATS: Final = {
+    "a PDF file": re.compile(rb"%PDF-"),
+    "a Rich Text file": re.compile(rb"\{\\rtf"),
+    "an HTML or XML file": re.compile(rb"(?i)(?:\xef\xbb\xbf)?\s*<(?:\?xml|!doctype|html|table)"),
+    "a Parquet file": re.compile(rb"PAR1\x15"),
+    "a compressed archive": re.compile(
+        rb"PK\x03\x04|BZh\d1AY|\xfd7zXZ|7z\xbc\xaf|Rar!\x1a|\x28\xb5\x2f\xfd"
+    ),
+}
+_JSON_LINES: Final = re.compile(r"[\s\ufeff]*\{")
+_JSON_ARRAY: Final = re.compile(r'[\s\ufeff]*\[\s*(?:["{\[\]]|$)')
+_LATER_JSON: Final = re.compile(r'(?:[^\n"]*\n){1,10}?\s*(?:\[\s*)?\{\s*"[\w .-]+"\s*:')
+
+
+class Table:
+    """The rows of an open file, which can be read any number of times, one reading at a time.
+
+    ``name`` names the file in errors. ``encoding`` is the declared one, or "utf-16" or "utf-32" if
+    the file has such a byte order mark; it is empty for UTF-8.
+    """
+
+    def __init__(
+        self, file: BinaryIO, name: str, columns: Columns, *, encoding: str = "", sheet: str = ""
+    ) -> None:
+        """Raises ``InvalidInput`` if the file cannot be read or does not fit the options, and
+        ``UsageError`` for an unknown encoding."""
+        try:
+            "a".encode(encoding or "utf-8")
+        except (LookupError, ValueError):
+            raise UsageError("--encoding: is not a known text encoding") from None
+        self.name = name
+        self.encoding = encoding
+        self.layout = Layout()
+        self._file = file
+        self._columns = columns
+        self._sheet = sheet
+        self._opened_as = self._size_and_mtime()
+        with self._open() as raw:
+            self._is_workbook = raw.read(4) in _WORKBOOKS
+        if self._is_workbook:
+            return
+        if sheet:
+            raise InvalidInput(f"{name}: is not a workbook, so it has no sheets; remove --sheet")
+        with self._open_unpacked() as content:
+            self._start = content.read(_CHUNK)
+        self._check_start()
+
+    def chunks(self) -> Iterator[bytes]:
+        """Yields the file's bytes as they are stored."""
+        with self._open() as raw:
+            while chunk := raw.read(_CHUNK):
+                yield chunk
+
+    def rows(self, after: int = 0) -> Iterator[TableRow]:
+        """Yields the rows that begin after line ``after`` and are not empty.
+
+        Raises ``InvalidInput`` if the file cannot be split into rows, or changes while it is read.
+        """
+        yield from self._sheet_rows(after) if self._is_workbook else self._text_rows(after)
+        if self._size_and_mtime() != self._opened_as:
+            raise InvalidInput(f"{self.name}: was changed while it was read")
+
+    def _sheet_rows(self, after: int) -> Iterator[TableRow]:
+        # Imported late: most files are text, and need no library for workbooks.
+        from notify.tables.workbooks import sheet_lines
+
+        with self._open() as raw:
+            lines = sheet_lines(raw, self.name, self._sheet, self._columns, self.layout)
+            yield from Grid(lines, self.name, self._columns, self.layout).rows(after)
+
+    def _text_rows(self, after: int) -> Iterator[TableRow]:
+        encoding, undecoded = self._decoding()
+        start, columns = self._start.decode(encoding, errors="ignore"), self._columns
+        with (
+            self._open_unpacked() as content,
+            io.TextIOWrapper(content, encoding, errors="surrogateescape", newline="") as text,
+        ):
+            if _JSON_ARRAY.match(start):
+                items = array_items(text, self.name)
+            elif _JSON_LINES.match(start):
+                items = line_items(_bounded_lines(text), self.name)
+            elif (later := _LATER_JSON.match(start)) and columns.key not in later[0].lower():
+                raise InvalidInput(f"{self.name}:1: has text before its JSON; remove that text")
+            else:
+                lines = csv_lines(_bounded_lines(text), self.name, columns)
+                yield from Grid(lines, self.name, columns, self.layout, undecoded).rows(after)
+                return
+            for number, item in items:
+                if number > after:
+                    yield json_row(number, item, columns, self.layout, undecoded)
+
+    def _check_start(self) -> None:
+        """Refuses other formats, and compares the byte order mark with the declared encoding."""
+        for kind, signature in _OTHER_FORMATS.items():
+            if signature.match(self._start):
+                raise InvalidInput(f"{self.name}: is {kind}; save the list as CSV or .xlsx")
+        marked = next((name for name, mark in _MARKS.items() if self._start.startswith(mark)), "")
+        if not self.encoding:
+            self.encoding = "" if marked == "utf-8" else marked
+        declared = codecs.lookup(self.encoding or "utf-8").name
+        if not declared.startswith(marked):
+            raise InvalidInput(
+                f"{self.name}: is {marked.upper()}, not {self.encoding}; remove --encoding"
+            )
+        for encoding, signature in _UNMARKED.items():
+            if signature.match(self._start) and not declared.startswith(("utf-16", "utf-32")):
+                raise InvalidInput(f"{self.name}: is UTF-16; use --encoding {encoding}")
+        if declared.startswith(("utf-16", "utf-32")) and self._start and 0 not in self._start:
+            raise InvalidInput(f"{self.name}: is not {self.encoding}; remove or correct --encoding")
+
+    def _decoding(self) -> tuple[str, str]:
+        """Returns the codec to use, and the problem of a cell that it cannot decode."""
+        declared = codecs.lookup(self.encoding or "utf-8").name
+        if declared.startswith("utf-8"):
+            return "utf-8-sig", 'is not UTF-8; try --encoding cp1252, or save it as "CSV UTF-8"'
+        if not declared.startswith("utf-") and self._has_utf_8_only():
+            # Most encodings would decode it to other letters. This refuses the affected rows.
+            return "ascii", f"is UTF-8, not {self.encoding}; remove --encoding"
+        return self.encoding, f"is not {self.encoding}; correct --encoding"
+
+    def _has_utf_8_only(self) -> bool:
+        """Whether the file goes beyond ASCII and is valid UTF-8. One cell may be valid by chance,
+        but a whole file in another encoding almost never is."""
+        decoder, is_ascii = codecs.getincrementaldecoder("utf-8")(), True
+        with self._open_unpacked() as content:
+            try:
+                while chunk := content.read(_CHUNK):
+                    decoder.decode(chunk)
+                    is_ascii = is_ascii and chunk.isascii()
+                decoder.decode(b"", final=True)
+            except UnicodeDecodeError:
+                return False
+        return not is_ascii
+
+    @contextmanager
+    def _open(self) -> Iterator[BinaryIO]:
+        try:
+            with os.fdopen(os.dup(self._file.fileno()), "rb") as raw:
+                raw.seek(0)
+                yield raw
+        except UnicodeError as error:
+            encoding = self.encoding or "UTF-8"
+            raise InvalidInput(f"{self.name}: cannot be read as {encoding}") from error
+        except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+            raise InvalidInput(f"{self.name}: is a damaged gzip file") from error
+        except OSError as error:
+            raise InvalidInput(f"{self.name}: cannot be read: {error.strerror}") from error
+
+    @contextmanager
+    def _open_unpacked(self) -> Iterator[BinaryIO]:
+        with self._open() as raw:
+            is_packed = raw.read(len(_GZIP)) == _GZIP
+            raw.seek(0)
+            yield io.BufferedReader(gzip.GzipFile(fileobj=raw), _CHUNK) if is_packed else raw
+
+    def _size_and_mtime(self) -> tuple[int, int]:
+        stat = os.fstat(self._file.fileno())
+        return stat.st_size, stat.st_mtime_ns
+
+
+def _bounded_lines(file: TextIO) -> Iterator[str]:
+    """Yields the file's lines; an overlong one is cut off just beyond the limit."""
+    while line := file.readline(LONGEST_ROW + 1):
+        rest = line
+        while len(rest) >= LONGEST_ROW and not rest.endswith(("\n", "\r")):
+            rest = file.readline(LONGEST_ROW)
+        yield line
+
+
+@contextmanager
+def seekable_copy(source: BinaryIO) -> Iterator[BinaryIO]:
+    """Copies a pipe to an unnamed temporary file, because a table is read more than once."""
+    with TemporaryFile("w+b") as file:
+        copyfileobj(source, file)
+        file.flush()
+        yield cast(BinaryIO, file)

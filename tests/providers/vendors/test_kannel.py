@@ -1,0 +1,206 @@
+"""The profile kannel against Debian's Kannel, which sends to a small SMSC that speaks SMPP."""
+
+import os
+import shutil
+import socket
+import struct
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from notify.config.profiles import shipped
+from notify.config.receipts import ReceiptScope
+from notify.providers.receipt_signatures import VendorRequest
+from notify.providers.receipts import read_receipt
+from notify.testing.local.ports import choose
+from tests.providers.peers import Peer
+from tests.providers.values import failure, sms
+from tests.waiting import eventually
+
+from .loopback import RECEIPTS_TO, Vendor, running_vendor
+
+CONFIG = """
+group = core
+admin-port = {admin}
+admin-interface = 127.0.0.1
+admin-password = unused
+smsbox-port = {box}
+smsbox-interface = 127.0.0.1
+
+group = smsc
+smsc = smpp
+smsc-id = carrier
+host = 127.0.0.1
+port = {smsc}
+transceiver-mode = true
+smsc-username = notify
+smsc-password = unused
+system-type = ""
+allowed-prefix = "+49"
+
+group = smsbox
+bearerbox-host = 127.0.0.1
+sendsms-port = {sendsms}
+sendsms-interface = 127.0.0.1
+
+group = sendsms-user
+username = notify
+password = s3cret-271828
+concatenation = true
+max-messages = 6
+"""
+BIND, SUBMIT, DELIVER, RESPONSE = 0x09, 0x04, 0x05, 0x80000000
+REJECTED = "491700000016"
+REPORTS = {"491700000001": "DELIVRD", "491700000002": "UNDELIV", "491700000034": "EXPIRED"}
+
+
+@dataclass
+class Submitted:
+    to: str
+    coding: int
+    validity: bytes
+    content: bytes
+
+
+@dataclass
+class Smsc:
+    """Accepts each submit_sm of SMPP 3.4, and sends the delivery report that its number selects."""
+
+    submitted: list[Submitted] = field(default_factory=list)
+
+    def __call__(self, connection: socket.socket) -> None:
+        def send(command: int, sequence: int, body: bytes = b"", status: int = 0) -> None:
+            connection.sendall(struct.pack(">4I", 16 + len(body), command, status, sequence) + body)
+
+        with connection.makefile("rb") as stream:
+            while len(head := stream.read(16)) == 16:
+                size, command, _, sequence = struct.unpack(">4I", head)
+                body = stream.read(size - 16)
+                if command == SUBMIT:
+                    to, wants_report = self._record(body)
+                    id = len(self.submitted)
+                    send(SUBMIT | RESPONSE, sequence, b"%d\0" % id, 0x0B if to == REJECTED else 0)
+                    if wants_report and to in REPORTS:
+                        send(DELIVER, id, report(id, to))
+                elif not command & RESPONSE:
+                    send(command | RESPONSE, sequence, b"smsc\0" if command == BIND else b"")
+
+    def _record(self, body: bytes) -> tuple[str, bool]:
+        _service, rest = body.split(b"\0", 1)
+        _sender, rest = rest[2:].split(b"\0", 1)
+        to, rest = rest[2:].split(b"\0", 1)
+        has_header = rest[0] & 0x40
+        _schedule, validity, rest = rest[3:].split(b"\0", 2)
+        wants_report, _, coding, _, size = rest[:5]
+        content = rest[5 : 5 + size]
+        content = content[content[0] + 1 :] if has_header else content
+        self.submitted.append(Submitted(to.decode(), coding, validity, content))
+        return to.decode(), bool(wants_report)
+
+    def texts(self, to: str, count: int = 1) -> list[Submitted]:
+        def found() -> list[Submitted]:
+            parts = [each for each in self.submitted if each.to == to]
+            return parts if len(parts) >= count else []
+
+        return eventually(found, f"{count} parts for {to}")
+
+
+def report(id: int, to: str) -> bytes:
+    dates = "submit date:2603011000 done date:2603011000"
+    text = f"id:{id} sub:001 dlvrd:001 {dates} stat:{REPORTS[to]} err:000 text:".encode()
+    addresses = b"\0\1\1%s\0\5\0Notify\0" % to.encode()
+    return addresses + b"\4" + bytes(8) + bytes([len(text)]) + text
+
+
+@dataclass
+class Kannel:
+    url: str
+    smsc: Smsc
+
+    def provider(self, **secrets: str):
+        return Vendor(url=self.url).provider("kannel", secrets=secrets)
+
+
+@pytest.fixture(scope="module")
+def kannel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kannel]:
+    folder, ports, smsc = (
+        tmp_path_factory.mktemp("kannel"),
+        choose(["admin", "box", "sendsms"]),
+        Smsc(),
+    )
+    with ExitStack() as stack:
+        peer = stack.enter_context(Peer(smsc))
+        (folder / "kannel.conf").write_text(CONFIG.format(smsc=peer.port, **ports))
+        for name, port in (("bearerbox", "box"), ("smsbox", "sendsms")):
+            program = shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
+            assert program, "Kannel is not installed: run ops/setup --tests"
+            log = stack.enter_context((folder / f"{name}.log").open("w"))
+            command = [program, "kannel.conf"]
+            process = stack.enter_context(subprocess.Popen(command, cwd=folder, stderr=log))
+            stack.callback(process.kill)
+            eventually(lambda port=port: listening(ports[port]), f"the port of {name}")
+        running = Kannel(f"http://127.0.0.1:{ports['sendsms']}", smsc)
+
+        def ready() -> bool:
+            first = running.provider().attempt(sms(recipient="+491709999999"), deadline=30)
+            return first.response.body.startswith(b"0: Accepted")
+
+        eventually(
+            lambda: "Connected to bearerbox" in (folder / "smsbox.log").read_text(), "smsbox"
+        )
+        eventually(ready, "the connection to the SMSC")
+        yield running
+
+
+def listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def test_texts_reach_the_smsc_whole_and_in_their_alphabet(kannel: Kannel) -> None:
+    provider, wide = kannel.provider(), "您好 🎉 " + "ж" * 100
+    provider.send(sms(recipient="+491700000100", body="Größe & 5 € +1 %d"), deadline=30)
+    provider.send(sms(recipient="+491700000101", body=wide), deadline=30)
+    (plain,) = kannel.smsc.texts("491700000100")
+    # GSM 03.38 has ö at 0x7c, ß at 0x1e, and € after an escape.
+    assert (plain.coding, plain.content) == (0, b"Gr\x7c\x1ee & 5 \x1b\x65 +1 %d")
+    parts = kannel.smsc.texts("491700000101", 2)
+    assert {each.coding for each in parts} == {8}
+    assert b"".join(each.content for each in parts).decode("utf-16-be") == wide
+
+
+def test_the_expiry_becomes_the_validity_period(kannel: Kannel) -> None:
+    expires_at = datetime.now(UTC) + timedelta(hours=5)
+    kannel.provider().send(sms(recipient="+491700000102", expires_at=expires_at), deadline=30)
+    (text,) = kannel.smsc.texts("491700000102")
+    until = datetime.strptime(text.validity[:12].decode(), "%y%m%d%H%M%S").replace(tzinfo=UTC)
+    assert abs(until - expires_at) < timedelta(minutes=5)
+
+
+@pytest.mark.parametrize(
+    ("to", "state"),
+    [(to, "delivered" if to.endswith("01") else "undelivered") for to in (*REPORTS, REJECTED)],
+)
+def test_a_delivery_report_becomes_a_receipt(kannel: Kannel, to: str, state: str) -> None:
+    with running_vendor() as api:
+        api.answers(200, "")
+        address = replace(RECEIPTS_TO, url=f"{api.url}/receipts/k/t0ken?id=shop:7&generation=2")
+        kannel.provider().send(sms(recipient=f"+{to}"), deadline=30, receipts_to=address)
+        (seen,) = eventually(lambda: api.seen, "the report")
+    assert (api.url + seen.target).startswith(f"{address.url}&type=")
+    spec, now = shipped("kannel").receipts, datetime.now(UTC)
+    event = VendorRequest(url=seen.target, headers={}, body=b"", received_at=now).content("query")
+    receipt = read_receipt(event, spec, ReceiptScope("sms", "k", "shop:7", "2"), now)
+    assert (receipt.id, receipt.state, receipt.suppress) == ("shop:7", state, False)
+
+
+def test_refusals(kannel: Kannel) -> None:
+    denied = failure(kannel.provider(password="wrong"), sms(), deadline=30)
+    assert (denied.kind, denied.reason) == ("temporary", "provider_denied")
+    assert denied.detail == "the user name or password is wrong"
+    unroutable = failure(kannel.provider(), sms(recipient="+13052345678"), deadline=30)
+    assert unroutable.reason == "unsupported"

@@ -7,6 +7,7 @@ from fastapi import FastAPI
 from notify.web.api import (
     alertmanager,
     callback_schema,
+    docs,
     receipts,
     sending,
     suppressions,
@@ -35,7 +36,7 @@ def build_api(services: Services) -> FastAPI:
         description=_DESCRIPTION,
         servers=[{"url": "/", "description": "The server that this document came from."}],
         openapi_url="/v1/openapi.json",
-        # These pages would load their scripts from the internet.
+        # These pages would load their scripts from the internet; `docs` replaces them.
         docs_url=None,
         redoc_url=None,
         # A redirect would not know the scheme that the proxy speaks.
@@ -53,6 +54,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(suppressions.router)
     app.include_router(health_router())
     app.include_router(receipts.router)
+    app.include_router(docs.router)
     app.webhooks.include_router(callback_schema.router)
     answer_with_problems(app)
     complete_openapi(app)

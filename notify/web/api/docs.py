@@ -1,0 +1,81 @@
+"""``GET /v1/docs``: the OpenAPI document as one page, without scripts or other resources."""
+
+import json
+from collections.abc import Mapping
+from functools import cache
+from typing import Any, Final
+
+from fastapi import APIRouter, FastAPI, Request
+from fastapi.responses import HTMLResponse
+from jinja2 import Environment, PackageLoader
+from markdown_it import MarkdownIt
+from markupsafe import Markup
+
+router = APIRouter(include_in_schema=False)
+
+_HEADERS: Final = {
+    "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; img-src data:"
+}
+_LIMITS: Final = {
+    "minimum": "at least {}",
+    "maximum": "at most {}",
+    "maxLength": "at most {} characters",
+    "maxItems": "at most {} items",
+    "maxProperties": "at most {} entries",
+}
+Schema = Mapping[str, Any]
+
+
+@router.get("/v1/docs")
+def show_reference(request: Request) -> HTMLResponse:
+    return HTMLResponse(_page(request.app), headers=_HEADERS)
+
+
+@cache
+def _page(app: FastAPI) -> str:
+    markdown = MarkdownIt("commonmark", {"html": False})
+    environment = Environment(loader=PackageLoader("notify.web.api", "."), autoescape=True)
+    environment.filters |= {
+        "markdown": lambda text: Markup(markdown.render(text or "")),
+        "type": _type,
+        "limits": _limits,
+        "example": lambda value: json.dumps(value, indent=2),
+    }
+    document = app.openapi()
+    sections: dict[str, list[Schema]] = {}
+    for path, methods in (document["paths"] | document["webhooks"]).items():
+        for method, operation in methods.items():
+            listed = sections.setdefault(operation["tags"][0], [])
+            listed.append(operation | {"method": method.upper(), "path": path})
+    return environment.get_template("docs.html").render(document=document, sections=sections)
+
+
+def _alternatives(schema: Schema) -> list[Schema]:
+    return [each for each in schema.get("anyOf", [schema]) if each.get("type") != "null"]
+
+
+def _type(schema: Schema) -> Markup:
+    """Describes a type in words, with links to named schemas."""
+    if "anyOf" in schema:
+        return Markup(" or ").join(map(_type, _alternatives(schema)))
+    if "$ref" in schema:
+        return Markup('<a href="#{0}">{0}</a>').format(schema["$ref"].rpartition("/")[2])
+    if values := schema.get("enum", [schema["const"]] if "const" in schema else []):
+        return Markup(", ").join(Markup("<code>{}</code>").format(each) for each in values)
+    if schema.get("type") == "array":
+        return Markup("array of ") + _type(schema.get("items", {}))
+    if isinstance(values := schema.get("additionalProperties"), dict):
+        return Markup("map of ") + _type(values)
+    return Markup.escape(schema.get("format") or schema.get("type", "any JSON"))
+
+
+def _limits(schema: Schema) -> str:
+    found = [
+        words.format(int(each[key]))
+        for each in _alternatives(schema)
+        for key, words in _LIMITS.items()
+        if key in each
+    ]
+    if "default" in schema:
+        found.append(f"default {json.dumps(schema['default'])}")
+    return ", ".join(found)

@@ -1,0 +1,135 @@
+"""The client."""
+
+import json
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import date
+from typing import Any, Self, Unpack
+from urllib.parse import quote
+
+from notify_client.batches import send_all
+from notify_client.errors import InvalidRequest, NotifyError
+from notify_client.request import Encoded, Fields, Notification, encode
+from notify_client.results import Accepted, Status
+from notify_client.transport import Transport
+
+
+class Client:
+    """Talks to Notify's HTTP API. Create one per process; threads may share it.
+
+    ``url`` and ``key`` default to the environment variables ``NOTIFY_API_URL`` (or
+    ``http://127.0.0.1:8460``) and ``NOTIFY_API_KEY``. A request may take ``timeout`` seconds. After
+    a timeout, an outage or a rate limit, it is retried until ``retry_for`` seconds have passed.
+    Methods raise subclasses of ``NotifyError``.
+    """
+
+    def __init__(
+        self,
+        url: str | None = None,
+        key: str | None = None,
+        *,
+        timeout: float = 15.0,
+        retry_for: float = 30.0,
+    ) -> None:
+        url = url or os.environ.get("NOTIFY_API_URL") or "http://127.0.0.1:8460"
+        key = key or os.environ.get("NOTIFY_API_KEY", "")
+        self._transport = Transport(url.strip(), key.strip(), timeout=timeout, retry_for=retry_for)
+
+    def send(self, channel: str, recipient: str, **fields: Unpack[Fields]) -> Accepted:
+        """Returns once Notify has stored the notification.
+
+        Without an ``id`` it gets a random one, which every retry uses. An error has it as ``id``.
+        """
+        encoded = encode({"channel": channel, "recipient": recipient, **fields})
+        try:
+            return Accepted.from_json(self._call("POST", "/notifications", body=encoded.json))
+        except NotifyError as error:
+            error.id = encoded.id
+            raise
+
+    def send_many(self, notifications: Iterable[Notification]) -> list[Accepted | NotifyError]:
+        """Sends any number of notifications; returns a result or an error for each, in order."""
+        return send_all(self._transport, map(_encode_or_error, notifications))
+
+    def status(self, id: str) -> Status:
+        """Returns a notification's status, attempts and receipt. Raises ``NotFound``."""
+        return Status.from_json(self._call("GET", _path(id)))
+
+    def cancel(self, id: str) -> None:
+        """Returns if the notification will not be sent. Raises ``TooLate`` and ``NotFound``."""
+        self._call("DELETE", _path(id))
+
+    def notifications(
+        self,
+        *,
+        state: str | Sequence[str] = (),
+        channel: str | None = None,
+        template: str | None = None,
+        labels: Mapping[str, str] | None = None,
+        since: date | None = None,
+        until: date | None = None,
+        page_size: int = 250,
+    ) -> Iterator[Status]:
+        """Iterates over the matching notifications, newest first, and fetches pages as needed."""
+        query = {
+            "state": state,
+            "channel": channel,
+            "template": template,
+            "label": [f"{name}={value}" for name, value in (labels or {}).items()],
+            "since": since and since.isoformat(),
+            "until": until and until.isoformat(),
+            "limit": page_size,
+        }
+        return _pages(lambda page: self._call("GET", "/notifications", query=query | page))
+
+    def search(self, channel: str, recipient: str, *, page_size: int = 250) -> Iterator[Status]:
+        """Iterates over the notifications to one recipient, newest first."""
+        wanted = {"channel": channel, "recipient": recipient, "limit": page_size}
+        return _pages(lambda page: self._post("/notifications/search", wanted | page))
+
+    def changes(self, after: str = "0") -> tuple[list[Status], str]:
+        """Returns the next changed notifications, and the ``after`` for the following call."""
+        page = self._call("GET", "/notifications", query={"changed_after": after, "limit": 250})
+        return [Status.from_json(each) for each in page["notifications"]], page["next"]
+
+    def suppress(self, channel: str, recipient: str, *, reason: str = "requested") -> None:
+        """Stops all applications from sending to a recipient."""
+        self._post("/suppressions", {"channel": channel, "recipient": recipient, "reason": reason})
+
+    def close(self) -> None:
+        self._transport.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _post(self, path: str, content: Mapping[str, Any]) -> Any:
+        return self._call("POST", path, body=json.dumps(content).encode())
+
+    def _call(self, method: str, path: str, **content: Any) -> Any:
+        transport = self._transport
+        return transport.retrying(lambda: transport.request(method, path, **content)).json
+
+
+def _encode_or_error(notification: Notification) -> Encoded | NotifyError:
+    try:
+        return encode(notification)
+    except InvalidRequest as error:
+        return error
+
+
+def _path(id: str) -> str:
+    # These would address the list of notifications, or its parent.
+    if id in ("", ".", ".."):
+        raise InvalidRequest("id: must not be empty or only full stops", id=id)
+    return f"/notifications/{quote(id, safe=':')}"
+
+
+def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:
+    page = fetch({})
+    yield from map(Status.from_json, page["notifications"])
+    while page["next"] is not None:
+        page = fetch({"cursor": page["next"]})
+        yield from map(Status.from_json, page["notifications"])

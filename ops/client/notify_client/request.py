@@ -1,0 +1,90 @@
+"""What an application sends, and its JSON form."""
+
+import json
+from base64 import b64encode
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any, Literal, Required, TypedDict
+from uuid import UUID, uuid4
+
+from notify_client.errors import InvalidRequest
+
+
+@dataclass(frozen=True)
+class Attachment:
+    """A file for an email. The HTML shows an ``inline`` image as ``cid:FILENAME``."""
+
+    filename: str
+    content: bytes = field(repr=False)
+    type: str | None = None
+    inline: bool = False
+
+
+class Fields(TypedDict, total=False):
+    """The optional fields of a notification. The API reference at ``/v1/docs`` explains each."""
+
+    id: str | None
+    priority: Literal["urgent", "normal", "bulk"]
+    subject: str
+    body: str
+    html: str
+    data: Any
+    template: str
+    variables: Mapping[str, Any]
+    language: str
+    provider_template: str
+    provider_variables: Mapping[str, str] | Sequence[str]
+    provider_language: str
+    unsubscribe: str
+    recipient_name: str
+    sender: str
+    reply_to: str
+    cc: Sequence[str]
+    bcc: Sequence[str]
+    headers: Mapping[str, str]
+    attachments: Sequence[Attachment]
+    labels: Mapping[str, str]
+    expires_at: datetime
+    send_at: datetime
+    zone: str
+    callback: str
+
+
+class Notification(Fields, total=False):
+    """A whole notification, as ``send_many`` takes it."""
+
+    channel: Required[str]
+    recipient: Required[str]
+
+
+@dataclass(frozen=True)
+class Encoded:
+    """A notification that has an id. Every retry sends these same bytes."""
+
+    id: str
+    json: bytes = field(repr=False)
+
+
+def encode(notification: Mapping[str, Any]) -> Encoded:
+    """Gives a notification an id if it has none. Raises ``InvalidRequest``."""
+    id = uuid4().hex if notification.get("id") is None else str(notification["id"])
+    try:
+        text = json.dumps({**notification, "id": id}, default=_to_json, allow_nan=False)
+    except (TypeError, ValueError) as error:
+        raise InvalidRequest(f"The notification is not JSON: {error}", id=id) from None
+    return Encoded(id, text.encode())
+
+
+def _to_json(value: Any) -> Any:
+    match value:
+        case Attachment():
+            return vars(value) | {"content": b64encode(value.content).decode()}
+        case date() | time():
+            return value.isoformat()
+        case Decimal() | UUID():
+            return str(value)
+        case Mapping():
+            return dict(value)
+    raise TypeError(f"it has a value of the type {type(value).__name__}")

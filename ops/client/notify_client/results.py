@@ -1,0 +1,69 @@
+"""What the API reports. Fields that only a newer server knows are ignored."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields
+from datetime import datetime
+from typing import Any, Self
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Result:
+    id: str
+    """With the application's name as its prefix, as in ``shop:order-7``."""
+    state: str
+
+    @classmethod
+    def from_json(cls, values: Mapping[str, Any]) -> Self:
+        known = {each.name for each in fields(cls)}
+        read: dict[str, Any] = {
+            name: datetime.fromisoformat(value) if name == "at" or name.endswith("_at") else value
+            for name, value in values.items()
+            if name in known and value is not None
+        }
+        return cls(**read)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Accepted(_Result):
+    """Notify has stored the notification. A ``duplicate`` was accepted before, and is sent once."""
+
+    duplicate: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Outcome(_Result):
+    channel: str | None = None
+    provider: str | None = None
+    reason: str | None = None
+    """Why the notification did not arrive."""
+    code: str | None = None
+    """The provider's error code."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    generation: int = 1
+    """Increases when an operator replays the notification."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Status(_Outcome):
+    """The status of a notification. The last four fields are set by ``Client.status`` only."""
+
+    priority: str | None = None
+    recipient: str | None = None
+    """Masked."""
+    template: str | None = None
+    provider_id: str | None = None
+    created_at: datetime | None = None
+    sent_at: datetime | None = None
+    changed_at: datetime | None = None
+    explanation: str | None = None
+    send_at: datetime | None = None
+    attempts: list[dict[str, Any]] = field(default_factory=list)
+    receipt: dict[str, Any] | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class CallbackEvent(_Outcome):
+    """A change of state. Ignore it unless its ``sequence`` is the highest seen for its ``id``."""
+
+    sequence: int
+    at: datetime

@@ -1,0 +1,169 @@
+"""A client for an application's tests, which needs no server."""
+
+import json
+import time
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any, Final
+from urllib.parse import unquote
+from uuid import uuid4
+
+from notify_client.callbacks import sign
+from notify_client.client import Client
+from notify_client.errors import NotifyError, from_problem
+from notify_client.request import Notification
+from notify_client.transport import Reply, Transport
+
+_CANCELLABLE: Final = ("queued", "scheduled", "waiting", "cancelled")
+
+
+class FakeClient(Client):
+    """Keeps notifications in memory.
+
+    It checks field names and reused ids as Notify does, but neither recipients nor templates.
+    """
+
+    def __init__(self, application: str = "test") -> None:
+        self._transport = self._server = _FakeServer(application)
+
+    @property
+    def sent(self) -> list[dict[str, Any]]:
+        """The JSON of each accepted notification, in order and without duplicates."""
+        return list(self._server.accepted.values())
+
+    @property
+    def suppressed(self) -> list[tuple[str, str]]:
+        """The channel and recipient of each call of ``suppress``."""
+        return self._server.suppressed
+
+    def fail_next(self, error: NotifyError) -> None:
+        """Makes the next call fail with this error, as if all its retries had failed."""
+        self._server.failures.append(error)
+
+    def set_state(self, id: str, state: str, *, reason: str | None = None) -> None:
+        """Sets what ``status`` and lists report, such as ``delivered`` or ``failed``."""
+        self._server.change(self._server.find(id)["id"], state=state, reason=reason)
+
+    def callback(self, id: str, secret: str) -> tuple[bytes, dict[str, str]]:
+        """Returns the body and headers of a signed callback with a notification's state."""
+        status = self._server.find(id)
+        at, event_id, now = status["changed_at"], uuid4().hex, int(time.time())
+        data = {name: value for name, value in status.items() if name != "recipient"} | {"at": at}
+        event = {"type": f"notification.{status['state']}", "timestamp": at, "data": data}
+        body = json.dumps(event).encode()
+        return body, {
+            "webhook-id": event_id,
+            "webhook-timestamp": str(now),
+            "webhook-signature": sign(body, event_id, now, secret),
+        }
+
+
+class _FakeServer(Transport):
+    """Responds to the client's requests as the API would."""
+
+    def __init__(self, application: str) -> None:
+        super().__init__("http://notify.invalid", "fake", timeout=0, retry_for=0)
+        self._prefix = f"{application}:"
+        self._statuses: dict[str, dict[str, Any]] = {}
+        self._sequence = 0
+        self.accepted: dict[str, dict[str, Any]] = {}
+        self.suppressed: list[tuple[str, str]] = []
+        self.failures: list[NotifyError] = []
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        body: bytes | None = None,
+        query: Mapping[str, Any] | None = None,
+    ) -> Reply:
+        if self.failures:
+            raise self.failures.pop(0)
+        content, result = json.loads(body or b"{}"), None
+        match method, path.split("/")[1:]:
+            case "POST", ["notifications"]:
+                result = self._accept(content)
+                if "problem" in result:
+                    raise from_problem(result["problem"])
+            case "POST", ["notifications", "batch"]:
+                result = {"results": [self._accept(each) for each in content["notifications"]]}
+            case ("POST", ["notifications", "search"]) | ("GET", ["notifications"]):
+                result = self._list(query or content)
+            case "GET", ["notifications", id]:
+                result = self.find(unquote(id))
+            case "DELETE", ["notifications", id]:
+                self._cancel(self.find(unquote(id)))
+            case "POST", ["suppressions"]:
+                self.suppressed.append((content["channel"], content["recipient"]))
+        return Reply(result, 0.0)
+
+    def find(self, id: str) -> dict[str, Any]:
+        if status := self._statuses.get(self._full(id)):
+            return status
+        raise from_problem(_problem(404, "not-found", "No notification has this id"))
+
+    def change(self, id: str, **values: Any) -> None:
+        self._sequence += 1
+        now = datetime.now(UTC).isoformat()
+        status = self._statuses.setdefault(id, {"id": id, "created_at": now})
+        status.update(values, sequence=self._sequence, changed_at=now)
+
+    def _full(self, id: str) -> str:
+        return self._prefix + id.removeprefix(self._prefix)
+
+    def _accept(self, new: dict[str, Any]) -> dict[str, Any]:
+        wrong = (new.keys() - Notification.__annotations__) | (
+            {"channel", "recipient"} - new.keys()
+        )
+        if wrong:
+            return {"problem": _problem(422, "invalid", f"Unknown or missing: {sorted(wrong)}")}
+        id = self._full(new["id"])
+        earlier = self.accepted.get(id)
+        if earlier and earlier | {"id": id} != new | {"id": id}:
+            return {"problem": _problem(422, "id-reused", "The id belongs to another notification")}
+        state = "scheduled" if new.get("send_at") else "queued"
+        if earlier is None:
+            self.accepted[id] = new
+            shown = {name: new.get(name) for name in ("channel", "recipient", "template", "labels")}
+            self.change(id, state=state, priority=new.get("priority", "normal"), **shown)
+        elif self._statuses[id]["state"] == "cancelled":
+            state = "cancelled"
+        return {"id": id, "state": state, "duplicate": earlier is not None}
+
+    def _cancel(self, status: Mapping[str, Any]) -> None:
+        if status["state"] not in _CANCELLABLE:
+            raise from_problem(_problem(409, "too-late", f"Its state is {status['state']}"))
+        self.change(status["id"], state="cancelled")
+
+    def _list(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
+        if "changed_after" in wanted:
+            ordered = sorted(self._statuses.values(), key=lambda each: each["sequence"])
+            changed = [each for each in ordered if each["sequence"] > int(wanted["changed_after"])]
+            return {"notifications": changed, "next": str(self._sequence)}
+        found = [each for each in reversed(self._statuses.values()) if _matches(each, wanted)]
+        return {"notifications": found, "next": None}
+
+
+def _matches(status: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:
+    states = wanted.get("state") or status["state"]
+    labels = {f"{name}={value}" for name, value in (status["labels"] or {}).items()}
+    created, since, until = _time(status["created_at"]), wanted.get("since"), wanted.get("until")
+    return (
+        status["state"] in ([states] if isinstance(states, str) else states)
+        and all(
+            wanted.get(key) in (None, status[key]) for key in ("channel", "recipient", "template")
+        )
+        and labels >= set(wanted.get("label", ()))
+        and (not since or _time(since) <= created)
+        and (not until or created < _time(until))
+    )
+
+
+def _time(text: str) -> datetime:
+    time = datetime.fromisoformat(text)
+    return time if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+def _problem(status: int, name: str, detail: str) -> dict[str, Any]:
+    return {"type": f"/problems/{name}", "status": status, "detail": detail}

@@ -1,0 +1,104 @@
+"""HTTP requests to the API, and when they are retried."""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Any, Final, NamedTuple, TypeVar
+
+import requests
+import tenacity
+
+from notify_client.errors import NotifyError, Unavailable, from_problem
+
+_T = TypeVar("_T")
+_BACKOFF: Final = tenacity.wait_random_exponential(multiplier=0.25, max=5)
+
+
+class Reply(NamedTuple):
+    json: Any
+    retry_after: float
+
+
+class Transport:
+    """Raises ``ValueError`` for a URL or key that cannot work."""
+
+    def __init__(self, url: str, key: str, *, timeout: float, retry_for: float) -> None:
+        if not re.match(r"https?://[^/]", url):
+            raise ValueError("The API's URL must begin with http:// or https://")
+        # requests would quote a malformed key in its own error.
+        if not re.fullmatch(r"[!-~]+", key):
+            raise ValueError("Give the API key as an argument, or set NOTIFY_API_KEY")
+        self._base = f"{url.rstrip('/').removesuffix('/v1')}/v1"
+        self._timeout = timeout
+        self._retry_for = retry_for
+
+        def authorize(request: requests.PreparedRequest) -> requests.PreparedRequest:
+            request.headers["Authorization"] = f"Bearer {key}"
+            return request
+
+        self._session = requests.Session()
+        # As a plain header, the key would be replaced by credentials from ~/.netrc.
+        self._session.auth = authorize
+
+    def retrying(self, call: Callable[[], _T]) -> _T:
+        """Repeats a call that raises a retryable error, with exponential backoff and jitter."""
+        return tenacity.Retrying(
+            retry=tenacity.retry_if_exception(
+                lambda error: isinstance(error, NotifyError) and error.retryable
+            ),
+            wait=_delay,
+            stop=tenacity.stop_before_delay(self._retry_for),
+            reraise=True,
+        )(call)
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        body: bytes | None = None,
+        query: Mapping[str, Any] | None = None,
+    ) -> Reply:
+        """Makes one request. Raises the ``NotifyError`` for its problem."""
+        try:
+            response = self._session.request(
+                method,
+                self._base + path,
+                params=query,
+                data=body,
+                headers={"Content-Type": "application/json"} if body else {},
+                timeout=self._timeout,
+                # A redirect would turn a POST into a GET.
+                allow_redirects=False,
+            )
+        except requests.RequestException as error:
+            raise Unavailable(f"Notify did not respond: {type(error).__name__}") from error
+        return _read(response)
+
+    def close(self) -> None:
+        self._session.close()
+
+
+def _read(response: requests.Response) -> Reply:
+    status, header = response.status_code, response.headers.get("Retry-After", "")
+    retry_after = float(header) if header.isdecimal() else 0.0
+    if status == 204:
+        return Reply(None, retry_after)
+    try:
+        content = response.json()
+    except ValueError:
+        content = None
+    if isinstance(content, dict):
+        if {"type", "status", "detail"} <= content.keys():
+            raise from_problem(content, retry_after)
+        # A batch has a result for each notification, whatever its status.
+        if status < 300 or "results" in content:
+            return Reply(content, retry_after)
+    message = f"The response (HTTP {status}) is not from Notify; check the URL and the proxy"
+    if status >= 500 or status in (408, 429):
+        raise Unavailable(message, retry_after=retry_after)
+    raise NotifyError(message)
+
+
+def _delay(state: tenacity.RetryCallState) -> float:
+    error = state.outcome.exception() if state.outcome else None
+    return _BACKOFF(state) + (error.retry_after if isinstance(error, NotifyError) else 0.0)

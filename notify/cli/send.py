@@ -301,14 +301,18 @@ def _show_request(context: Context, notification: Notification) -> None:
 
 
 def _show_mail(context: Context, notification: Notification, target: str) -> None:
-    """Writes the mail as the first SMTP provider would compose it."""
+    """Writes the mail as the first mail server or email API would get it."""
+    from notify.providers.email_requests import EmailRequests
     from notify.providers.mail_message import MailComposer
 
     providers = context.settings.channel("email").providers
-    provider = next((each for each in providers if isinstance(each, SmtpProvider)), None)
-    if provider is None:
-        raise UsageError("--preview: no provider of type smtp is configured")
-    composer = MailComposer(provider, context.settings.attachments)
+    provider = next((p for p in providers if isinstance(p, SmtpProvider) or p.is_email_api), None)
+    if isinstance(provider, SmtpProvider):
+        composer = MailComposer(provider, context.settings.attachments)
+    elif isinstance(provider, ProfileProvider):
+        composer = EmailRequests(provider, context.settings.attachments).composer
+    else:
+        raise UsageError("--preview: no provider of type smtp is configured, and no email API")
     content = composer.compose(notification, datetime.now(UTC)).content
     if target == _STDOUT and sys.stdout.isatty():
         echo(content.decode(errors="replace").replace("\r\n", "\n"), nl=False)

@@ -46,18 +46,18 @@ class EmailRequests:
             if given[key] is not None and address_problem(given[key]):
                 problem = f"values.{key} must be one email address, without a name"
                 raise ConfigError([f"provider {settings.name}: {problem}"])
-        self._composer = MailComposer(_Sender(name=settings.name, **given), attachments)
+        self.composer = MailComposer(_Sender(name=settings.name, **given), attachments)
         self._used = settings.profile.placeholders()
         self._left_out = settings.all_answers.left_out
 
     def prepare(self, notification: Notification, receipts_to: ReceiptAddress | None) -> Email:
         """Applies the defaults and reads the attachments. Raises ``DeliveryFailure``."""
         generation = {"X-Notification-Generation": receipts_to.generation} if receipts_to else {}
-        return self._composer.prepare(notification, generation)
+        return self.composer.prepare(notification, generation)
 
-    def mime(self, email: Email, now: float) -> bytes:
+    def _mime(self, email: Email, now: float) -> bytes:
         """Returns the email as a MIME message."""
-        return self._composer.write(email, datetime.fromtimestamp(now, UTC)).content
+        return self.composer.write(email, datetime.fromtimestamp(now, UTC)).content
 
     def values(self, email: Email, now: float) -> dict[str, Any]:
         """Returns the placeholders' values. The large ones are made only if they are used."""
@@ -73,9 +73,9 @@ class EmailRequests:
         if "email.attachments" in self._used:
             values["email.attachments"] = [_attachment(*each) for each in email.files] or None
         if "email.mime" in self._used:
-            values["email.mime"] = self.mime(email, now)
+            values["email.mime"] = self._mime(email, now)
         if "email.mime_base64" in self._used:
-            values["email.mime_base64"] = b64encode(self.mime(email, now)).decode()
+            values["email.mime_base64"] = b64encode(self._mime(email, now)).decode()
         return values
 
     def outcome(self, email: Email, receipt: Receipt, message: str) -> Outcome:

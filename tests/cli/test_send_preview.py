@@ -22,3 +22,18 @@ def test_a_local_number_is_read_in_the_configured_region(
 def test_a_number_that_gets_no_texts_is_warned_of(offline: Callable[..., Ran]) -> None:
     shown = json.loads(offline("send", "sms", "+49 30 1234567", "--body", "x", "--preview").out)
     assert "is not a mobile number (fixed line)" in shown["warning"]
+
+
+def test_an_email_is_shown_if_the_only_provider_is_an_api(
+    offline: Callable[..., Ran], tmp_path: Path
+) -> None:
+    (tmp_path / "token").write_text("secret")
+    provider = (
+        '[[providers]]\nname = "api"\ntype = "profile"\nprofile = "postmark"\n'
+        f'values.sender = "shop@example.org"\nsecrets.server_token_file = "{tmp_path}/token"\n'
+    )
+    write(tmp_path, {"channels/email.toml": provider})
+    shown = offline(
+        "send", "email", "ada@example.com", "--subject", "S", "--body", "B", "--preview"
+    )
+    assert shown.out.splitlines()[:2] == ["From: shop@example.org", "To: ada@example.com"]

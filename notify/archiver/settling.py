@@ -8,6 +8,7 @@ from typing import Any, Final
 from notify.archive.columns import clean
 from notify.archive.records import RecordStore
 from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
+from notify.core.record import State
 from notify.core.settlement import is_of_recipient, whom_to_suppress
 from notify.errors import MessageError
 from notify.ledger import Ledger
@@ -78,6 +79,7 @@ class ReceiptArchive:
                 continue
             fields = event(id=record.id, provider=receipt.provider)
             arrived = receipt.state is ReceiptState.DELIVERED and is_of_recipient(receipt, record)
+            arrived &= not receipt.part or record.state is State.DELIVERED
             if arrived and self._ledger.confirm_delivery(record):
                 log.info("dead letter closed by its receipt", extra=fields)
             named = whom_to_suppress(receipt, record)

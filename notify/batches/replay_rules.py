@@ -18,6 +18,7 @@ from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
+from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.receipts import AppliedReceipt
 from notify.core.status import Progress, Recorded, StatusEvidence, may_have_arrived
 from notify.core.untrusted_json import read_json
@@ -116,7 +117,8 @@ class ReplayEdits:
                 problem = "must be JSON, as this webhook posts data"
                 raise InvalidNotification("body", problem) from None
         elif "body" in changes:
-            changes["html"] = None
+            # The other forms of the content would be sent in place of the corrected body.
+            changes |= dict.fromkeys(("html", *PROVIDER_TEMPLATE_FIELDS))
         if self.expires_in is not None and notification.expires_at is not None:
             # Never sooner than it was.
             later = now + timedelta(seconds=self.expires_in)
@@ -140,6 +142,8 @@ class ReplayEdits:
             shown[name] = {"old": show(old), "new": show(new)}
         if before.html is not None and after.html is None:
             shown["html"] = {"old": _length(before.html), "new": "left out"}
+        if before.provider_template is not None and after.provider_template is None:
+            shown["provider_template"] = {"old": before.provider_template, "new": "left out"}
         return shown
 
 

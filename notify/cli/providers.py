@@ -19,6 +19,10 @@ from notify.cli.context import (
     read_data,
     seconds,
 )
+from notify.cli.provider_template_options import (
+    provider_template_options,
+    read_provider_template_options,
+)
 from notify.cli.tables import show_rows
 from notify.config import AnyProvider, ProfileProvider
 from notify.config.profiles import RECEIPT_URL, shipped, shipped_names
@@ -160,6 +164,7 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
 @click.option(
     "--data", type=PipedText(), help="Post this JSON to a webhook, instead of plain text."
 )
+@provider_template_options
 @click.option("--yes", is_flag=True, help="Send it; without this the request is only shown.")
 @by_option
 @pass_context
@@ -175,6 +180,7 @@ def test(
     body: str,
     data: str | None,
     yes: bool,
+    **template: Any,
 ) -> None:
     """Send one real message directly through a provider.
 
@@ -189,6 +195,9 @@ def test(
         content["subject"] = subject or "A test"
     elif "subject" not in CHANNEL_SPECS[channel].content:
         del content["subject"]
+    if template["provider_template"] is not None:
+        content.pop("body", None)  # or a provider without that template would send the body
+    content |= read_provider_template_options(template)
     notification = Notification(channel=channel, recipient=recipient, **content)
     deadline = context.settings.channel(channel).send.deadline if yes else None
     outcome = send_directly(settings, notification, deadline)

@@ -14,6 +14,7 @@ from pydantic import BeforeValidator, Field, ValidationInfo, field_validator, mo
 
 from notify.config.email_placeholders import EMAIL_PLACEHOLDERS
 from notify.config.limits import Zone
+from notify.config.provider_templates import TEMPLATE_PLACEHOLDERS, TemplateSpec
 from notify.config.receipts import ReceiptAddress
 from notify.config.types import Duration, Strict, Whole
 from notify.core.channels import ChannelName
@@ -93,7 +94,7 @@ Check = Literal[
 ]
 # The format that a signature requires, if it is not JSON.
 _SIGNED_FORMATS = {"plivo": "form", "twilio": "form", "vonage": "any"}
-Action = Literal["suppress", "slow_down", "check_clock", "refresh_token"]
+Action = Literal["suppress", "slow_down", "check_clock", "check_template", "refresh_token"]
 Named = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,31}$")]
 HeaderName = Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")]
 Page = Annotated[str, Field(pattern=r"^https://[^\s]+$")]
@@ -286,6 +287,8 @@ class TextSpec(Strict):
     escapes: dict[Annotated[str, Field(min_length=1, max_length=1)], str] = Field(
         default_factory=dict
     )
+    # A zero-width space is inserted after each match, which keeps a text from mentioning everybody.
+    mentions: re.Pattern[str] | None = None
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -322,6 +325,9 @@ class CodeRule(OutcomeRule):
     """The HTTP status, such as 429."""
     contains: tuple[Annotated[str, Field(min_length=1)], ...] = ()
     """Strings of which one must occur in the provider's message, ignoring case."""
+    countries: tuple[CountryCode, ...] = ()
+    """Country codes of which the recipient's number must have one. Such a rule does not apply to
+    receipts."""
     means: str = Field(default="", max_length=200)
     """An explanation for people."""
     action: Action | None = None
@@ -360,6 +366,9 @@ class ResponseSpec(Strict):
     """The header with that id, if the body lacks it."""
     parts: Paths = ()
     """The JSON path of the number of parts of a long SMS, if each part gets its own receipt."""
+    per_part: str | None = Field(default=None, min_length=1)
+    """The JSON path of a list with a code for each part of a long SMS. The paths code and message
+    name its first item, and are read for every item."""
     code: Paths = ()
     """The JSON path of the provider's code. With the format "text", the whole body is the code."""
     code_header: HeaderName | None = None
@@ -374,6 +383,8 @@ class ResponseSpec(Strict):
     """The same, in milliseconds."""
     retry_after_header: HeaderName | None = None
     """The only header to trust for that delay."""
+    retry_after_first: bool = False
+    """Whether the delay in the body overrides the header's."""
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)
     """The codes that mean success."""
     otherwise: OutcomeRule = OutcomeRule(outcome="permanent")
@@ -518,6 +529,7 @@ class Profile(Strict):
     priorities: dict[Literal["urgent", "normal", "bulk"], str | Whole] = Field(default_factory=dict)
     encodings: dict[Literal["gsm-7", "ucs-2"], str | Whole] = Field(default_factory=dict)
     token: TokenSpec | None = None
+    template: TemplateSpec | None = None
     request: RequestSpec
     text: TextSpec = TextSpec()
     answers: ResponseSpec = ResponseSpec()
@@ -549,7 +561,9 @@ class Profile(Strict):
         }
         if self.token is not None:
             _require_known(self.token.texts(), given)
-        own = () if self.token is None else (TOKEN,)
+        own = set() if self.token is None else {TOKEN}
+        if self.template is not None:
+            own |= TEMPLATE_PLACEHOLDERS
         known = {*PLACEHOLDERS, *EMAIL_PLACEHOLDERS, *_ITEM_PLACEHOLDERS, RECEIPT_URL}
         _require_known(self.request.texts(), {*known, *given, *own}, OF_RECIPIENT)
         for name in set(self.request.required) - self.placeholders():
@@ -557,6 +571,8 @@ class Profile(Strict):
 
         if self.token is not None and TOKEN not in self.placeholders():
             raise ValueError("token: nothing in the request has {token}")
+        if self.template is not None and "template" not in self.placeholders():
+            raise ValueError("template: nothing in the request has {template}")
         for number, code in enumerate(self.answers.codes):
             if code.action == "refresh_token" and self.token is None:
                 raise ValueError(f"answers.codes.{number}: refresh_token needs token")

@@ -34,6 +34,12 @@ from notify.config.profiles import (
     mail_profile_named,
     profile_named,
 )
+from notify.config.provider_templates import (
+    ChosenTemplate,
+    TemplateAlias,
+    TemplateName,
+    choose_template,
+)
 from notify.config.senders import SenderPatterns, allows_sender
 from notify.config.types import (
     CertificateFile,
@@ -54,7 +60,7 @@ from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import NULL_RECIPIENTS
 from notify.core.email_features import FEATURES, features_of
 from notify.core.notification import Notification
-from notify.core.outcomes import no_provider_can_send
+from notify.core.outcomes import CannotSend, no_provider_can_send
 
 HTTP = re.compile(r"https?://[^/?#]+", re.IGNORECASE)
 ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
@@ -138,6 +144,9 @@ class AnyProvider(Strict):
         """
         if self.countries and not notification.recipient.startswith(self.countries):
             return f"sends only to {', '.join(self.countries)}"
+        only_template = notification.provider_template and not notification.body
+        if only_template and not self.takes_templates:
+            return "has no templates, and the notification has no body"
         if features := features_of(notification):
             if missing := [each for each in features if each not in self.carried]:
                 return f"cannot carry {', '.join(sorted(missing))}"
@@ -145,6 +154,11 @@ class AnyProvider(Strict):
             if sender is not None and allowed is not None and not allows_sender(allowed, sender):
                 return "does not list this sender"
         return None
+
+    @cached_property
+    def takes_templates(self) -> bool:
+        """Whether it can send a notification's ``provider_template``."""
+        return False
 
     @cached_property
     def carried(self) -> frozenset[str]:
@@ -181,6 +195,9 @@ class ProfileProvider(AnyProvider):
     """Whether the provider deduplicates messages by id. The default comes from the profile."""
     answers: ResponseSpec = ResponseSpec()
     """Additions and overrides for how the profile reads responses."""
+    templates: dict[TemplateName, TemplateAlias] = Field(default_factory=dict)
+    """For SMS: names that notifications can use as provider_template, each with this provider's
+    template. With them, one name works at several providers."""
     ignores: tuple[IgnorableFeature, ...] = ()
     """For email: what may be dropped if the profile cannot carry it, such as ["unsubscribe"] for a
     provider that adds its own link. Otherwise such an email goes to the next provider."""
@@ -240,6 +257,8 @@ class ProfileProvider(AnyProvider):
             self._check_receipt_key(f"secrets.{self.receipt_spec.secret}_file")
         if self.receipts_topics and not (self.receipt_spec and self.receipt_spec.format == "sns"):
             raise ValueError(f"receipts_topics: is not used by the profile {self.profile.name}")
+        if self.templates and not self.takes_templates:
+            raise ValueError(f"templates: is not used by the profile {self.profile.name}")
         return self
 
     @model_validator(mode="after")
@@ -295,7 +314,28 @@ class ProfileProvider(AnyProvider):
             return f"cannot carry {'body' if notification.body else 'html'}"
         if self.profile.attachment_types_match_names and has_mistyped_attachment(notification):
             return "cannot carry an attachment whose type differs from its name's extension"
-        return super().cannot_send(notification)
+        if cause := super().cannot_send(notification):
+            return cause
+        try:
+            self.template_for(notification)
+        except CannotSend as failure:
+            return failure.detail
+        return None
+
+    @cached_property
+    def takes_templates(self) -> bool:
+        return self.profile.template is not None
+
+    def template_for(self, notification: Notification) -> ChosenTemplate | None:
+        """The template to send with, if the provider needs one. Raises ``CannotSend``."""
+        spec = self.profile.template
+        return spec and choose_template(notification, spec, self.templates, self._values)
+
+    @cached_property
+    def _values(self) -> dict[str, str]:
+        """The configured values with their defaults."""
+        declared = self.profile.values.items()
+        return {name: each.default for name, each in declared if each.default} | self.values
 
     @cached_property
     def is_email_api(self) -> bool:
@@ -552,6 +592,10 @@ class PythonProvider(AnyProvider):
     @cached_property
     def matches(self) -> Sequence[Match]:
         return self.match
+
+    @cached_property
+    def takes_templates(self) -> bool:
+        return bool(getattr(load_class(self.class_name), "takes_templates", False))
 
     @cached_property
     def carried(self) -> frozenset[str]:

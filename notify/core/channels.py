@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from notify.core.email_fields import EMAIL_FIELDS
+from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.recipient_syntax import (
     address_problem,
     phone_digits,
@@ -89,6 +90,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         content={"body": "sms.txt"},
         required=(("body",),),
         metrics_port=5,
+        extras=PROVIDER_TEMPLATE_FIELDS,
     ),
     "email": ChannelSpec(
         recipient=EMAIL_ADDRESS,

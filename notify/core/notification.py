@@ -18,6 +18,7 @@ from typing import Any, Final, Self
 from notify.core.attachments import Attachment, check_attachments, read_attachments
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
+from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.recipient_syntax import unsubscribe_problem
 from notify.errors import InvalidNotification
 
@@ -71,6 +72,10 @@ class Notification:
     An email may also have a ``recipient_name``, a ``sender`` that the configuration allows, a
     ``reply_to``, copies in ``cc`` and ``bcc``, and ``headers`` whose names begin with ``X-``. Each
     of these addresses may have a display name: ``Ada Lovelace <ada@example.com>``.
+
+    An SMS may name a ``provider_template``, which is stored at the provider, with its
+    ``provider_variables`` (by name, or as a list) and ``provider_language``. Its ``body`` is then
+    optional, and is sent by providers that lack the template.
     """
 
     channel: str
@@ -89,6 +94,9 @@ class Notification:
     cc: Sequence[str] = ()
     bcc: Sequence[str] = ()
     headers: Mapping[str, str] = field(default_factory=dict)
+    provider_template: str | None = None
+    provider_variables: Mapping[str, str] = field(default_factory=dict)
+    provider_language: str | None = None
     template: str | None = None
     template_version: str | None = None
     expires_at: datetime | None = None
@@ -114,6 +122,8 @@ class Notification:
         _check_texts(self)
         if problem := spec.recipient.problem(self.recipient):
             raise InvalidNotification("recipient", problem)
+        if _template_values(self) != _NO_TEMPLATE_VALUES:
+            self._read_provider_template()
         _check_content(self)
         if self.data is not None:
             object.__setattr__(self, "_data_size", _check_data(self.data))
@@ -149,6 +159,21 @@ class Notification:
                 " recipient",
             )
 
+    def _read_provider_template(self) -> None:
+        """Checks the ``PROVIDER_TEMPLATE_FIELDS``, and replaces each with its stored form."""
+        for name, value in read_provider_template(*_template_values(self)).items():
+            if value and name not in CHANNEL_SPECS[self.channel].extras:
+                raise InvalidNotification(name, f"is not used by channel {self.channel}")
+            object.__setattr__(self, name, value)
+
+    @property
+    def _set_fields(self) -> tuple[str, ...]:
+        """The names of those ``_OPTIONAL_FIELDS`` that have a value."""
+        if self.provider_template is None:
+            return self._email_fields
+        named = (name for name in PROVIDER_TEMPLATE_FIELDS if getattr(self, name))
+        return (*self._email_fields, *named)
+
     @property
     def email_fields(self) -> tuple[str, ...]:
         """The names of those ``EMAIL_FIELDS`` that have a value."""
@@ -166,9 +191,9 @@ class Notification:
         content = [self.channel, self.recipient, self.subject, self.body, self.html, self.data]
         # Newer fields are hashed only when set, so digests stored by earlier releases still match.
         files = [each.summary() for each in self.attachments]
-        if files or self.unsubscribe or self._email_fields:
+        if files or self.unsubscribe or self._set_fields:
             newer: dict[str, Any] = {"attachments": files, "unsubscribe": self.unsubscribe}
-            newer |= {name: getattr(self, name) for name in self._email_fields}
+            newer |= {name: getattr(self, name) for name in self._set_fields}
             content.append({name: value for name, value in newer.items() if value})
         digest = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
         object.__setattr__(self, "_digest", digest)
@@ -206,7 +231,7 @@ class Notification:
     @property
     def size_at_most(self) -> int:
         """An upper bound of ``size``, which is cheap to compute for a plain notification."""
-        if self.attachments or self._email_fields:
+        if self.attachments or self._set_fields:
             return self.size
         texts = [getattr(self, name) or "" for name in _TEXT_FIELDS]
         for label in self.labels.items():
@@ -232,7 +257,7 @@ class Notification:
             values["attachments"] = [each.to_dict() for each in self.attachments]
         else:
             del values["attachments"]
-        for name in self._email_fields:
+        for name in self._set_fields:
             value = getattr(self, name)
             values[name] = list(value) if isinstance(value, tuple) else copy(value)
         return values
@@ -255,11 +280,15 @@ class Notification:
 
 
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
-_COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in EMAIL_FIELDS)
+# These are hashed and encoded only if they have a value.
+_OPTIONAL_FIELDS: Final = (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS)
+_COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in _OPTIONAL_FIELDS)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
 # One comparison tells that a notification has none of the email fields.
 _email_values: Final = attrgetter(*EMAIL_FIELDS)
 _NO_EMAIL_VALUES: Final[tuple[Any, ...]] = (None, None, None, (), (), {})
+_template_values: Final = attrgetter(*PROVIDER_TEMPLATE_FIELDS)
+_NO_TEMPLATE_VALUES: Final[tuple[Any, ...]] = (None, {}, None)
 # Bytes for keys and punctuation, the id, two timestamps, and the short fields.
 _JSON_OVERHEAD: Final = sum(len(name) + 8 for name in _JSON_KEYS) + 128 + 2 * 48 + 64
 
@@ -332,6 +361,8 @@ def _check_content(notification: Notification) -> None:
         if getattr(notification, name) is not None:
             raise InvalidNotification(name, f"is not used by channel {channel}")
     if spec.raw_payload and any(getattr(notification, name) is not None for name in spec.content):
+        return
+    if notification.provider_template is not None:
         return
     for group in spec.required:
         if not any(getattr(notification, name) for name in group):

@@ -77,6 +77,10 @@ PROVIDER_FAULTS: Final = frozenset(
 )
 
 
+# The code of a failure in which the provider accepted only some parts of a long SMS.
+PARTLY_ACCEPTED: Final = "partly_accepted"
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Receipt:
     """A provider took responsibility for the message.

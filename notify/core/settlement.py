@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from notify.core.copies import CopyRecord
-from notify.core.outcomes import Reason
+from notify.core.outcomes import PARTLY_ACCEPTED, Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
 
@@ -61,6 +61,7 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
             arrived[receipt.provider].add(receipt.part)
             counts = record.state not in (State.DELIVERED, State.UNDELIVERED)
             counts &= not receipt.part or len(arrived[receipt.provider]) >= (parts or 1)
+            counts &= not (receipt.part and _was_partly_accepted(record, receipt.provider))
             reason, code = None, None
         elif receipt.state is ReceiptState.UNDELIVERED:
             others = arrived[receipt.provider]
@@ -83,6 +84,12 @@ def settle(record: NotificationRecord, receipts: Iterable[DeliveryReceipt]) -> N
                 code=code,
             )
     return record
+
+
+def _was_partly_accepted(record: NotificationRecord, provider: str) -> bool:
+    """Whether the provider refused some parts of the SMS, so that the others prove nothing."""
+    attempts = ((each.get("provider"), each.get("code")) for each in record.attempts)
+    return (provider, PARTLY_ACCEPTED) in attempts
 
 
 def is_of_recipient(receipt: DeliveryReceipt, record: NotificationRecord) -> bool:

@@ -34,6 +34,8 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         own = tuple(name for name in settings.callbacks if name in (key.callback, key.name))
         require_listed("callback", request.callback, own)
     _authorize_email_fields(request, key)
+    if request.provider_template is not None and key.templates is not None:
+        raise NotAllowed("provider_template: a key that is limited to templates may not name one")
     for name in _RESERVED_LABELS:
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")

@@ -45,6 +45,9 @@ class SendRequest:
     """A list, or one text in which commas or semicolons separate the addresses."""
     bcc: Sequence[str] = ()
     headers: Mapping[str, str] = field(default_factory=dict)
+    provider_template: str | None = None
+    provider_variables: Mapping[str, str] | Sequence[str] = field(default_factory=dict)
+    provider_language: str | None = None
     template: str | None = None
     template_version: str | None = None
     variables: Mapping[str, Any] = field(default_factory=dict)

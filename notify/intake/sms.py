@@ -25,7 +25,10 @@ def prepare_sms(notification: Notification, settings: Settings) -> Notification:
         return notification
     number = normalise_phone(notification.recipient).number
     texts = settings.texts
-    body = notification.body or ""
+    body = notification.body
+    if body is None:  # it has only a provider's template
+        changed = notification.evolve(recipient=number)
+        return changed.for_request(notification.request_hash)
     # Most messages are short and plain, and need neither counting nor rewriting.
     plain = len(body) <= texts.max_segments * _SEPTETS_PER_SEGMENT and _PLAIN.fullmatch(body)
     if plain and number == notification.recipient:

@@ -7,6 +7,7 @@ provider means "perhaps", its table can say ``outcome = "unknown"``. A refusal t
 not list is permanent, unless the profile sets ``retry_unlisted``.
 """
 
+import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -17,6 +18,7 @@ from xml.etree import ElementTree
 
 from notify.config.profiles import REASONS, CodeRule, ResponseSpec
 from notify.core.outcomes import (
+    PARTLY_ACCEPTED,
     CannotSend,
     DeliveryFailure,
     PermanentFailure,
@@ -69,6 +71,16 @@ class TokenRefused(TemporaryFailure):
     """The provider refused the token and did not take the message. A new token may work."""
 
 
+class TemplateRefused(TemporaryFailure):
+    """The provider does not have the template, or not with these variables."""
+
+
+_ACTION_FAILURES: Final[dict[str | None, type[DeliveryFailure]]] = {
+    "refresh_token": TokenRefused,
+    "check_template": TemplateRefused,
+}
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ParsedBody:
     """The fields that a profile reads from a response body; ``code`` is None if it is absent."""
@@ -78,6 +90,8 @@ class ParsedBody:
     id: str = ""
     wait: str = ""
     parts: int | None = None
+    accepted: tuple[bool, ...] = ()
+    """For each part of a long SMS, whether its code is a success."""
 
 
 def classify(
@@ -88,6 +102,7 @@ def classify(
     may_quote: Callable[[str], bool] = lambda code: False,
     *,
     to_recipient: bool = False,
+    recipient: str = "",
 ) -> DeliveryFailure | None:
     """Return the failure that a response means, or None if the message was accepted.
 
@@ -97,7 +112,9 @@ def classify(
     if answers.retry_after_header is not None:
         requested = response.headers.get(answers.retry_after_header.lower(), "")
         response = replace(response, headers={**response.headers, "retry-after": requested})
-    listed = lookup(answers.codes, response.status, parsed)
+    if answers.retry_after_first and _overrides_header(parsed.wait, response, now):
+        response = replace(response, headers={**response.headers, "retry-after": parsed.wait})
+    listed = lookup(answers.codes, response.status, parsed, recipient)
     if listed is None:
         failure = _classify_unlisted(response, answers, parsed, now, to_recipient=to_recipient)
     else:
@@ -106,10 +123,25 @@ def classify(
         code = str(parsed.code) if isinstance(parsed.code, int | str) else ""
         if code.isascii() and 0 < len(code) <= MAX_CODE_LENGTH and may_quote(code):
             failure.code = code
+    if failure is not None and any(parsed.accepted):
+        return _partly_accepted(failure, parsed.accepted, is_listed=listed is not None)
     return failure
 
 
-def lookup(codes: Sequence[CodeRule], status: int | None, parsed: ParsedBody) -> CodeRule | None:
+def _partly_accepted(
+    failure: DeliveryFailure, accepted: Sequence[bool], *, is_listed: bool
+) -> PermanentFailure:
+    """A retry or another provider would repeat the accepted parts, so the failure is final."""
+    cause = failure.detail if is_listed else f"code {failure.code}"
+    detail = f"only {sum(accepted)} of {len(accepted)} parts were accepted: {cause}"
+    return PermanentFailure(
+        Reason.REFUSED, detail, code=PARTLY_ACCEPTED, slow_down=failure.slow_down
+    )
+
+
+def lookup(
+    codes: Sequence[CodeRule], status: int | None, parsed: ParsedBody, recipient: str = ""
+) -> CodeRule | None:
     """Return the first entry of the profile's table that matches. A receipt has no ``status``."""
 
     def matches(entry: CodeRule) -> bool:
@@ -118,6 +150,8 @@ def lookup(codes: Sequence[CodeRule], status: int | None, parsed: ParsedBody) ->
         if entry.code is not None and not same_code(parsed.code, entry.code):
             return False
         if entry.prefix is not None and not _has_prefix(parsed.code, entry.prefix):
+            return False
+        if entry.countries and not recipient.startswith(entry.countries):
             return False
         message = parsed.message.lower()
         return not entry.contains or any(part.lower() in message for part in entry.contains)
@@ -138,7 +172,7 @@ def _classify_listed(
         requested = _requested_wait(response, parsed, now, rate_limited=rate_limited)
         wait = listed.wait if requested is None else requested
     detail = listed.means or f"HTTP {response.status}"
-    kind = TokenRefused if listed.action == "refresh_token" else _FAILURES[listed.outcome]
+    kind = _ACTION_FAILURES.get(listed.action, _FAILURES[listed.outcome])
     return kind(
         listed.reason or default_reason,
         _signature_problem(response, now) if listed.action == "check_clock" else detail,
@@ -161,14 +195,12 @@ def _classify_unlisted(
     status = response.status
     detail, code = f"HTTP {status}", str(status)
     if 200 <= status <= 299:
-        if answers.success is None and parsed.code is None:
+        if _is_success(parsed.code, answers):
             return None
         if parsed.code is None:
             # The gateway has received the message, but does not say whether it accepted it.
             detail = f"{detail} with an answer that cannot be read"
             return UnknownOutcome(Reason.CONNECTION_LOST, detail, code=code)
-        if any(same_code(parsed.code, expected) for expected in answers.success or ()):
-            return None
         if answers.retry_unlisted and "otherwise" not in answers.model_fields_set:
             return TemporaryFailure(Reason.PROVIDER_REFUSED, f"{detail} with an error", code=code)
         meaning = answers.otherwise
@@ -250,7 +282,9 @@ def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
         value = _read_xml(response.body) if answers.format == "xml" else read_json(response.body)
     except ValueError:
         return ParsedBody()
-    code, message = first(value, answers.code), first(value, answers.message)
+    results = _read_results(value, answers)
+    accepted = tuple(_is_success(code, answers) for code, _ in results) if results[1:] else ()
+    code, message = results[0 if all(accepted) else accepted.index(False)]
     if code is None and answers.code:
         # A body that is only a number, or a string of digits, is itself the code.
         number = isinstance(value, int | float) and not isinstance(value, bool)
@@ -269,7 +303,26 @@ def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
         id=id if PROVIDER_ID.fullmatch(id) else "",
         wait=str(wait) if isinstance(wait, str | int | float) else "",
         parts=read_parts(value, answers.parts),
+        accepted=accepted,
     )
+
+
+def _read_results(value: Any, answers: ResponseSpec) -> list[tuple[Any, Any]]:
+    """Return the code and the message, for each part of a long SMS if the response lists them."""
+    items = find(value, answers.per_part) if answers.per_part else None
+    if not isinstance(items, list) or len(items) < 2:
+        return [(first(value, answers.code), first(value, answers.message))]
+    start = f"{answers.per_part}.0."
+    code, message = (
+        [path.removeprefix(start) for path in paths] for paths in (answers.code, answers.message)
+    )
+    return [(first(item, code), first(item, message)) for item in items]
+
+
+def _is_success(code: Any, answers: ResponseSpec) -> bool:
+    if answers.success is None:
+        return code is None
+    return any(same_code(code, expected) for expected in answers.success)
 
 
 def read_parts(value: Any, paths: Sequence[str]) -> int | None:
@@ -331,6 +384,14 @@ def _requested_wait(
     """Return the wait from the headers, or else from the body."""
     requested = retry_after(response.headers, now, rate_limited=rate_limited)
     return _parse_wait(parsed.wait, now) if requested is None else requested
+
+
+def _overrides_header(in_body: str, response: Response, now: datetime) -> bool:
+    """Whether the body has a valid wait that is not just the header's in milliseconds."""
+    wait, in_header = _parse_wait(in_body, now), retry_after(response.headers, now)
+    if wait is None or not in_header:
+        return wait is not None
+    return not math.isclose(wait, min(in_header * 1000, MAX_WAIT), rel_tol=0.01)
 
 
 def retry_after(

@@ -31,6 +31,7 @@ from notify.config.types import is_loopback
 from notify.core.notification import Notification
 from notify.core.outcomes import (
     CannotSend,
+    DeliveryFailure,
     Outcome,
     PermanentFailure,
     Reason,
@@ -40,7 +41,7 @@ from notify.core.outcomes import (
 from notify.core.segments import count
 from notify.errors import ConfigError
 from notify.providers.addresses import AddressGuard
-from notify.providers.answers import TokenRefused, classify, read_body
+from notify.providers.answers import TemplateRefused, TokenRefused, classify, read_body
 from notify.providers.http import HttpClient, Request, Response
 from notify.providers.placeholders import (
     Placeholders,
@@ -104,6 +105,7 @@ class HttpProvider:
         self.name = settings.name
         self._to_recipient = settings.to_recipient
         self._answers = settings.all_answers
+        self._template_for = settings.template_for
         self._composer = RequestComposer(settings, clock, attachments=attachments)
         self._secrets = tuple(_configured_secrets(settings))
         # Only URLs that publishers choose need the guard; the operator's own are trusted.
@@ -196,6 +198,7 @@ class HttpProvider:
             datetime.now(UTC),
             may_quote=lambda code: excerpt(code.encode(), private()) == code,
             to_recipient=self._to_recipient,
+            recipient=notification.recipient,
         )
         outcome: Outcome
         if failure is None:
@@ -209,8 +212,17 @@ class HttpProvider:
             # Only the status 410 from the recipient's own server suppresses that recipient.
             gone = failure.reason is Reason.ENDPOINT_GONE and response.status == 410
             failure.suppress |= gone and self._to_recipient
-            outcome = failure
+            outcome = self._blame_template(failure, notification)
         return HttpAttempt(outcome=outcome, response=response, private=private)
+
+    def _blame_template(
+        self, failure: DeliveryFailure, notification: Notification
+    ) -> DeliveryFailure:
+        """Keep a publisher's mistake in a template's name or variables from opening the breaker."""
+        template = isinstance(failure, TemplateRefused) and self._template_for(notification)
+        if not template or template.is_default:
+            return failure
+        return TemporaryFailure(Reason.PROVIDER_REFUSED, failure.detail, code=failure.code)
 
     def _send(self, request: Request, deadline: float) -> Response:
         """Send a request, or give it to the sandbox as ``/hook/HOST/PATH`` if there is one."""
@@ -269,6 +281,7 @@ class RequestComposer:
         """
         self._matches = settings.matches
         self._cannot_send = settings.cannot_send
+        self._template_for = settings.template_for
         self._profile = settings.profile
         self._status_decides = not _reads_body(settings.all_answers)
         self._clock = clock
@@ -403,6 +416,8 @@ class RequestComposer:
             found["validity_minutes"] = max(1, seconds // 60)
         if self._used_placeholders & _TEXT_PLACEHOLDERS:
             found |= self._texts(notification)
+        if template := self._template_for(notification):
+            found |= template.placeholders()
         if "encoding" in self._used_placeholders:
             encoding = count(notification.body or "").encoding
             found["encoding"] = profile.encodings.get(encoding, encoding)
@@ -417,12 +432,11 @@ class RequestComposer:
         ``{text}`` is subject and body together; ``{message}`` is the content without the subject.
         """
         rules = self._profile.text
-        table = str.maketrans(rules.escapes)
         subject, body = (
-            None if text is None else text.translate(table)
+            None if text is None else _escape(text, rules)
             for text in (notification.subject, notification.body)
         )
-        data = as_text(notification.data).translate(table)
+        data = _escape(as_text(notification.data), rules)
         text = "\n".join(part for part in (subject, body) if part) or data
         found = {"subject": subject, "body": body, "text": text, "message": body or data or subject}
         as_is = self._profile.request.data_as_is and notification.data is not None
@@ -440,6 +454,12 @@ class RequestComposer:
 def _reads_body(answers: ResponseSpec) -> bool:
     paths = answers.id, answers.code, answers.message, answers.retry_after, answers.retry_after_ms
     return answers.format == "text" or any(paths) or has_old_rules(answers)
+
+
+def _escape(text: str, rules: TextSpec) -> str:
+    if rules.mentions is not None:
+        text = rules.mentions.sub("\\g<0>\u200b", text)
+    return text.translate(str.maketrans(rules.escapes)) if rules.escapes else text
 
 
 def _fits(text: str, rules: TextSpec) -> bool:

@@ -60,6 +60,7 @@ def private_to(notification: Notification, secrets: Iterable[str] = ()) -> Priva
         notification.body,
         notification.html,
         notification.unsubscribe,
+        *notification.provider_variables.values(),
         *(each.name for each in notification.attachments),
     )
     addresses = [notification.recipient]

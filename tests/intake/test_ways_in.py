@@ -46,11 +46,18 @@ ADDRESSED = {
     "bcc": ["books@example.com"],
     "headers": {"X-Order": "7"},
 }
+AT_PROVIDER = {
+    "provider_template": "SMS_7",
+    "provider_variables": {"code": "0552", "minutes": "5"},
+    "provider_language": "zh_CN",
+}
 NUMBER = {"recipient": "+491701234567"}
 # Each request, and what is different in its notification.
 CASES = [
     (PHONE | {"body": "Hello"}, NUMBER),
     (PHONE | {"template": "fixed"}, NUMBER | {"body": "Wake up"}),
+    (PHONE | AT_PROVIDER, NUMBER),
+    (PHONE | AT_PROVIDER | ORDER, NUMBER | {"body": "Ada has 3 items"}),
     (HOOK | {"data": {"items": [1, None]}}, {}),
     (EMAIL | {"subject": "Hi", "body": "Hello", "html": "<p>Hello</p>"} | EXTRAS, {}),
     (EMAIL | ORDER | EXTRAS, RENDERED_ORDER),
@@ -205,17 +212,17 @@ class Way:
 
 WAYS = {
     "Client": Way(by_client),
-    "Schedules.send_at": Way(by_send_at, ("file",)),
+    "Schedules.send_at": Way(by_send_at, ("file", "provider_template")),
     "run_batch": Way(by_run_batch),
-    "send": Way(by_command, ("content",)),
-    "send --at": Way(by_command_later, ("file", "content")),
+    "send": Way(by_command, ("content", "provider_template")),
+    "send --at": Way(by_command_later, ("file", "content", "provider_template")),
     "JSON Lines": Way(by_json_lines),
-    "CSV": Way(by_csv, ("file", "content", "headers")),
-    "schedule": Way(by_schedule),
+    "CSV": Way(by_csv, ("file", "content", "headers", "provider_template")),
+    "schedule": Way(by_schedule, ("provider_template",)),
     "HTTP": Way(by_http, ("file",)),
     "HTTP batch": Way(by_http_batch, ("file",)),
-    "HTTP send_at": Way(by_http_later, ("file",)),
-    "Alertmanager": Way(by_alertmanager, ("body", "data", "variables")),
+    "HTTP send_at": Way(by_http_later, ("file", "provider_template")),
+    "Alertmanager": Way(by_alertmanager, ("body", "data", "variables", "provider_template")),
 }
 
 

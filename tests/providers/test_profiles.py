@@ -79,7 +79,8 @@ def test_a_success(name: str, case: dict[str, Any]) -> None:
 def test_each_code_means_what_the_contract_says(name: str, case: dict[str, Any]) -> None:
     with serving(name, case) as peer:
         local = localised(name, peer.url)
-        error = failure(local.provider, local.notification)
+        recipient = case.get("recipient", local.notification.recipient)
+        error = failure(local.provider, local.notification.evolve(recipient=recipient))
     assert f"{error.kind} {error.reason}" == case["expect"]
     assert error.code == case["code"]
     assert (error.slow_down, error.suppress) == (
@@ -107,7 +108,8 @@ def test_every_listed_code_is_in_the_contract_and_the_other_way_round(name: str)
         headers = {name.lower(): text for name, text in case.get("headers", {}).items()}
         body = case["body"].encode()
         answer = Response(status=case["status"], headers=headers, body=body, whole=True)
-        listed = lookup(answers.codes, case["status"], read_body(answer, answers))
+        recipient = case.get("recipient", contract(name)["notification"]["recipient"])
+        listed = lookup(answers.codes, case["status"], read_body(answer, answers), recipient)
         assert "expect" not in case or (listed is None) == case.get("unlisted", False), case
         found.append(listed)
     assert [code for code in answers.codes if code not in found] == []
@@ -118,13 +120,14 @@ def test_no_code_hides_another(name: str) -> None:
     answers = shipped(name).answers
     for code in answers.codes:
         said = f"{code.prefix}New" if code.prefix else code.code
+        to = next(iter(code.countries), "")
         if said is not None and not code.contains:
-            assert lookup(answers.codes, code.status or 200, ParsedBody(code=said)) is code
+            assert lookup(answers.codes, code.status or 200, ParsedBody(code=said), to) is code
     assert len(set(map(_condition, answers.codes))) == len(answers.codes)
 
 
 def _condition(code: CodeRule) -> tuple[object, ...]:
-    return code.code, code.prefix, code.status, code.contains
+    return code.code, code.prefix, code.status, code.contains, code.countries
 
 
 def test_what_a_code_can_ask_for_is_what_somebody_does() -> None:

@@ -10,6 +10,7 @@ from notify.core.attachments import MAX_ATTACHMENTS
 from notify.core.channels import CHANNELS
 from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
 from notify.core.notification import MAX_LABELS
+from notify.core.provider_templates import MAX_PROVIDER_VARIABLES
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
 from notify.web.api.inputs import (
@@ -42,6 +43,11 @@ _Texts = Annotated[
 Labels = Annotated[_Texts, _at_most(MAX_LABELS, "labels")]
 Headers = Annotated[_Texts, _at_most(MAX_HEADERS, "headers")]
 Copies = Annotated[list[str], BeforeValidator(as_list), _at_most(MAX_COPIES, "addresses")]
+ProviderVariables = Annotated[
+    dict[str, Any] | list[Any],
+    BeforeValidator(empty_as_map),
+    _at_most(MAX_PROVIDER_VARIABLES, "values"),
+]
 Variables = Annotated[dict[str, Any], BeforeValidator(empty_as_map)]
 
 
@@ -164,6 +170,13 @@ class NewNotification(_Request):
     """The template's values."""
     language: str | None = Field(default=None, examples=["de", "pt-BR"])
     """The recipient's language. The template's nearest translation is used, or its own text."""
+    provider_template: Annotated[str | None, BeforeValidator(integer_as_text)] = None
+    """For an SMS: a template that is stored at the provider, by its id there or by a name from the
+    provider's configuration. `body` is then optional, and is sent by providers that lack it."""
+    provider_variables: ProviderVariables = Field(default_factory=dict, examples=[{"code": "0552"}])
+    """Up to 50 strings or integers for that template, by name or as a list."""
+    provider_language: str | None = Field(default=None, examples=["en_US"])
+    """That template's language, if the provider needs one."""
     unsubscribe: str | None = None
     """An email's https link for unsubscribing. Such an email cannot have copies."""
     recipient_name: str | None = None

@@ -132,13 +132,16 @@ def _read_name(value: Any) -> str | None:
 
 
 def read_mailbox(field: str, value: Any) -> str | None:
-    """Returns the stored form of one optional mailbox. Raises ``InvalidNotification``."""
+    """Returns the stored form of a sender or reply address. Raises ``InvalidNotification``."""
     if value is None or value == "":
         return None
     try:
-        return str(Mailbox.parse(value))
+        mailbox = Mailbox.parse(value)
     except ValueError as error:
         raise InvalidNotification(field, str(error)) from None
+    if not mailbox.address.rpartition("@")[0].isascii():
+        raise InvalidNotification(field, "must be ASCII before the @, which every server accepts")
+    return str(mailbox)
 
 
 def split_mailboxes(text: str) -> list[str]:

@@ -23,7 +23,7 @@ from prometheus_client.metrics import MetricWrapperBase
 import notify
 from notify.cli.main import cli
 from notify.config.reference import reference
-from notify.core import attachments, notification, recipient_syntax
+from notify.core import attachments, email_fields, notification, recipient_syntax
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
 from notify.operations import cancel
@@ -247,6 +247,10 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
             ("Email address", recipient_syntax._MAX_ADDRESS, "characters"),
             ("Webhook URL", recipient_syntax._MAX_URL, "characters"),
             ("Unsubscribe URL", recipient_syntax._MAX_HEADER_URL, "characters"),
+            ("Copies of an email, `cc` and `bcc` together", email_fields.MAX_COPIES, ""),
+            ("Display name", email_fields.MAX_NAME, "characters"),
+            ("Custom headers", email_fields.MAX_HEADERS, ""),
+            ("Custom header value", email_fields.MAX_HEADER_VALUE, "characters"),
             ("Attachments", attachments.MAX_ATTACHMENTS, ""),
             ("Attachment path", attachments._MAX_PATH, "characters"),
         ],

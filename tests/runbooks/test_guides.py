@@ -48,6 +48,7 @@ def shell(
     (tmp_path / "invoices" / "7.pdf").write_bytes(b"%PDF-1.7")
     with (config / "channels" / "email.toml").open("a") as email:
         email.write(f'[attachments]\nfolders = {{ invoices = "{tmp_path}/invoices" }}\n')
+        email.write('[senders]\nallowed = ["Shop <shop@example.com>"]\n')
     (tmp_path / "key").write_text("secret" * 8)
     (config / "callbacks.toml").write_text(
         f'[shop]\nurl = "{deployment.sandbox.http_url}/hook/shop"\nsecret_file = "{tmp_path}/key"\n'

@@ -1,0 +1,21 @@
+"""Providers as users write them."""
+
+from notify.core.outcomes import Receipt
+
+
+class Pigeon:
+    """Was written before emails had copies."""
+
+    def __init__(self, name, values, secrets):
+        self.name = name
+
+    def send(self, notification, *, deadline):
+        return Receipt(provider=self.name)
+
+
+class Flock(Pigeon):
+    email_features = ("cc", "bcc")
+
+
+class Cuckoo(Pigeon):
+    email_features = ("copies",)

@@ -1,12 +1,10 @@
 """Templates: the content of notifications from files, filled with untrusted values.
 
-``template`` reads the folders and renders them, ``variables`` validates the values, and
-``environment`` makes sure that no value becomes markup or a link.
+``folder`` reads the files, ``variables`` validates the values, and ``template`` renders them in the
+sandbox of ``environment``. ``positions`` keeps a value from becoming markup, and ``links`` keeps it
+from becoming a link. ``formats`` writes dates and numbers for a language.
 
-Workers get rendered content, and never load this package.
-
-Touches the files below the templates directory, which it only reads, and no server. It uses Jinja2
-and pydantic.
+Workers get rendered content, and never load this package. It only reads files, and uses no server.
 """
 
 from notify.templates.template import RenderedContent, Template, Templates, check_templates

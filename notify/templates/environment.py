@@ -1,18 +1,15 @@
-"""The Jinja2 sandbox for a template's files, and the rules for where a value may appear.
+"""The Jinja2 sandbox that compiles and renders a template's files.
 
 Template authors are trusted, and are warned of mistakes; values are not trusted. A value always
-stays text in HTML and a single value in JSON, and becomes a link only if its variable is declared
-as one.
+stays text in HTML and a single value in JSON. The output still has the marks of ``links``.
 """
 
 import json
-import re
 import traceback
 from collections.abc import Iterator, Mapping, MutableMapping
 from dataclasses import dataclass, field
 from datetime import date
 from decimal import Decimal
-from html.parser import HTMLParser
 from types import CodeType
 from typing import Any, Final
 
@@ -21,16 +18,12 @@ from jinja2 import meta, nodes, pass_context
 from jinja2.exceptions import SecurityError
 from jinja2.runtime import BlockReference, Context, Macro
 from jinja2.sandbox import ImmutableSandboxedEnvironment
+from jinja2.visitor import NodeTransformer
 
-from notify.templates.formats import FORMAT_FILTERS, OPTIONS, FormatOptions
-from notify.templates.variables import CheckedUrl, NotGiven
-
-# The built-in filters that we allow: none makes markup or links, or lets a value inflate the
-# result.
-_FILTERS: Final = (
-    "capitalize default first forceescape join last length lower map selectattr sort sum title trim"
-    " truncate upper urlencode"
-)
+from notify.templates.filters import FILTERS, TESTS
+from notify.templates.formats import OPTIONS, FormatOptions
+from notify.templates.positions import check_positions, filtered, verify_links
+from notify.templates.variables import NotGiven, check_printable
 
 # A longer result means a mistake in the values, or an attack through them.
 _MAX_CHARACTERS: Final = 1_000_000
@@ -44,23 +37,6 @@ _VALUE_ERRORS: Final = (
     TypeError,
     ValueError,
 )
-
-# The marker for a value while a file is checked. It contains a space, so that it falls apart in an
-# unquoted attribute.
-_MARK: Final = "\ue000{} \ue001"
-_MARKS: Final = re.compile("\ue000([0-9]+) \ue001")
-_IN_TAGS: Final = re.compile("<[/!?]?\ue000([0-9]+)")
-_LINKS: Final = {("a", "href"), ("area", "href"), ("img", "src")}
-# A link whose host and path come from the template, so that values can only be in its query.
-_QUERY: Final = re.compile(r"https?://[A-Za-z0-9.:-]+(?:/[^?#\ue000]*)?\?")
-_ATTRIBUTES: Final = (
-    "abbr, align, alt, aria-label, class, datetime, dir, height, lang, title, valign, width"
-)
-_MISPLACED: Final = (
-    f"a value may appear between tags, and in quotes in {_ATTRIBUTES}; a link takes one"
-    " variable of type url, or has values in its query, each given to |urlencode"
-)
-_MISPLACED_IN_JSON: Final = re.compile(r'"(?:[^"\\]|\\.)*"|\ue000[0-9]+ \ue001\s*:')
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -89,23 +65,25 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             auto_reload=False,
         )
         self.globals.clear()
-        custom = {**FORMAT_FILTERS, "link": _check_link}
-        self.filters = {name: self.filters[name] for name in _FILTERS.split()} | custom
+        self.filters = dict(FILTERS)
+        self.tests = dict(TESTS)
 
     def add(self, name: str, text: str) -> ParsedFile:
         """Check and compile a file, so that it can be rendered or included by its name."""
         problems: list[tuple[int, str]] = []
         try:
             tree = self.parse(text, name, name)
-            problems.extend(_check_file(tree, name, self))
+            problems.extend(_check_syntax(tree))
+            problems.extend(check_positions(tree, name))
+            _Rewriter().visit(tree)
             variables = meta.find_undeclared_variables(tree)
             self._files.code[name] = self.compile(tree, name, name)
         except jinja2.TemplateSyntaxError as error:
             return ParsedFile(
-                problems=problems or [(error.lineno, error.message or "is no template")]
+                problems=problems or [(error.lineno, error.message or "is not a valid template")]
             )
         except (*_VALUE_ERRORS, MemoryError, SyntaxError):
-            return ParsedFile(problems=[(1, "cannot be read")])
+            return ParsedFile(problems=[(1, "is not a valid template")])
         lines = {node.name: node.lineno for node in reversed([*tree.find_all(nodes.Name)])}
         includes = tree.find_all((nodes.Extends, nodes.Include, nodes.Import, nodes.FromImport))
         return ParsedFile(
@@ -127,7 +105,9 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
                 parts.append(part)
                 size += len(part)
                 if size > _MAX_CHARACTERS:
-                    raise jinja2.TemplateRuntimeError(f"more than {_MAX_CHARACTERS} characters")
+                    problem = f"the result has more than {_MAX_CHARACTERS} characters"
+                    raise jinja2.TemplateRuntimeError(problem)
+            return verify_links("".join(parts))
         except (jinja2.TemplateError, *_VALUE_ERRORS) as error:
             frames = traceback.extract_tb(error.__traceback__)
             lines = [f"{at.filename}:{at.lineno}" for at in frames if at.filename in self._files]
@@ -136,17 +116,33 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             raise ValueError(f"{lines[-1] if lines else name}: {reason}") from None
         finally:
             OPTIONS.reset(token)
-        return "".join(parts)
 
     def is_safe_callable(self, obj: Any) -> bool:
         if not isinstance(obj, BlockReference | Macro):
-            raise SecurityError("only macros and blocks can be called; values have filters")
+            raise SecurityError("only macros and blocks can be called; use a filter on a value")
         return True
 
     def call_binop(self, context: Context, operator: str, left: Any, right: Any) -> Any:
-        if operator != "*" or not all(isinstance(each, int | Decimal) for each in (left, right)):
-            raise SecurityError("only numbers are multiplied, and there is neither ** nor %")
-        return left * right
+        if operator == "**":
+            raise SecurityError("** is not supported")
+        if not all(isinstance(each, int | Decimal) for each in (left, right)):
+            raise SecurityError(f"{operator} works only on integers and numbers")
+        return self.binop_table[operator](left, right)
+
+
+class _Rewriter(NodeTransformer):
+    """Makes comparisons ignore the marks in values, and restricts ``[ ]`` to items."""
+
+    def visit_Compare(self, node: nodes.Compare) -> nodes.Node:
+        self.generic_visit(node)
+        node.expr = filtered(node.expr, "_unmark")
+        for operand in node.ops:
+            operand.expr = filtered(operand.expr, "_unmark")
+        return node
+
+    def visit_Getitem(self, node: nodes.Getitem) -> nodes.Node:
+        self.generic_visit(node)
+        return node if isinstance(node.arg, nodes.Slice) else filtered(node.node, "_item", node.arg)
 
 
 class _CheckedLoader(jinja2.BaseLoader):
@@ -175,10 +171,7 @@ def _finalize(context: Context, value: Any) -> Any:
     if (context.name or "").endswith(".json"):
         # The spaces keep the value from merging with its neighbours.
         return f" {json.dumps(value, default=_to_json, ensure_ascii=False)} "
-    shown = isinstance(value, str | int | Decimal | date | jinja2.Undefined)
-    if not shown or isinstance(value, bool):
-        raise jinja2.TemplateRuntimeError("a list or a boolean has no text: use for, if or join")
-    return value
+    return check_printable(value)
 
 
 def _to_json(value: Any) -> Any:
@@ -189,96 +182,12 @@ def _to_json(value: Any) -> Any:
     return value.isoformat() if isinstance(value, date) else vars(value)
 
 
-def _check_link(value: Any) -> Any:
-    """The filter that ``_guard_html`` puts on each value that is the whole target of a link."""
-    if not isinstance(value, CheckedUrl):
-        raise jinja2.TemplateRuntimeError("a link takes a variable of type url")
-    return value
-
-
-def _check_file(
-    tree: nodes.Template, name: str, environment: TemplateEnvironment
-) -> Iterator[tuple[int, str]]:
-    """Yield the problems of a file with their lines. In HTML, also add guards to the tree."""
+def _check_syntax(tree: nodes.Template) -> Iterator[tuple[int, str]]:
+    """Yield the line and the problem of each filter, test and tag that is not available."""
     for node in tree.find_all((nodes.Filter, nodes.Test)):
-        known = environment.filters if isinstance(node, nodes.Filter) else environment.tests
-        if node.name not in known:
-            yield node.lineno, f"there is no {node.name!r}; there are {', '.join(sorted(known))}"
-    for refused in tree.find_all((nodes.ScopedEvalContextModifier, nodes.Getitem)):
-        # Turning autoescape off would make a value markup, and an error in [ ] would quote a value.
-        yield refused.lineno, "autoescape and [ ] are not part of the language here"
-    if not name.endswith((".html", ".json")):
-        return
-    # Rebuild the file's text with a marker for each value, block and included file.
-    text = ""
-    marked: list[nodes.Node] = []
-    for shown in tree.find_all((nodes.Output, nodes.Block, nodes.Include)):
-        for part in shown.nodes if isinstance(shown, nodes.Output) else [shown]:
-            if isinstance(part, nodes.TemplateData):
-                text += part.data.replace("\ue000", "")
-            else:
-                text += _MARK.format(len(marked))
-                marked.append(part)
-    if name.endswith(".json"):
-        for match in _MISPLACED_IN_JSON.finditer(text):
-            for number in _MARKS.findall(match[0]):
-                problem = "a value stands in quotes, or is the name of a field: write it alone"
-                yield marked[int(number)].lineno, f'{problem}, or {{{{ "text " ~ value }}}}'
-        return
-    yield from _guard_html(tree, text, marked)
-
-
-def _guard_html(
-    tree: nodes.Template, text: str, marked: list[nodes.Node]
-) -> Iterator[tuple[int, str]]:
-    """Report the values in unsafe positions, and wrap those in attributes in a guarding filter."""
-    positions = _HtmlPositions(marked)
-    positions.feed(text)
-    positions.close()
-    # "<" before a value would make a tag of it.
-    in_tags = {int(number) for number in _IN_TAGS.findall(text)}
-    unguarded = set(range(len(marked))) - positions.guards.keys()
-    for number in in_tags | unguarded:
-        yield marked[number].lineno, _MISPLACED
-    by_node = {id(marked[number]): guard for number, guard in positions.guards.items() if guard}
-    for output in tree.find_all(nodes.Output):
-        for index, part in enumerate(output.nodes):
-            if guard := by_node.get(id(part)):
-                at = {"lineno": part.lineno, "environment": part.environment}
-                output.nodes[index] = nodes.Filter(part, guard, [], [], None, None, **at)
-
-
-class _HtmlPositions(HTMLParser):
-    """Finds the markers in safe positions of the HTML, each with the filter that it needs."""
-
-    def __init__(self, marked: list[nodes.Node]) -> None:
-        super().__init__()
-        self.marked = marked
-        self.guards: dict[int, str] = {}
-        self.raw = False
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.raw = tag in ("script", "style")
-        for name, value in attrs:
-            inside = {int(mark): self.marked[int(mark)] for mark in _MARKS.findall(value or "")}
-            encoded = all(
-                isinstance(node, nodes.Filter) and node.name == "urlencode"
-                for node in inside.values()
-            )
-            if (tag, name) in _LINKS and _MARKS.fullmatch(value or ""):
-                guard = "link"
-            elif name in _ATTRIBUTES.split(", ") or (
-                (tag, name) in _LINKS and _QUERY.match(value or "") and encoded
-            ):
-                # A macro's output is not escaped otherwise, and could close the quotes.
-                guard = "forceescape"
-            else:
-                continue
-            self.guards |= {n: guard for n, node in inside.items() if isinstance(node, nodes.Expr)}
-
-    def handle_endtag(self, tag: str) -> None:
-        self.raw = False
-
-    def handle_data(self, data: str) -> None:
-        if not self.raw:
-            self.guards |= {int(mark): "" for mark in _MARKS.findall(data)}
+        kind, known = ("filter", FILTERS) if isinstance(node, nodes.Filter) else ("test", TESTS)
+        public = sorted(name for name in known if not name.startswith("_"))
+        if node.name not in public:
+            yield node.lineno, f"unknown {kind} {node.name!r}; available: {', '.join(public)}"
+    for refused in tree.find_all(nodes.ScopedEvalContextModifier):
+        yield refused.lineno, "autoescape is not supported: values are always escaped in HTML"

@@ -19,6 +19,7 @@ from jinja2.runtime import Context
 from notify.compat import old_keyword
 from notify.config.zonenames import zone
 from notify.templates.languages import fallbacks
+from notify.templates.links import unmark
 
 if TYPE_CHECKING:
     from babel import Locale
@@ -27,6 +28,8 @@ DEFAULT_LANGUAGE: Final = "en"
 _STYLES: Final = ("short", "medium", "long", "full")
 _PLURAL_FORMS: Final = ("zero", "one", "two", "few", "many", "other")
 _DIRECTIVE: Final = re.compile(r"%([-_0^#]?)(.)", re.DOTALL)
+# A format may be a value, whose marks are surrogates, which strftime refuses.
+_UNMARKED: Final = re.compile("[^\ud800-\udfff]+")
 # The directives of strftime that write words, as Unicode date patterns.
 _WORDS: Final = {"A": "EEEE", "a": "EEE", "B": "MMMM", "b": "MMM", "h": "MMM", "p": "a"}
 # Formats use typographic characters, each of which would more than double the cost of an SMS.
@@ -77,7 +80,7 @@ def _for_channel(text: str) -> str:
 def _in_zone(value: datetime, timezone: str | None, filter_name: str) -> datetime:
     """Converts to the zone that the template names, or to the recipient's, or not at all."""
     try:
-        tz = OPTIONS.get().zone if timezone is None else zone(timezone)
+        tz = OPTIONS.get().zone if timezone is None else zone(unmark(timezone))
     except ValueError as error:
         raise TemplateRuntimeError(f"{filter_name}: the time zone {error}") from None
     return value if tz is None else value.astimezone(tz)
@@ -113,8 +116,13 @@ def _format_time(value: Any, format: str = "short", timezone: str | None = None)
 
 def _strftime(value: date, format: str) -> str:
     """Like ``strftime``, with the names of days and months in the rendering's language."""
-    if OPTIONS.get().language is None:
-        return value.strftime(format)
+    if OPTIONS.get().language is not None:
+        format = _with_words(value, format)
+    return _UNMARKED.sub(lambda match: value.strftime(match[0]), format)
+
+
+def _with_words(value: date, format: str) -> str:
+    """Replaces the directives that depend on the language by their text."""
     from babel.dates import format_date, format_datetime, format_time
 
     locale = _locale()
@@ -134,7 +142,7 @@ def _strftime(value: date, format: str) -> str:
             return match[0]
         return _for_channel(text.upper() if flag == "^" else text).replace("%", "%%")
 
-    return value.strftime(_DIRECTIVE.sub(translate, format))
+    return _DIRECTIVE.sub(translate, format)
 
 
 def _check_number(value: Any, filter_name: str) -> Decimal:

@@ -1,7 +1,6 @@
 """Loads and checks templates, and renders the content of notifications from them."""
 
 import hashlib
-import json
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
@@ -12,7 +11,7 @@ from itertools import product
 from pathlib import Path
 from typing import Any, Final
 
-from pydantic import Field, TypeAdapter, ValidationError, field_validator
+from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_validator
 
 from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS
@@ -20,6 +19,7 @@ from notify.core.notification import Notification
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import TemplateEnvironment
+from notify.templates.finishing import finish
 from notify.templates.folder import DECLARATION, entries, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
 from notify.templates.languages import (
@@ -28,7 +28,13 @@ from notify.templates.languages import (
     read_language,
     requested_language,
 )
-from notify.templates.variables import Variable, check_names, numbers_as_text, values_type
+from notify.templates.variables import (
+    Variable,
+    check_names,
+    describe_value_error,
+    numbers_as_text,
+    values_type,
+)
 
 _SHARED: Final = "_shared"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
@@ -42,6 +48,10 @@ class TemplateDeclaration(Strict):
     description: str = Field(min_length=1)
     language: str | None = None
     """The language of the files in the template's own folder."""
+    inline_css: StrictBool = False
+    """Whether to copy the rules of ``<style>`` into ``style`` attributes."""
+    text_from_html: StrictBool = False
+    """Whether an email without ``text.txt`` gets a text part that is derived from its HTML."""
     variables: Mapping[str, Variable] = Field(default_factory=dict)
 
     @field_validator("language")
@@ -95,7 +105,11 @@ class Template:
         except ValidationError as error:
             for item in root_causes(error.errors()):
                 key = _key(("variables", item["loc"][0], "sample", *item["loc"][1:]))
-                problems.append(f"{path}: {key}: {describe_error(item)}")
+                problems.append(f"{path}: {key}: {describe_value_error(item)}")
+        if not any(name.endswith("html.html") for name in self._texts):
+            for key in ("inline_css", "text_from_html"):
+                if getattr(declaration, key):
+                    problems.append(f"{path}: {key}: needs the file html.html")
         problems.extend(self._check_files(folder))
         if problems:
             raise ConfigError(problems)
@@ -148,7 +162,7 @@ class Template:
             # A numeric key may be somebody's phone number, so the error leaves it out.
             location = item["loc"][:-1] if item["type"] == "invalid_key" else item["loc"]
             raise InvalidNotification(
-                _key(("variables", *location)), describe_error(item)
+                _key(("variables", *location)), describe_value_error(item)
             ) from None
         files, written_in = self._choose_files(channel, language)
         options = FormatOptions(
@@ -160,12 +174,17 @@ class Template:
             **values,
         }
         try:
-            content: dict[str, Any] = {
+            outputs = {
                 field: self._environment.render(file, values, options)
                 for field, file in files.items()
             }
-            if "data" in content:
-                content["data"] = _read_data(files["data"], content["data"])
+            content = finish(
+                outputs,
+                files,
+                sms=options.sms,
+                inline_css=self._declaration.inline_css,
+                text_from_html=self._declaration.text_from_html,
+            )
         except ValueError as error:
             raise InvalidNotification("template", f"{self.name}: {error}") from None
         return RenderedContent(name=self.name, version=self.version, **content)
@@ -325,13 +344,3 @@ def _key(location: tuple[int | str, ...]) -> str:
         for part in location
         if isinstance(part, int) or re.fullmatch(r"[A-Za-z_]\w{0,39}", part, re.ASCII)
     )
-
-
-def _read_data(file: str, text: str) -> Any:
-    try:
-        return read_json(text)
-    except json.JSONDecodeError as error:
-        problem = f"{error.msg} at line {error.lineno}"
-        raise ValueError(f"{file}: is not valid JSON with these values: {problem}") from None
-    except ValueError as error:
-        raise ValueError(f"{file}: is {error}") from None

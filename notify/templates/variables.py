@@ -1,6 +1,7 @@
 """The variables that ``template.toml`` declares, and the validation of their values.
 
-A bad value is rejected, never altered, so the recipient reads exactly what the caller passed.
+An invalid value is refused, never corrected. The text of a valid one is marked as untrusted, so
+that ``links`` can keep it from becoming a link.
 """
 
 import math
@@ -28,8 +29,10 @@ from pydantic import (
     model_validator,
 )
 from pydantic import Strict as StrictType
+from pydantic_core import ErrorDetails
 
 from notify.config.types import Strict, Whole, describe_error
+from notify.templates.links import contains_link, mark
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,39}")
 # These names have a meaning in Jinja2.
@@ -41,14 +44,34 @@ _MAX_DECIMAL_PLACES: Final = 30
 
 _LINE_BREAKS: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
-# Text that mail and chat clients turn into a link: the end of a scheme, "www.", or a name with a
-# top-level domain. Each alternative starts at its decisive character, so that matching takes linear
-# time. After an ideographic full stop only Latin letters count: others begin the next sentence.
-_LINK: Final = re.compile(
-    r"[a-z0-9+-]:/|mailto:|\bwww[.。．｡]|\w[.．][^\W\d_]{2}|\w[。｡][a-z]{2}", re.I
+_NAME_PUNCTUATION: Final = frozenset(
+    "'’‘`´.,-‐‑–&()\"“”„"
+    "·・゠＝，（）"  # Catalan, Chinese and Japanese
+    "\u05be\u05f3\u05f4\u060c\u0f0b"  # Hebrew's maqaf and geresh, Arabic's comma, Tibetan's tsheg
+    "\u00ad\u200c\u200d\u200e\u200f\u061c"  # the soft hyphen, joiners and direction marks
 )
-_NAME_PUNCTUATION: Final = frozenset("'’‘ʼ.-‐‑·・\u200c\u200d")
+# As in "Raj s/o Kumar".
+_SLASH_IN_NAME: Final = re.compile(r"(?<=[^\W\d_])/(?=[^\W\d_])")
 _URL: Final = re.compile(r"https?://[!#$%&'()*+,/:;=?@\[\]~0-9a-z._-]+", re.I)
+
+_RANGE: Final = f"must be between -{_MAX_NUMBER} and {_MAX_NUMBER}"
+_NUMBER: Final = "must be a number, such as 1234.50"
+# The message for each type of pydantic's errors, with the error's context as placeholders.
+_MESSAGES: Final = {
+    "bool_type": "must be true or false",
+    "dataclass_type": "must be an object with names and values",
+    "date_type": "must be a date, such as 2027-12-24",
+    "datetime_type": "must be a date and time, such as 2027-12-24T09:00:00+01:00",
+    "decimal_max_places": "must have at most {decimal_places} decimal places",
+    "decimal_parsing": _NUMBER,
+    "decimal_type": _NUMBER,
+    "finite_number": _NUMBER,
+    "greater_than_equal": _RANGE,
+    "int_type": "must be a whole number, such as 42",
+    "less_than_equal": _RANGE,
+    "string_unicode": "must be valid Unicode text, without unpaired surrogates",
+    "timezone_aware": "must have a UTC offset, such as Z or +01:00",
+}
 
 
 class CheckedUrl(str):
@@ -98,21 +121,25 @@ class VariableType(Strict):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if self.max_length and self.type not in _MAX_LENGTHS:
-            raise ValueError(f"max_length: a {self.type} has none")
-        if (self.type == "url") != bool(self.hosts):
-            raise ValueError('hosts: a url needs the names of hosts, or ["*"] for any; others none')
-        if (self.of is not None) + bool(self.fields) != (self.type == "list"):
-            raise ValueError("a list needs either of, a type, or fields; others have none")
+            raise ValueError(f"max_length: does not apply to the type {self.type}")
+        if self.type == "url" and not self.hosts:
+            raise ValueError('hosts: is required for a url; list the allowed hosts, or ["*"]')
+        if self.type != "url" and self.hosts:
+            raise ValueError("hosts: applies only to the type url")
+        if self.type == "list" and (self.of is not None) == bool(self.fields):
+            raise ValueError('a list needs exactly one of "of" and "fields"')
+        if self.type != "list" and (self.of is not None or self.fields):
+            raise ValueError('"of" and "fields" apply only to the type list')
         if any(spec.type == "list" for spec in (self.of, *self.fields.values()) if spec):
-            raise ValueError("a list cannot consist of lists")
+            raise ValueError("a list cannot contain lists")
         check_names(self.fields)
         if self.default is not None:
             if self.required:
-                raise ValueError("default: is never used: it is required")
+                raise ValueError("default: is never used, because the variable is required")
             try:
                 TypeAdapter(self.value_type).validate_python(self.default)
             except ValidationError as error:
-                raise ValueError(f"default: {describe_error(error.errors()[0])}") from None
+                raise ValueError(f"default: {describe_value_error(error.errors()[0])}") from None
         return self
 
     @property
@@ -150,13 +177,16 @@ class VariableType(Strict):
             raise ValueError("must not contain control characters")
         if self.type != "text" and _LINE_BREAKS.search(text):
             raise ValueError("must not contain control characters or line breaks")
-        if not self.links and _LINK.search(text):
-            raise ValueError("contains what a program may show as a link")
+        if not self.links and contains_link(text):
+            raise ValueError(
+                "contains a link or an email address; the template must allow it with links = true"
+            )
         if self.type == "name" and not all(
-            char in _NAME_PUNCTUATION or unicodedata.category(char)[0] in "LMZ" for char in text
+            char in _NAME_PUNCTUATION or unicodedata.category(char)[0] in "LMZ"
+            for char in _SLASH_IN_NAME.sub("", text)
         ):
-            raise ValueError("must consist of letters, spaces, apostrophes, hyphens and full stops")
-        return text
+            raise ValueError("must contain only letters, spaces and the punctuation of names")
+        return text if self.links else mark(text)
 
     def _check_url(self, text: str) -> CheckedUrl:
         if text or self.required:
@@ -172,6 +202,21 @@ class Variable(VariableType):
     """A variable of a template, with a value to try the template with."""
 
     sample: Any
+
+
+def describe_value_error(item: ErrorDetails) -> str:
+    """Say what a value must be. The value itself is never quoted."""
+    message = _MESSAGES.get(item["type"])
+    return message.format_map(item.get("ctx", {})) if message else describe_error(item)
+
+
+def check_printable(value: Any) -> Any:
+    """Return a value that a template may print as text. Raises ``TemplateRuntimeError``."""
+    printable = isinstance(value, str | int | Decimal | date | jinja2.Undefined)
+    if not printable or isinstance(value, bool):
+        problem = "only text, numbers and dates can be printed; use if, for or |join"
+        raise jinja2.TemplateRuntimeError(problem)
+    return value
 
 
 def values_type(items: Mapping[str, VariableType]) -> Any:
@@ -199,7 +244,9 @@ def check_names(names: Mapping[str, Any]) -> None:
     """Raise ``ValueError`` for an invalid name of a variable or field."""
     for name in names:
         if not _NAME.fullmatch(name) or name in _RESERVED or iskeyword(name):
-            raise ValueError(f"{name}: must be named by lower-case letters, digits and '_'")
+            raise ValueError(
+                f"{name}: must be lower-case letters, digits and '_', and not a keyword"
+            )
 
 
 def numbers_as_text(items: Mapping[str, VariableType], values: Any) -> Any:

@@ -59,6 +59,17 @@ def test_rendering_shows_what_would_be_sent(shell: Callable[..., Ran]) -> None:
     assert len(mixed["version"]) == 12
 
 
+def test_a_translation_is_listed_rendered_and_checked(shell, tmp_path):
+    folders.write(tmp_path / "templates", FILES | {"de/sms.txt": "Kode {{ code }}"}, "code")
+    assert "translations: de" in shell("template", "show", "code").out
+    rendered = shell("template", "render", "code", "--sample", "--language", "de-AT")
+    assert rendered.out.startswith("--- sms: body\nKode 552 104\n")
+    (tmp_path / "templates/code/de/sms.txt").write_text("{{ code|number }}")
+    checked = shell("config", "check")
+    assert checked.code == 3
+    assert "sms in de with its samples" in checked.out + checked.err
+
+
 SMS = ("send", "sms", PHONE)
 WRONG = [
     (("template", "show", "nope"), "template: there is no such template; known: code"),
@@ -70,7 +81,7 @@ WRONG = [
     (("template", "render", "code", "--sample", "--channel", "email"), "nothing for channel email"),
     ((*SMS, "--template", "nope"), "template: there is no such template; known: code"),
     ((*SMS, "--template", "code"), "variables.code: is required"),
-    ((*SMS, "--template", "code", "--var", "code=evil.com"), "variables.code: contains what a"),
+    ((*SMS, "--template", "code", "--var", "code=www.evil.com"), "variables.code: contains a link"),
     ((*SMS, "--template", "code", "--var", "code=1", "--body", "x"), "body: comes from the temp"),
     ((*SMS, "--body", "x", "--var", "code=1"), "--var needs --template"),
 ]  # fmt: skip
@@ -93,12 +104,10 @@ def test_what_is_rendered_is_published(shell: Callable[..., Ran], tmp_path: Path
     path = tmp_path / "people.csv"
     path.write_text(f"channel,recipient,template,var.code\nsms,{PHONE},code,271828\n")
     assert shell("send", "--file", str(path)).code in (4, 5)
-    path.write_text(f"channel,recipient,template,var.code\nsms,{PHONE},code,271828.com\n")
+    path.write_text(f"channel,recipient,template,var.code\nsms,{PHONE},code,www.271828.com\n")
     refused = shell("send", "--file", str(path))
     assert refused.code == 2
-    assert (
-        "people.csv:2: column var.code: contains what a program may show as a link" in refused.err
-    )
+    assert "people.csv:2: column var.code: contains a link" in refused.err
     assert "271828" not in refused.err
 
 

@@ -63,6 +63,15 @@ required = false
 _NAMES: Final = re.findall(r"^\[variables\.([a-z]+)\]$", DECLARED, flags=re.M)
 # Uses every variable, so that none is reported as unused.
 USES_ALL: Final = "".join(f"{{% if {name} %}}{{% endif %}}" for name in _NAMES)
+_SAMPLES: Final = {
+    **dict.fromkeys(("name", "line", "text"), '"Ada"'),
+    "url": '"https://example.com/a"\nhosts = ["*"]',
+    "integer": "1",
+    "number": "1.5",
+    "date": "2027-03-01",
+    "datetime": "2027-03-01T09:00:00+01:00",
+    "list": '["a", "b"]\nof = "line"',
+}
 
 
 def write(root: Path, files: Mapping[str, str], name: str = "one") -> Path:
@@ -89,3 +98,12 @@ def problems(root: Path, files: Mapping[str, str]) -> list[str]:
     except ConfigError as error:
         assert set(error.problems) <= set(found)
     return [problem.replace(f"{root}/", "") for problem in found]
+
+
+def declared(*, settings: str = "", **variables: str) -> str:
+    """A ``template.toml`` with these top-level ``settings``, and a variable of each given type."""
+    tables = (
+        f'[variables.{name}]\ntype = "{kind}"\nsample = {_SAMPLES[kind]}\n'
+        for name, kind in variables.items()
+    )
+    return f'description = "For tests."\n{settings}\n{"".join(tables)}'

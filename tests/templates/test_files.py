@@ -51,7 +51,7 @@ def test_each_channel_has_its_files(tmp_path: Path) -> None:
         ({"template.toml": 'description = "x"'}, "one: has no content; add at least one of html"),
         (PLAIN | {"html.html": "<p>"}, "one: subject.txt is missing, which html.html needs"),
         (PLAIN | {"note.txt": ""}, "one/note.txt: unknown file; expected one of template.toml, h"),
-        (PLAIN | {"sms.txt": ""}, "one: sms with its samples: body: is required for sms"),
+        (PLAIN | {"sms.txt": ""}, "one: sms with its samples: template: one: sms.txt: the text is"),
         (
             PLAIN | {"subject.txt": " ", "text.txt": ""},
             "one: email with its samples: body: body or html is required",
@@ -122,23 +122,23 @@ URL = 'description = "x"\n[variables.a]\ntype = "url"\nsample = "https://a.de"\n
         ('colour = 1\ndescription = "x"', "colour: unknown key"),
         (
             'description = "x"\n[variables.A]\ntype = "line"\nsample = ""',
-            "variables: A: must be named by",
+            "variables: A: must be lower-case",
         ),
-        (LINE.replace("variables.a", "variables.loop"), "variables: loop: must be named by"),
-        (LINE.replace("variables.a", "variables.if"), "variables: if: must be named by"),
+        (LINE.replace("variables.a", "variables.loop"), "variables: loop: must be lower-case"),
+        (LINE.replace("variables.a", "variables.if"), "variables: if: must be lower-case"),
         (LINE.replace('"line"', '"money"'), "variables.a.type: must be 'line', 'text'"),
         (LINE.replace('sample = "a"', ""), "variables.a.sample: is required"),
         (LINE.replace('"a"', "7"), "variables.a.sample: must be text"),
-        (LINE.replace('"a"', '"a.de"'), "variables.a.sample: contains what a program may show as"),
-        (LINE + 'hosts = ["b"]', "variables.a: hosts: a url needs the names of hosts"),
+        (LINE.replace('"a"', '"www.a.de"'), "variables.a.sample: contains a link"),
+        (LINE + 'hosts = ["b"]', "variables.a: hosts: applies only to the type url"),
         (LINE + "max_length = 0", "variables.a.max_length: must be greater than or equal to 1"),
         (LINE + 'default = "b\\n"', "variables.a: default: must not contain control characters"),
         (LINE + 'default = "b"\nrequired = true', "variables.a: default: is never used"),
-        (URL, "variables.a: hosts: a url needs the names of hosts"),
+        (URL, "variables.a: hosts: is required for a url"),
         (URL + 'hosts = ["b.de"]', "variables.a.sample: does not use one of the declared hosts"),
-        (LIST, "variables.a: a list needs either of, a type, or fields"),
+        (LIST, "variables.a: a list needs exactly one of"),
         (LIST.replace("[]", '["a", 1]') + 'of = "line"', "variables.a.sample.2: must be text"),
-        (LIST + 'of = { type = "list", of = "line" }', "variables.a: a list cannot consist of"),
+        (LIST + 'of = { type = "list", of = "line" }', "variables.a: a list cannot contain lists"),
         (LINE, "variables.a: is not used by any file"),
     ],
 )
@@ -159,6 +159,7 @@ def test_all_is_said_at_once_and_no_sample_quoted(tmp_path: Path) -> None:
     text += 'sample = "b"'
     found = problems(tmp_path, {"template.toml": text, "sms.txt": "{{ a }}{{ b }}{{ c }}"})
     assert found == [
-        "one/template.toml: variables.a.sample: contains what a program may show as a link",
+        "one/template.toml: variables.a.sample: contains a link or an email address; the template"
+        " must allow it with links = true",
         "one/sms.txt:1: variable 'c' is not declared",
     ]

@@ -29,6 +29,12 @@ ESCAPES = [
     "{{ who|safe }}",
     "{{ who|urlize }}",
     "{{ lines[0] }}",
+    "{{ lines[0][who] }}",
+    "{{ '' ~ who['upper'] }}",
+    "{{ tags[count] }}",
+    "{{ {'a': 1}[who] }}",
+    "{{ who|_unmark }}",
+    "{{ count % 0 }}",
     "{% for line in lines %}{{ line.__dict__ }}{% endfor %}",
     "{% include '../../notify.toml' %}",
     "{% include '_shared/../one/sms.txt' %}",
@@ -83,11 +89,14 @@ MISPLACED = [
     "<a href='{{ link }}{{ link }}'>",
     "<a href='https://{{ who }}'>",
     "<a href='https://{{ who|urlencode }}/?a=b'>",
-    "<a href='https://a.example/{{ who|urlencode }}'>",
-    "<a href='https://a.example/?a={{ who }}'>",
+    "<a href='https://a.example{{ who|urlencode }}'>",
+    "<a href='https://a.example:{{ count }}/'>",
+    "<a href='/{{ who }}'>",
     "<a href='javascript:go({{ who|urlencode }})'>",
     "<a href='mailto:{{ who|urlencode }}'>",
-    "<!-- {{ who }} -->",
+    "<!--[if mso]><v:roundrect style='{{ who }}'><![endif]-->",
+    "<!--[if mso]><style>{{ who }}</style><![endif]-->",
+    "<!--[if mso]>{{ who }}><![endif]-->",
     "<!doctype {{ who }}>",
     "<script>{{ who }}</script>",
     "<style>{{ who }}</style>",
@@ -100,7 +109,7 @@ def test_a_value_where_it_could_be_more_than_text_is_refused(tmp_path: Path, tex
     files = {"subject.txt": "Hi", "html.html": f"<p>\n\n{text}\n</p>", "_shared/a.html": "a"}
     found = problems(tmp_path, files)
     assert found
-    assert all(each.startswith("one/html.html:3: a value may appear between") for each in found)
+    assert all(each.startswith("one/html.html:3: a value is not allowed here") for each in found)
 
 
 @pytest.mark.parametrize("link", ["{{ who }}", "{{ link|upper }}", "{{ link if count else who }}"])
@@ -109,12 +118,12 @@ def test_only_a_url_is_a_link(tmp_path: Path, link: str) -> None:
     files = {"subject.txt": "Hi", "html.html": f"<a href='{link}'>x</a>"}
     if "else" in link:
         template = load(tmp_path, files)
-        with pytest.raises(InvalidNotification, match=r"html.html:1: a link takes a variable of"):
+        with pytest.raises(InvalidNotification, match=r"html.html:1: a link needs a variable of"):
             template.render("email", {**template.samples, "count": 0})
     else:
         found = problems(tmp_path, files)
         assert found == [
-            "one: email with its samples: template: one: html.html:1: a link takes a variable of"
+            "one: email with its samples: template: one: html.html:1: a link needs a variable of"
             " type url"
         ]
 
@@ -149,12 +158,12 @@ def test_markup_of_a_macro_does_not_end_an_attribute(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ('{"a": "{{ who }}"}', "one/json.json:2: a value stands in quotes, or is the name of a"),
+        ('{"a": "{{ who }}"}', "one/json.json:2: a value must not be in quotes"),
         (
             '{"a": "x {% if who %}{{ who }}{% endif %}"}',
-            "one/json.json:2: a value stands in quotes",
+            "one/json.json:2: a value must not be in quotes",
         ),
-        ("{ {{ who }}: 1}", "one/json.json:2: a value stands in quotes, or is the name of a field"),
+        ("{ {{ who }}: 1}", "one/json.json:2: a value must not be in quotes or be the name of a"),
         ('{"a": {{ who }},}', "one: webhook with its samples: template: one: json.json: is not"),
         (
             '{"a": {{ count }}{{ count }}}',
@@ -214,7 +223,7 @@ def test_shared_files_are_checked_as_they_are_used(tmp_path: Path) -> None:
     found = problems(tmp_path, files)
     assert [problem[:62] for problem in found] == [
         "one/subject.txt:1: 'note' can contain line breaks; give it the",
-        "_shared/page.html:2: a value may appear between tags, and in q",
+        "_shared/page.html:2: a value is not allowed here. It may appea",
         "_shared/none.txt: cannot be read: No such file or directory",
     ]
 

@@ -18,23 +18,18 @@ WRONG: list[tuple[str, Any, str]] = [
     ("who", 7, "must be text"),
     ("who", None, "is required"),
     ("who", "  ", "must not be empty"),
-    ("who", "Ada 7", "must consist of letters"),
-    ("who", "Ada/", "must consist of letters"),
-    ("who", "Ada, click", "must consist of letters"),
-    ("who", "Visit evil.com", "contains what a program may show as a link"),
+    ("who", "Ada 7", "must contain only letters"),
+    ("who", "Ada/", "must contain only letters"),
     ("who", "A" * 101, "must have at most 100 characters"),
     ("who", "Ada\nBcc", "must not contain control characters or line breaks"),
-    ("who", "\u202eAda", "must consist of letters"),
-    ("who", "half \ud83d", "must be a valid string"),
+    ("who", "\u202eAda", "must contain only letters"),
+    ("who", "half \ud83d", "must be valid Unicode text"),
     ("title", "a\r\nb", "must not contain control characters or line breaks"),
-    ("title", "Booking.com", "contains what a program may show as a link"),
-    ("note", "see https://a", "contains what a program may show as a link"),
-    ("note", "see HTTP:/a", "contains what a program may show as a link"),
-    ("note", "www.evil", "contains what a program may show as a link"),
-    ("note", "ada@example.com", "contains what a program may show as a link"),
-    ("note", "пример.рф", "contains what a program may show as a link"),
-    ("note", "evil。com", "contains what a program may show as a link"),
-    ("note", "mailto:a", "contains what a program may show as a link"),
+    ("note", "see https://a", "contains a link or an email address"),
+    ("note", "see HTTP:/a", "contains a link or an email address"),
+    ("note", "www.evil", "contains a link or an email address"),
+    ("note", "ada@example.com", "contains a link or an email address"),
+    ("note", "mailto:a", "contains a link or an email address"),
     ("note", "a\x00b", "must not contain control characters"),
     ("note", "a" * 10_001, "must have at most 10000 characters"),
     ("link", "javascript:alert(1)", "must be a URL like"),
@@ -51,26 +46,26 @@ WRONG: list[tuple[str, Any, str]] = [
     ("link", "https://example.com:99999/", "must be a URL like"),
     ("link", "https://example.com.evil.example/", "does not use one of the declared hosts"),
     ("link", "https://evil.example/?example.com", "does not use one of the declared hosts"),
-    ("count", "3", "must be a valid integer"),
-    ("count", True, "must be a valid integer"),
-    ("count", 3.0, "must be a valid integer"),
-    ("count", 10**16, "must be less than or equal to 1000000000000000"),
-    ("total", "three", "must be a valid decimal"),
-    ("total", float("nan"), "must be a finite number"),
-    ("total", Decimal("1e999999"), "must be less than or equal to 1000000000000000"),
-    ("total", Decimal("sNaN"), "must be a finite number"),
-    ("total", Decimal("1e-999999"), "must have no more than 30 decimal places"),
-    ("urgent", 1, "must be a valid boolean"),
-    ("urgent", "true", "must be a valid boolean"),
-    ("day", 7, "must be a valid date"),
-    ("day", datetime(2027, 3, 1, tzinfo=UTC), "must be a valid date"),
-    ("at", date(2027, 3, 1), "must be a valid datetime"),
-    ("at", datetime(2027, 3, 1), "must have timezone info"),  # noqa: DTZ001
+    ("count", "3", "must be a whole number, such as 42"),
+    ("count", True, "must be a whole number, such as 42"),
+    ("count", 3.0, "must be a whole number, such as 42"),
+    ("count", 10**16, "must be between -1000000000000000 and 1000000000000000"),
+    ("total", "three", "must be a number, such as 1234.50"),
+    ("total", float("nan"), "must be a number"),
+    ("total", Decimal("1e999999"), "must be between -1000000000000000 and 1000000000000000"),
+    ("total", Decimal("sNaN"), "must be a number"),
+    ("total", Decimal("1e-999999"), "must have at most 30 decimal places"),
+    ("urgent", 1, "must be true or false"),
+    ("urgent", "true", "must be true or false"),
+    ("day", 7, "must be a date, such as 2027-12-24"),
+    ("day", datetime(2027, 3, 1, tzinfo=UTC), "must be a date, such as 2027-12-24"),
+    ("at", date(2027, 3, 1), "must be a date and time, such as"),
+    ("at", datetime(2027, 3, 1), "must have a UTC offset"),  # noqa: DTZ001
     ("tags", "ab", "must be a list"),
     ("tags", [], "must not be empty"),
     ("tags", ["a"] * 101, "must have at most 100 items"),
     ("tags", ["a", 7], "2: must be text"),
-    ("lines", ["a"], "1: must be values by name"),
+    ("lines", ["a"], "1: must be an object with names and values"),
     ("lines", [{"what": "Tea", "price": 1}], "1.where: is required"),
     (
         "lines",
@@ -140,7 +135,9 @@ def test_what_is_missing_or_unknown_is_named(template: Template) -> None:
 def test_what_can_be_no_name_is_not_shown(template: Template, name: Any) -> None:
     with pytest.raises(InvalidNotification, match=r"^variables: is not declared$"):
         template.render("webhook", {**template.samples, name: 1})
-    with pytest.raises(InvalidNotification, match=r"^variables: must be values by name$"):
+    with pytest.raises(
+        InvalidNotification, match=r"^variables: must be an object with names and values$"
+    ):
         template.render("webhook", name)
 
 
@@ -189,7 +186,7 @@ def test_any_text_is_read_or_refused_in_one_way(template: Template, name: str, t
     ],
 )
 def test_a_text_that_cannot_be_read_is_refused(template: Template, name: str, text: str) -> None:
-    with pytest.raises(InvalidNotification, match=f"^variables.{name}: must be a"):
+    with pytest.raises(InvalidNotification, match=f"^variables.{name}: must be "):
         template.render("webhook", {**template.samples, **template.read({name: text})})
 
 

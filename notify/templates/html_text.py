@@ -1,0 +1,117 @@
+"""Derives the text part of an email from its HTML."""
+
+import re
+from html.parser import HTMLParser
+from typing import Final
+
+_NOT_SHOWN: Final = frozenset(("script", "style", "template", "title"))
+_HIDDEN: Final = re.compile(r"(?:^|[;\s])display\s*:\s*none", re.IGNORECASE)
+_VOID: Final = frozenset(
+    "area base br col embed hr img input link meta source track wbr".split()  # noqa: SIM905
+)
+# The number of line breaks around an element. Tables are mostly layout, so a row is a line.
+_BREAKS: Final = {
+    **dict.fromkeys(("article", "center", "dd", "div", "dt", "footer", "header", "li"), 1),
+    **dict.fromkeys(("address", "caption", "main", "section", "table", "tr"), 1),
+    **dict.fromkeys(("blockquote", "dl", "hr", "ol", "p", "pre", "ul"), 2),
+    **dict.fromkeys(("h1", "h2", "h3", "h4", "h5", "h6"), 2),
+}
+_SPACES: Final = re.compile(r"[ \t\r\n\f\u00a0]+")
+
+
+def html_to_text(html: str) -> str:
+    """The visible text, with the target of each link in parentheses after its label."""
+    writer = _TextWriter()
+    writer.feed(html)
+    writer.close()
+    return re.sub(r"\n{3,}", "\n\n", "".join(writer.parts)).strip()
+
+
+class _TextWriter(HTMLParser):
+    def __init__(self) -> None:
+        super().__init__()
+        self.parts: list[str] = []
+        # White space is written only once more text follows.
+        self._pending = ""
+        # The hidden element, once for each level of nesting.
+        self._hidden: list[str] = []
+        # For each open list, the number of its last item; None if it has bullets.
+        self._lists: list[int | None] = []
+        self._link: tuple[str, int] | None = None
+        self._bullet = ""
+        self._preformatted = False
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        values = {name: value or "" for name, value in attrs}
+        if self._hidden:
+            self._hidden += [tag] if tag == self._hidden[0] else []
+        elif tag in _NOT_SHOWN or "hidden" in values or _HIDDEN.search(values.get("style", "")):
+            self._hidden += [] if tag in _VOID else [tag]
+        else:
+            self._separate(tag)
+            self._open(tag, values)
+
+    def _open(self, tag: str, values: dict[str, str]) -> None:
+        match tag:
+            case "a":
+                self._link = values.get("href", "").strip(), len(self.parts)
+            case "br":
+                self._pending = self._pending.strip(" ") + "\n"
+            case "img":
+                self.handle_data(f" {values.get('alt', '')} ")
+            case "li" if self._lists and self._lists[-1] is not None:
+                self._lists[-1] += 1
+                self._bullet = f"{self._lists[-1]}. "
+            case "li":
+                self._bullet = "- "
+            case "ol" | "ul":
+                self._lists.append(0 if tag == "ol" else None)
+            case "pre":
+                self._preformatted = True
+
+    def handle_endtag(self, tag: str) -> None:
+        if self._hidden:
+            if tag == self._hidden[0]:
+                self._hidden.pop()
+            return
+        if tag == "a" and self._link:
+            self._write_target(*self._link)
+            self._link = None
+        elif tag in ("ol", "ul") and self._lists:
+            self._lists.pop()
+        elif tag == "li":
+            self._bullet = ""
+        elif tag == "pre":
+            self._preformatted = False
+        self._separate(tag)
+
+    def handle_data(self, data: str) -> None:
+        if self._hidden:
+            return
+        if self._preformatted:
+            self._write(data)
+            return
+        for number, word in enumerate(_SPACES.split(data)):
+            if number:
+                self._pending = self._pending or " "
+            if word:
+                self._write(word)
+
+    def _separate(self, tag: str) -> None:
+        if tag in ("td", "th"):
+            self._pending = self._pending or " "
+        elif breaks := _BREAKS.get(tag):
+            self._pending = "\n" * max(breaks, self._pending.count("\n"))
+
+    def _write(self, text: str) -> None:
+        indent = "  " * (len(self._lists) - 1) if self._bullet else ""
+        self.parts.append(f"{self._pending}{indent}{self._bullet}{text}")
+        self._pending = self._bullet = ""
+
+    def _write_target(self, href: str, start: int) -> None:
+        label = "".join(self.parts[start:]).strip()
+        target = re.sub(r"^(?:mailto|tel):([^?]*).*", r"\1", href)
+        if target and not target.startswith("#") and not label.endswith(target):
+            following, self._pending = (self._pending, " ") if label else ("", self._pending)
+            self._write(f"({target})" if label else target)
+            self._pending = following

@@ -1,0 +1,202 @@
+"""Keeps untrusted values from becoming links.
+
+A value that clearly is a link is refused. Whether any other value forms one depends on filters and
+on the text around it, so that is decided on the rendered text. ``mark`` replaces the punctuation of
+a value by stand-ins, which survive filters and concatenation. ``break_links`` then restores it, and
+adds a space where it would complete a link: "Booking.com" becomes "Booking. com".
+
+The stand-ins are lone surrogates, which no valid value or template file contains.
+"""
+
+import re
+import unicodedata
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+from itertools import takewhile
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote
+
+from notify.core.segments import TRANSLITERATIONS, prepare_text
+
+# Browsers read these as the dot in a host name.
+_FULL_STOPS: Final = ".．\u2024\ufe52"
+_IDEOGRAPHIC_STOPS: Final = "。｡"
+# These are ordinary punctuation, until the transliteration of an SMS turns them into "." and "/".
+_LOOKALIKES: Final = "\u00b7\u2044\u2215"
+_PUNCTUATION: Final = f"{_FULL_STOPS}{_IDEOGRAPHIC_STOPS}{_LOOKALIKES}:/"
+_STAND_INS: Final = "".join(chr(0xD800 + index) for index in range(len(_PUNCTUATION)))
+_MARK: Final = str.maketrans(_PUNCTUATION, _STAND_INS)
+_UNMARK: Final = str.maketrans(_STAND_INS, _PUNCTUATION)
+_STAND_IN: Final = re.compile(f"[{_STAND_INS}]")
+_TRANSLITERATE: Final = str.maketrans(TRANSLITERATIONS)
+
+# Each alternative has a bounded start, so that searching takes linear time.
+_EXPLICIT_LINK: Final = re.compile(
+    r"[a-z0-9]://\w|\b(?:https?|ftp|file):/|\bmailto:\S|\bwww[.。．｡]\w", re.IGNORECASE
+)
+_EMAIL_HOST: Final = re.compile(r"\w@((?:[\w-]{1,63}\.){1,8}[\w-]{1,63})")
+# The part after the host of a URL that the template or a url variable began.
+_URL_TAIL: Final = re.compile(r"https?://[\w.:\[\]-]{1,300}[/?#]([^\s<>\"]*)", re.IGNORECASE)
+_IP_START: Final = re.compile(r"(?:\d{1,3}\.){2}\d{1,3}\Z")
+_IP_END_WITH_PATH: Final = re.compile(r"\d{1,3}(?::\d+)?/[^\W\d]")
+_HOST_START: Final = re.compile(r"localhost|[^\s/.]+\.[^\s/.]", re.IGNORECASE)
+# The widely used linkify-it takes these for top-level domains, too.
+_ALSO_LINKED: Final = frozenset(("an", "web"))
+# How much text on either side decides about a character. A label has at most 63 characters.
+_CONTEXT: Final = 80
+# A way in which a program may read a text.
+_View = Callable[[str], str]
+
+
+def contains_link(text: str) -> bool:
+    """Whether a text has a URL or an email address that cannot be read as anything else."""
+    hosts = _EMAIL_HOST.findall(text) if "@" in text else ()
+    return bool(_EXPLICIT_LINK.search(text)) or any(
+        _is_top_level_domain(host.rpartition(".")[2]) for host in hosts
+    )
+
+
+def mark(text: str) -> str:
+    """Marks the punctuation of an untrusted text. Its length stays the same."""
+    return text.translate(_MARK)
+
+
+def unmark(value: Any) -> Any:
+    """A text, or the texts in a list or mapping, as the caller passed them."""
+    if isinstance(value, str):
+        return value if value.isascii() else str.translate(value, _UNMARK)
+    if isinstance(value, list):
+        return [unmark(item) for item in value]
+    if isinstance(value, tuple):
+        return tuple(unmark(item) for item in value)
+    if isinstance(value, Mapping):
+        return {unmark(key): unmark(item) for key, item in value.items()}
+    return value
+
+
+def is_marked(text: str) -> bool:
+    return not text.isascii() and _STAND_IN.search(text) is not None
+
+
+def break_links(marked: str, *, sms: bool = False) -> str:
+    """Restores the marked punctuation of a rendered text, and breaks each link that it would form.
+
+    A space breaks a link in every program, and exists in every SMS alphabet. If the spaces would
+    cost an SMS another segment, they replace the punctuation instead.
+    """
+    if not is_marked(marked):
+        return marked
+    text: str = unmark(marked)
+    views: list[_View] = [str] if text.isascii() else [str, _normalised]
+    if sms and not text.isascii() and prepare_text(text, transliterate=True).replaced:
+        views.append(_transliterated)
+    positions = {each for view in views for each in _link_positions(marked, text, view)}
+    # Some programs end a link at an invisible character, and others skip any number of them.
+    if invisible := {each for each in set(text) if _is_invisible(each)}:
+        kept = [position for position, each in enumerate(text) if each not in invisible]
+        visible = "".join(marked[position] for position in kept)
+        for view in views:
+            positions.update(kept[each] for each in _link_positions(visible, unmark(visible), view))
+    if not positions:
+        return text
+    broken = _broken(marked, text, positions, in_place=False)
+    if sms and _segments(broken) != _segments(text):
+        return _broken(marked, text, positions, in_place=True)
+    return broken
+
+
+def _segments(text: str) -> list[int]:
+    return [prepare_text(text, transliterate=each).segments.segments for each in (False, True)]
+
+
+def _broken(marked: str, text: str, positions: set[int], *, in_place: bool) -> str:
+    """Within a trusted URL, percent-encoding breaks the value's link and keeps the URL working."""
+    # An odd number of these bounds lies before a position inside a URL.
+    bounds = [bound for match in _URL_TAIL.finditer(marked) for bound in match.span(1)]
+    characters = list(text)
+    for position in positions:
+        character = text[position]
+        if bisect_right(bounds, position) % 2:
+            characters[position] = "%2E" if character == "." else quote(character, safe="")
+        else:
+            characters[position] = " " if in_place else f"{character} "
+    return "".join(characters)
+
+
+def _normalised(text: str) -> str:
+    """As a browser reads a host name."""
+    return unicodedata.normalize("NFKC", text)
+
+
+def _transliterated(text: str) -> str:
+    """As an SMS may be sent."""
+    return text.translate(_TRANSLITERATE)
+
+
+def _is_invisible(character: str) -> bool:
+    return unicodedata.category(character) == "Cf" or TRANSLITERATIONS.get(character) == ""
+
+
+def _link_positions(marked: str, text: str, view: _View) -> Iterator[int]:
+    """Yields the position of each character after which a space breaks a value's link."""
+    for match in _STAND_IN.finditer(marked):
+        position = match.start()
+        before = view(text[max(0, position - _CONTEXT) : position])
+        after = view(text[position + 1 : position + 1 + _CONTEXT])
+        character = view(text[position])
+        if character == ":":
+            if _begins_host(f"{before}:", after):
+                yield position + 1
+        elif character == "/":
+            if _begins_host(before, f"/{after}"):
+                yield position
+            elif before.endswith("/") and _begins_host(before[:-1], f"//{after}"):
+                yield position - 1
+        elif _completes_host(before, character, after):
+            yield position
+
+
+def _begins_host(before: str, rest: str) -> bool:
+    """Whether ``rest`` is the "//host" of a URL, with or without a scheme."""
+    if not rest.startswith("//") or not rest[2:3].strip():
+        return False
+    return before.endswith(":") or (not before[-1:].isalnum() and bool(_HOST_START.match(rest, 2)))
+
+
+def _completes_host(before: str, dot: str, after: str) -> bool:
+    """Whether the dot between two texts makes a host name of them."""
+    if dot in _LOOKALIKES or not before or not after[:1].strip() or not _may_end_label(before[-1]):
+        return False
+    if after[:4].lower() == "xn--" or (before[-3:].lower() == "www" and after[:1].isalnum()):
+        return True
+    if _IP_END_WITH_PATH.match(after) and _IP_START.search(before):
+        return True
+    word = "".join(takewhile(lambda each: unicodedata.category(each)[0] in "LM", after))
+    # Scripts without spaces continue directly after a domain, and after their own full stop.
+    latin = "".join(takewhile(lambda each: "LATIN" in unicodedata.name(each, ""), word))
+    return _is_top_level_domain(latin) or (dot in _FULL_STOPS and _is_top_level_domain(word))
+
+
+def _may_end_label(character: str) -> bool:
+    """Programs accept marks, symbols and emoji in a host name, as well as letters and digits."""
+    category = unicodedata.category(character)
+    return character in "-_" or (category[0] not in "ZP" and category != "Cc" and character != ">")
+
+
+def _is_top_level_domain(label: str) -> bool:
+    return len(label) > 1 and label.casefold() in _top_level_domains()
+
+
+@cache
+def _top_level_domains() -> frozenset[str]:
+    """The last label of each rule in the public suffix list, which is part of its package.
+
+    The package's own lookup misses domains such as "za", whose rules all have two labels.
+    """
+    from publicsuffixlist import PSLFILE
+
+    lines = Path(PSLFILE).read_text(encoding="utf-8").splitlines()
+    rules = (line.split()[0] for line in lines if line.strip() and not line.startswith("//"))
+    return frozenset(rule.rpartition(".")[2].casefold() for rule in rules) | _ALSO_LINKED

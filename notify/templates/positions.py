@@ -1,0 +1,205 @@
+"""Where a value may appear in HTML and JSON, and the guards that keep it in its place."""
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from html.parser import HTMLParser
+from typing import Any, Final
+from urllib.parse import quote
+
+from jinja2 import TemplateRuntimeError, nodes
+
+from notify.templates.links import unmark
+from notify.templates.variables import CheckedUrl, check_printable
+
+# The marker for a value while a file is checked. It contains a space, so that it falls apart in an
+# unquoted attribute.
+_MARK: Final = "\ue000{} \ue001"
+_MARKS: Final = re.compile("\ue000([0-9]+) \ue001")
+# "<" before a value would make a tag of it, and ">" after it could end a comment.
+_AFTER_BRACKET: Final = re.compile("<[/!?]?\ue000([0-9]+)")
+_BEFORE_BRACKET: Final = re.compile("\ue000([0-9]+) \ue001[-!]*>")
+_CONDITIONAL_COMMENT: Final = re.compile(r"\[if [^\]\ue000]*\]>(.*)<!\[endif\]\s*", re.I | re.S)
+# The tags with "v:" are Outlook's buttons and backgrounds.
+_LINKS: Final = {
+    *((tag, "href") for tag in ("a", "area", "v:oval", "v:rect", "v:roundrect", "v:shape")),
+    *((tag, "src") for tag in ("img", "v:fill", "v:image", "v:imagedata")),
+    *((tag, "background") for tag in ("body", "table", "td")),
+}
+# The host of a link comes from the template or a url variable. Other values may follow it.
+_ORIGIN: Final = re.compile(r"https?://[A-Za-z0-9.:-]+[/?#]|\ue000(?P<url>[0-9]+) \ue001[/?#&]")
+_ATTRIBUTES: Final = (
+    "abbr, align, alt, aria-label, class, datetime, dir, height, lang, title, valign, width"
+)
+_MISPLACED: Final = (
+    "a value is not allowed here. It may appear between tags, in the quoted attributes"
+    f" {_ATTRIBUTES}, and in a link, either as a variable of type url or after the host"
+)
+_IN_COMMENT: Final = (
+    "a value is not allowed in a comment, except in a conditional one: <!--[if mso]>…<![endif]-->"
+)
+_MISPLACED_IN_JSON: Final = re.compile(r'"(?:[^"\\]|\\.)*"|\ue000[0-9]+ \ue001\s*:')
+_IN_JSON_STRING: Final = (
+    "a value must not be in quotes or be the name of a field; write it alone, or join it to text as"
+    ' in {{ "text " ~ value }}'
+)
+
+# A surrogate that precedes each value inside a rendered link, until its position is verified.
+_URL_PART: Final = "\udbff"
+_AFTER_HOST: Final = re.compile(
+    r"""=\s*(["'])https?://[\w.:\[\]-]+[/?#](?:(?!\1).)*\Z""", re.I | re.S
+)
+
+
+def check_positions(tree: nodes.Template, name: str) -> Iterator[tuple[int, str]]:
+    """Yields the line and problem of each misplaced value. In HTML, adds guards to the tree."""
+    if not name.endswith((".html", ".json")):
+        return
+    # Rebuild the file's text with a marker for each value, block and included file.
+    text = ""
+    marked: list[nodes.Node] = []
+    for shown in tree.find_all((nodes.Output, nodes.Block, nodes.Include)):
+        for part in shown.nodes if isinstance(shown, nodes.Output) else [shown]:
+            if isinstance(part, nodes.TemplateData):
+                text += part.data.replace("\ue000", "")
+            else:
+                text += _MARK.format(len(marked))
+                marked.append(part)
+    if name.endswith(".html"):
+        yield from _guard_html(tree, text, marked)
+        return
+    for match in _MISPLACED_IN_JSON.finditer(text):
+        for number in _numbers(_MARKS, match[0]):
+            yield marked[number].lineno, _IN_JSON_STRING
+
+
+def verify_links(html: str) -> str:
+    """Checks that each value inside a link follows the host, and returns the finished HTML.
+
+    ``check_positions`` sees all branches of a file at once, so it cannot tell that a condition
+    left out the host.
+    """
+    verified, *rest = html.split(_URL_PART)
+    for part in rest:
+        if not _AFTER_HOST.search(verified, verified.rfind("<") + 1):
+            raise TemplateRuntimeError("a link must begin with https://HOST/ before any value")
+        verified += part
+    return verified
+
+
+def _numbers(pattern: re.Pattern[str], text: str) -> set[int]:
+    return {int(number) for number in pattern.findall(text)}
+
+
+def _guard_html(
+    tree: nodes.Template, text: str, marked: list[nodes.Node]
+) -> Iterator[tuple[int, str]]:
+    """Reports the values in unsafe positions, and wraps those in attributes in a guard."""
+    positions = _HtmlPositions(marked, text)
+    unguarded = set(range(len(marked))) - positions.guards.keys()
+    in_tags = _numbers(_AFTER_BRACKET, text)
+    in_comments = positions.in_comments - in_tags
+    for number in in_tags | unguarded:
+        yield marked[number].lineno, _IN_COMMENT if number in in_comments else _MISPLACED
+    by_node = {id(marked[number]): guard for number, guard in positions.guards.items() if guard}
+    for output in tree.find_all(nodes.Output):
+        for index, part in enumerate(output.nodes):
+            if guard := by_node.get(id(part)):
+                output.nodes[index] = filtered(part, guard)
+
+
+def filtered(value: nodes.Expr, name: str, *arguments: nodes.Expr) -> nodes.Filter:
+    """The node of ``value|name(arguments)``."""
+    at = {"lineno": value.lineno, "environment": value.environment}
+    return nodes.Filter(value, name, [*arguments], [], None, None, **at)
+
+
+class _HtmlPositions(HTMLParser):
+    """Finds the markers in safe positions of the HTML, each with the filter that it needs."""
+
+    def __init__(self, marked: list[nodes.Node], text: str) -> None:
+        super().__init__()
+        self.marked = marked
+        self.guards: dict[int, str] = {}
+        self.in_comments: set[int] = set()
+        self.raw = False
+        self.feed(text)
+        self.close()
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.raw = tag in ("script", "style")
+        for name, value in attrs:
+            guards = {}
+            if (tag, name) in _LINKS:
+                guards = self._link_guards(value or "")
+            elif name in _ATTRIBUTES.split(", "):
+                # A macro's output is not escaped otherwise, and could close the quotes.
+                guards = dict.fromkeys(_numbers(_MARKS, value or ""), "forceescape")
+            for number, guard in guards.items():
+                if isinstance(self.marked[number], nodes.Expr):
+                    self.guards[number] = guard
+
+    def _link_guards(self, target: str) -> dict[int, str]:
+        if whole := _MARKS.fullmatch(target):
+            return {int(whole[1]): "link"}
+        origin = _ORIGIN.match(target)
+        if origin is None:
+            return {}
+        guards = {int(origin["url"]): "link"} if origin["url"] else {}
+        for match in _MARKS.finditer(target, origin.end()):
+            node = self.marked[int(match[1])]
+            encoded = isinstance(node, nodes.Filter) and node.name == "urlencode"
+            part = "query" if re.search("[?#&]", target[: match.start()]) else "path"
+            guards[int(match[1])] = f"_encoded_{part}" if encoded else f"_{part}"
+        return guards
+
+    def handle_endtag(self, tag: str) -> None:
+        self.raw = False
+
+    def handle_data(self, data: str) -> None:
+        if not self.raw:
+            self.guards |= dict.fromkeys(_numbers(_MARKS, data), "")
+
+    def handle_comment(self, data: str) -> None:
+        """Outlook reads the inside of a conditional comment as HTML, so the same rules apply."""
+        conditional = _CONDITIONAL_COMMENT.fullmatch(data)
+        if conditional is None:
+            self.in_comments |= _numbers(_MARKS, data)
+            return
+        could_end_it = _numbers(_BEFORE_BRACKET, data)
+        inside = _HtmlPositions(self.marked, conditional[1]).guards
+        self.guards |= {n: guard for n, guard in inside.items() if n not in could_end_it}
+
+
+# The guards
+
+
+def _check_link(value: Any) -> Any:
+    if not isinstance(value, CheckedUrl):
+        raise TemplateRuntimeError("a link needs a variable of type url")
+    return value
+
+
+def _encode(value: Any) -> str:
+    return quote(unmark(str(check_printable(value))), safe="")
+
+
+def _in_query(encoded: str) -> str:
+    return f"{_URL_PART}{unmark(encoded)}"
+
+
+def _in_path(encoded: str) -> str:
+    """A value stays within its segment of the path."""
+    segment = unmark(encoded).replace("/", "%2F")
+    if segment in (".", ".."):
+        # Browsers resolve these even if they are percent-encoded.
+        raise TemplateRuntimeError('a value in the path of a link must not be "." or ".."')
+    return f"{_URL_PART}{segment}"
+
+
+GUARDS: Final[Mapping[str, Callable[[Any], Any]]] = {
+    "link": _check_link,
+    "_query": lambda value: _in_query(_encode(value)),
+    "_path": lambda value: _in_path(_encode(value)),
+    "_encoded_query": _in_query,
+    "_encoded_path": _in_path,
+}

@@ -4,7 +4,7 @@ import click
 
 from notify.cli.context import Context, echo, json_option, pass_context
 from notify.cli.tables import show_rows
-from notify.config import load_settings, settings_directory
+from notify.config import ProfileProvider, load_settings, settings_directory
 from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.delivery.stopping import stop_problem
@@ -51,6 +51,9 @@ def check(context: Context) -> None:
         # be.
         if problem := stop_problem(settings, channel):
             echo(f"warning: {problem}")
+        for provider in settings.channel(channel).providers:
+            if isinstance(provider, ProfileProvider) and provider.suggestion:
+                echo(f"warning: provider {provider.name}: {provider.suggestion}")
     if context.templates.names():
         echo(f"templates are valid: {', '.join(context.templates.names())}")
     if schedules:

@@ -28,6 +28,10 @@ from notify.cli.context import (
     yes_option,
 )
 from notify.cli.email_options import email_options, read_email_options
+from notify.cli.provider_template_options import (
+    provider_template_options,
+    read_provider_template_options,
+)
 from notify.cli.send_options import language_option
 from notify.cli.table_options import notation_options, table_options
 from notify.cli.tables import show_fields, show_rows
@@ -101,6 +105,7 @@ content_options = options(
     click.option("--callback", metavar="NAME", help="Report the result to this callback."),
     click.option("--unsubscribe", help="Add this https unsubscribe link to an email."),
     email_options,
+    provider_template_options,
     click.option("--expires-after", help="Never send later than this after the planned time."),
     click.option(
         "--misfire",
@@ -123,7 +128,7 @@ def _schedule_values(caller: Caller, given: Mapping[str, Any]) -> dict[str, Any]
         for key, value in given.items()
         if value is not False and value not in (None, (), "")
     }
-    values = read_email_options(values)
+    values = read_provider_template_options(read_email_options(values))
     for key, option in (("variables", "--var"), ("labels", "--label")):
         if key in values:
             values[key] = dict(pairs(values[key], option))

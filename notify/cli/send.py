@@ -24,6 +24,10 @@ from notify.cli.context import (
     takes_piped_text,
 )
 from notify.cli.email_options import email_options, read_email_options
+from notify.cli.provider_template_options import (
+    provider_template_options,
+    read_provider_template_options,
+)
 from notify.cli.send_options import (
     ContentOptions,
     FileOptions,
@@ -40,6 +44,7 @@ from notify.core.channels import CHANNELS
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
+from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.times import utc
 from notify.core.untrusted_json import read_json
 from notify.errors import (
@@ -75,6 +80,7 @@ _READING: Final = ("default_channel", "sheet", "ignore_extra_columns", "decimal"
 @click.option("--data", type=PipedText(), help="Post this JSON to a webhook.")
 @click.option("--unsubscribe", metavar="URL", help="Add this https unsubscribe link to an email.")
 @email_options
+@provider_template_options
 @click.option("--expires-at", help="Never send after this time, such as 2027-03-01T09:00:00+01:00.")
 @click.option("--label", "labels", multiple=True, metavar="NAME=VALUE", help="Add a label.")
 @click.option("--callback", metavar="NAME", help="Report the result to this callback.")
@@ -146,6 +152,7 @@ def send(
 def _read_request(context: Context, given: dict[str, Any], content: ContentOptions) -> SendRequest:
     """Converts the options, of which ``given`` are named like the request's fields."""
     values = read_email_options({key: value for key, value in given.items() if value is not None})
+    values = read_provider_template_options(values)
     if "recipient" not in values:
         raise UsageError("give CHANNEL and RECIPIENT, or --file")
     if content.variables and content.template is None:
@@ -219,6 +226,7 @@ def _send_file(
     as_json: bool,
 ) -> None:
     from notify.batches.email_cells import email_cells
+    from notify.batches.provider_template_cells import provider_template_cells
     from notify.batches.recipient_file import STDIN, FileFormat
     from notify.cli.send_file import preview_file, send_file
     from notify.templates.languages import read_language
@@ -230,7 +238,7 @@ def _send_file(
         raise UsageError("--preview: a file's preview is printed, and takes no FILE")
     # Options that do not apply to a file are refused, not ignored.
     allowed = {"template", "variables", "language", "callback", "preview", "as_json", "by"}
-    allowed |= {*EMAIL_FIELDS, *(each.name for each in fields(file))}
+    allowed |= {*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *(each.name for each in fields(file))}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
             raise UsageError(
@@ -247,6 +255,7 @@ def _send_file(
             raise UsageError(f"--language: {error}") from None
     cells |= {f"var.{key}": text for key, text in pairs(content.variables, "--var").items()}
     cells |= email_cells(read_email_options(command.params))
+    cells |= provider_template_cells(read_provider_template_options(command.params))
     if file.default_channel:
         cells["channel"] = file.default_channel
     file_format = FileFormat(

@@ -329,7 +329,19 @@ class ProfileProvider(AnyProvider):
     def template_for(self, notification: Notification) -> ChosenTemplate | None:
         """The template to send with, if the provider needs one. Raises ``CannotSend``."""
         spec = self.profile.template
-        return spec and choose_template(notification, spec, self.templates, self._values)
+        if spec is None:
+            return None
+        return choose_template(notification, spec, self.templates, self._values)
+
+    @property
+    def suggestion(self) -> str | None:
+        """A setting that ``config check`` recommends, if there is one."""
+        if self.countries or not self.profile.ambiguous_countries:
+            return None
+        return (
+            f"set countries to the country codes that its account serves. Until then it gets all"
+            f" numbers except {', '.join(self.profile.ambiguous_countries)}, which it could misread"
+        )
 
     @cached_property
     def _values(self) -> dict[str, str]:

@@ -122,7 +122,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         _PROVIDER_DOWN,
     ),
     Reason.PROVIDER_REFUSED: Explanation(
-        "the provider refused it with a response that its profile does not list",
+        "the provider refused it for an unlisted cause, a regional limit or its template",
         "look up the code in the provider's documentation, fix the cause, then replay it",
         _PROVIDER_DOWN,
     ),

@@ -459,7 +459,7 @@ def _reads_body(answers: ResponseSpec) -> bool:
 def _escape(text: str, rules: TextSpec) -> str:
     if rules.mentions is not None:
         text = rules.mentions.sub("\\g<0>\u200b", text)
-    return text.translate(str.maketrans(rules.escapes)) if rules.escapes else text
+    return text.translate({ord(sign): escape for sign, escape in rules.escapes.items()})
 
 
 def _fits(text: str, rules: TextSpec) -> bool:

@@ -30,6 +30,7 @@ from notify.core.email_fields import (
     split_mailboxes,
 )
 from notify.core.notification import Notification
+from notify.core.provider_templates import read_provider_template, read_provider_variables
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.intake import SendRequest, build, prepare
 from notify.intake.building import check_callback, check_sender, occurrence_variables
@@ -43,7 +44,14 @@ ON_TIME: Final = 30.0
 """Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""
 AUDIENCE: Final = ("recipient", "file", "python")
 CONTENT: Final = ("subject", "body", "html", "data", "unsubscribe")
-_PRIVATE: Final = (*CONTENT, "variables", "recipient_name", "reply_to", "headers")
+_PRIVATE: Final = (
+    *CONTENT,
+    "variables",
+    "provider_variables",
+    "recipient_name",
+    "reply_to",
+    "headers",
+)
 _LABELS: Final = ("schedule", "planned")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
@@ -128,6 +136,9 @@ class Schedule(Recurrence):
     cc: tuple[str, ...] = ()
     bcc: tuple[str, ...] = ()
     headers: dict[str, str] = Field(default_factory=dict)
+    provider_template: str | None = Field(default=None, coerce_numbers_to_str=True)
+    provider_variables: dict[str, str] = Field(default_factory=dict)
+    provider_language: str | None = None
     template: str | None = None
     variables: dict[str, Any] = Field(default_factory=dict)
     language: Annotated[str, AfterValidator(read_language)] | None = None
@@ -142,6 +153,14 @@ class Schedule(Recurrence):
     def _split_copies(cls, value: Any) -> Any:
         """The addresses are checked later: an erasure may have replaced one in a stored batch."""
         return split_mailboxes(value) if isinstance(value, str) else value
+
+    @field_validator("provider_variables", mode="before")
+    @classmethod
+    def _read_provider_variables(cls, value: Any) -> dict[str, str]:
+        try:
+            return read_provider_variables(value)
+        except InvalidNotification as error:
+            raise ValueError(error.problem) from None
 
     @model_validator(mode="after")
     def _has_an_audience(self) -> Self:
@@ -376,6 +395,8 @@ def _problems(
             check_callback(schedule.callback, settings)
         email = read_email_fields({name: getattr(schedule, name) for name in EMAIL_FIELDS})
         check_sender(email["sender"], settings)
+        if schedule.provider_template is not None:
+            read_provider_template(schedule.provider_template, None, schedule.provider_language)
         for key in ("data", "attachments"):
             if getattr(schedule, key):
                 yield f"{key}: cannot be set for many recipients; set it in their rows"

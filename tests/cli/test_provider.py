@@ -9,7 +9,7 @@ import pytest
 from notify.config.profiles import shipped_names
 from notify.testing.sandbox import Answer, Sandbox
 from tests.cli.conftest import Ran
-from tests.unit.configs import SMS, write
+from tests.unit.configs import SMS, WEBHOOK, write
 
 PHONE = "+491701234567"
 SECRET = "SEC240d7bb4c0bafc62"
@@ -137,3 +137,40 @@ def test_a_mail_has_no_request_to_be_shown(hooked: Callable[..., Ran]) -> None:
     ran = hooked("providers", "test", "mails", "--to", "ada@example.com")
     assert ran.code == 0
     assert ran.out == "That was a dry run: nothing was sent. Add --yes to send it.\n"
+
+
+def aliyun(tmp_path, more=""):
+    (tmp_path / "secret").write_text(SECRET)
+    return (
+        '[[providers]]\nname = "china"\ntype = "profile"\nprofile = "aliyun"\n'
+        'values = { key_id = "k", sign_name = "Shop" }\n'
+        f'secrets.secret_file = "{tmp_path}/secret"\n{more}\n'
+    )
+
+
+def test_config_check_suggests_countries_for_aliyun(offline, tmp_path):
+    write(tmp_path, {"channels/sms.toml": aliyun(tmp_path)})
+    checked = offline("config", "check")
+    assert checked.code == 0
+    assert "warning: provider china: set countries" in checked.out
+    write(tmp_path, {"channels/sms.toml": aliyun(tmp_path, 'countries = ["+86"]')})
+    assert "countries" not in offline("config", "check").out
+
+
+@pytest.mark.parametrize("countries", ['["86"]', '["CN"]', "[]", '"+86"'])
+def test_countries_must_be_a_list_of_country_codes(offline, tmp_path, countries):
+    write(tmp_path, {"channels/sms.toml": aliyun(tmp_path, f"countries = {countries}")})
+    assert "providers.0.countries" in offline("config", "check").err
+
+
+def test_countries_are_for_sms_only(offline, tmp_path):
+    write(tmp_path, {"channels/webhook.toml": f'{WEBHOOK}countries = ["+86"]\n'})
+    assert "countries: is for channel sms only" in offline("config", "check").err
+
+
+def test_a_providers_template_can_be_tried(offline, tmp_path):
+    write(tmp_path, {"channels/sms.toml": aliyun(tmp_path, 'templates.login = "SMS_7"')})
+    test = ("providers", "test", "china", "--to", "+8613900001234")
+    ran = offline(*test, "--provider-template", "login", "--provider-var", "code=0552")
+    assert "TemplateCode=SMS_7&TemplateParam=%7B%22code%22%3A%220552%22%7D" in ran.out
+    assert "unsupported: needs a provider_template" in offline(*test).out

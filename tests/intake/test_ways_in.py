@@ -21,6 +21,7 @@ from notify.core.message import decode
 from notify.intake import SendRequest
 from notify.intake.request import FIELDS
 from tests.amqpclient import connect, drop
+from tests.waiting import eventually
 from tests.web.calling import Application
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
@@ -108,10 +109,18 @@ def notification_of(client, request):
     return Notification(**values)
 
 
+REPEATED_OPTIONS = {
+    "labels": "--label",
+    "variables": "--var",
+    "headers": "--header",
+    "provider_variables": "--provider-var",
+}
+
+
 def options_of(request):
     options = [request["channel"], request["recipient"]]
     for name, value in as_json(request).items():
-        if option := {"labels": "--label", "variables": "--var", "headers": "--header"}.get(name):
+        if option := REPEATED_OPTIONS.get(name):
             options += [f"{option}={key}={text}" for key, text in value.items()]
         elif name in ("cc", "bcc"):
             options += [f"--{name}={each}" for each in value]
@@ -161,6 +170,8 @@ def by_csv(site, shop, requests):
         row |= {f"label.{name}": value for name, value in row.pop("labels", {}).items()}
         row |= {f"var.{name}": value for name, value in row.pop("variables", {}).items()}
         row |= {f"header.{name}": value for name, value in row.pop("headers", {}).items()}
+        variables = row.pop("provider_variables", {})
+        row |= {f"provider_variable.{name}": value for name, value in variables.items()}
         row |= {name: "; ".join(row[name]) for name in ("cc", "bcc") if name in row}
         if "data" in row:
             row["data"] = json.dumps(row["data"])
@@ -212,16 +223,16 @@ class Way:
 
 WAYS = {
     "Client": Way(by_client),
-    "Schedules.send_at": Way(by_send_at, ("file", "provider_template")),
+    "Schedules.send_at": Way(by_send_at, ("file",)),
     "run_batch": Way(by_run_batch),
-    "send": Way(by_command, ("content", "provider_template")),
-    "send --at": Way(by_command_later, ("file", "content", "provider_template")),
+    "send": Way(by_command, ("content",)),
+    "send --at": Way(by_command_later, ("file", "content")),
     "JSON Lines": Way(by_json_lines),
-    "CSV": Way(by_csv, ("file", "content", "headers", "provider_template")),
-    "schedule": Way(by_schedule, ("provider_template",)),
+    "CSV": Way(by_csv, ("file", "content", "headers")),
+    "schedule": Way(by_schedule),
     "HTTP": Way(by_http, ("file",)),
     "HTTP batch": Way(by_http_batch, ("file",)),
-    "HTTP send_at": Way(by_http_later, ("file", "provider_template")),
+    "HTTP send_at": Way(by_http_later, ("file",)),
     "Alertmanager": Way(by_alertmanager, ("body", "data", "variables", "provider_template")),
 }
 
@@ -292,3 +303,26 @@ def test_a_client_may_set_what_an_api_key_may_not(site, shop):
 def test_a_client_does_not_ignore_send_at(site):
     with Client(site.settings) as client, pytest.raises(InvalidNotification, match=r"^send_at: "):
         client.send_template("fixed", {}, **PHONE, send_at=SEND_AT)
+
+
+def test_options_and_schedules_give_a_file_its_provider_template(site):
+    path = site.directory / "codes.csv"
+    path.write_text("channel,priority,recipient,provider_variable.2\nsms,urgent,+491701234567,05\n")
+    options = ("--file", str(path), "--provider-template", "77", "--provider-var", "1=Ada")
+    take_queued(site)
+    run(site, "send", *options, "--yes")
+    run(site, "schedule", "add", "codes", *options, "--every", "7d", "--start", SEND_AT.isoformat())
+    fire_early(site, "codes")
+    assert [(each.provider_template, each.provider_variables) for each in take_queued(site)] == [
+        ("77", {"1": "Ada", "2": "05"})
+    ] * 2
+    assert "Ada" not in run(site, "schedule", "show", "codes")
+
+
+def test_a_key_that_is_limited_to_templates_cannot_name_a_providers_template(site, shop):
+    limited = Application(site.api_url, site.api_key("limited", "--template", "fixed"))
+    request = {"channel": "sms", "recipient": PHONE["recipient"], "template": "fixed"} | AT_PROVIDER
+    eventually(lambda: limited.call("POST", "notifications", request).status_code != 401, "the key")
+    response = limited.call("POST", "notifications", request)
+    assert response.status_code == 403
+    assert "provider_template" in response.text

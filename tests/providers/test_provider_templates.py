@@ -1,14 +1,18 @@
 """A notification that names a template at its provider: what is accepted, and who sends what."""
 
 import json
+from datetime import UTC, datetime
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
 from notify import InvalidNotification, Notification
+from notify.batches.replay_rules import ReplayEdits
+from notify.config import load_settings
 from notify.config.providers import capable
 from notify.core.outcomes import CannotSend
 from notify.providers.http_provider import RequestComposer
+from tests.unit.test_architecture import ROOT
 
 from .contracts import composer_of, contract, localised, serving, settings_of
 from .values import failure
@@ -159,3 +163,11 @@ def test_the_template_counts_in_the_digest_and_is_encoded_only_if_it_is_set():
 def test_templates_need_a_profile_that_has_them():
     with pytest.raises(ValueError, match="templates: is not used by the profile twilio"):
         provider("twilio", templates={"login": "1"})
+
+
+def test_a_replay_with_a_corrected_body_leaves_out_the_template():
+    settings, now = load_settings(ROOT / "config"), datetime.now(UTC)
+    edited = ReplayEdits(body="New").apply(sms("login", BY_NAME), settings, now)
+    assert (edited.body, edited.provider_template, edited.provider_variables) == ("New", None, {})
+    moved = ReplayEdits(recipient="+8613900001235").apply(sms("login", BY_NAME), settings, now)
+    assert (moved.body, moved.provider_variables) == (None, BY_NAME)

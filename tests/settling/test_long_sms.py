@@ -53,3 +53,12 @@ def test_every_part_must_arrive_and_a_failed_one_causes_no_failover(deploy, sand
         assert state_after(id, "a", "delivered", "0") == "sent"
         assert state_after(id, "b", status, code) == state
     assert [each.recipient for each in sandbox.received()] == ["/hook/first/sms/json"] * 2
+
+    # Vonage refuses the second part. The first part's receipt does not make the SMS delivered.
+    parts[1] = {"status": "9"}
+    partly = json.dumps({"message-count": "2", "messages": parts})
+    sandbox.script("/hook/first/sms/json", then=Answer(body=partly))
+    site.send(sms(id="partly"))
+    assert site.until_settled("partly").attempts[0]["code"] == "partly_accepted"
+    assert state_after("partly", "a", "delivered", "0") == "failed"
+    assert [each.recipient for each in sandbox.received()] == ["/hook/first/sms/json"] * 3

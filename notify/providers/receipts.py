@@ -123,7 +123,8 @@ def answer_handshake(
     given = query.get(handshake.token, "").encode()
     if secret is None or not hmac.compare_digest(secret.get_secret_value().encode(), given):
         raise ForgedReceipt("signature")
-    if not (challenge := _text(query, (handshake.echo,), _CHALLENGE)):
+    challenge: str = query.get(handshake.echo, "")
+    if not _CHALLENGE.fullmatch(challenge):
         raise InvalidInput(f"{handshake.echo} must be 1 to 256 letters, digits or . _ -")
     return challenge
 

@@ -268,3 +268,19 @@ def test_no_codec_that_python_has_besides_is_used(name: str) -> None:
 
 def test_what_nobody_can_read_keeps_its_signs_in_ascii() -> None:
     assert to_utf8(b'{"code":0,"msg":"\xb3\xff"}', "").startswith(b'{"code":0,"msg":"')
+
+
+@pytest.mark.parametrize(
+    ("body", "code"),
+    [
+        (b'<?xml version="1.0"?><R xmlns="urn:x"><E><C> 7 </C><C>8</C></E></R>', "7"),
+        (b'<!DOCTYPE R [<!ENTITY e "7">]><R><E><C>&e;</C></E></R>', None),
+        (b"<E>" * 5000 + b"</E>" * 5000, None),
+        (b"<R><E><C>7", None),
+        (b"\xff", None),
+    ],
+    ids=["namespace", "entity", "deep", "cut", "not text"],
+)
+def test_xml_is_read_without_namespaces_and_entities(body: bytes, code: str | None) -> None:
+    response = Response(status=400, body=body, whole=True)
+    assert read_body(response, ResponseSpec(format="xml", code="E.C")).code == code

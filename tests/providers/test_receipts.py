@@ -39,6 +39,7 @@ GATEWAYS = {
     "plivo": 'values = {auth_id = "MA1", sender = "N"}\nsecrets.auth_token_file = "key"',
     "telnyx": 'values.sender = "N"\nsecrets.api_key_file = "key"',
     "kannel": 'values = {api = "http://127.0.0.1", username = "u"}\nsecrets.password_file = "key"',
+    "whatsapp": 'values = {phone_number_id = "1", language = "de"}\nsecrets.token_file = "key"',
 }
 # The other email APIs share the receipts of their mail servers.
 EMAIL_APIS = {"sendgrid": 'values.sender = "n@example.com"\nsecrets.api_key_file = "key"'}

@@ -260,3 +260,50 @@ def test_every_placeholder_that_is_known_is_filled() -> None:
     notification = hook(URL, subject="S", body="B", data=[1])
     missing = {"html", "validity", "validity_ms", "generation", "validity_minutes"}
     assert sent(ours, notification).keys() == PLACEHOLDERS - missing
+
+
+def test_tables_can_be_optional_and_repeated() -> None:
+    content = {
+        "html": [{"{if}": "{html}", "value": "{html}"}],
+        "body": {"{if}": "{body}", "value": "{body}"},
+        "items": ["first", {"{each}": "{data}", "value": "{item.value}"}],
+        "empty": [],
+    }
+    ours = profile(request={"url": URL, "json": content})
+    items = ["first", {"value": 0}, {"value": "{id}"}]
+    expected = {"body": {"value": "B"}, "items": items, "empty": []}
+    assert sent(ours, hook(URL, body="B", data=[0, "{id}"])) == expected
+    assert sent(ours, hook(URL, data=7)) == {"items": ["first"], "empty": []}
+
+
+@pytest.mark.parametrize(
+    ("keys", "problem"),
+    [
+        ({"json": {"a": {"{each}": "{data}"}}}, "json.a: a table with {each} must be an item"),
+        ({"form": {"a": {"{if}": "html"}}}, "form.a.{if}: must be one placeholder"),
+        ({"json": {"{if}": "{nothing}"}}, "there is no placeholder {nothing}"),
+        ({"plain": "{body}", "multipart": {}}, "exclude each other"),
+        ({"multipart": {'a"': "{body}"}}, "pattern"),
+        ({"plain": "{body}", "required": ["html"]}, "nothing in the request has {html}"),
+        ({"plain": "{to.line}"}, 'channels: must be ["email"]'),
+    ],
+)
+def test_a_mistake_in_the_request_is_named(keys: dict, problem: str) -> None:
+    with pytest.raises(ValueError) as raised:
+        profile(request={"url": URL, **keys})
+    assert problem in str(raised.value)
+
+
+def test_a_matrix_recipient_needs_a_room_and_cannot_choose_another_path() -> None:
+    composer, notification = composer_of("matrix")
+    with pytest.raises(PermanentFailure, match=r"recipient\.room: is required by matrix"):
+        composer.compose(notification.evolve(recipient="https://matrix.to/?room="))
+    url = composer.compose(notification.evolve(recipient="https://matrix.to/?room=a/../b%3F")).url
+    assert "/rooms/a%2F..%2Fb%3F/send/" in url
+
+
+@pytest.mark.parametrize(("name", "host"), [("ses", "email"), ("amazon-sns", "sns")])
+def test_the_default_url_follows_the_region(name: str, host: str) -> None:
+    values = {"region": "us-west-2", "key_id": "k", "sender": "n@example.org"}
+    composer, notification = composer_of(name, values=values)
+    assert composer.compose(notification).url.startswith(f"https://{host}.us-west-2.amazonaws.com/")

@@ -42,7 +42,7 @@ def take_receipt_account(
         settled = case.cut and case.state is not State.UNKNOWN
         allowed = [events, [State.UNKNOWN, *events]] if settled else [events]
         checks = {
-            "answer to a receipt": answers[id] == ["403" if r.forged else "taken" for r in planned],
+            "answer to a receipt": answers[id] == ["401" if r.forged else "taken" for r in planned],
             "list of receipts": sorted((r.state, r.code) for r in stored.get(id, ())) == genuine,
             "state": states.get(id) is case.state,
             "series of callbacks": reported[id] in allowed,

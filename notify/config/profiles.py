@@ -523,6 +523,8 @@ class Profile(Strict):
     ambiguous_countries: tuple[CountryCode, ...] = ()
     # The vendor mishandles an attachment whose type is not the one that its name suggests.
     attachment_types_match_names: bool = False
+    # The vendor refuses a whole email if an address is not ASCII, so such copies are left out.
+    ascii_copies: bool = False
     values: dict[Named, ProfileValue] = Field(default_factory=dict)
     secrets: dict[Named, ProfileSecret] = Field(default_factory=dict)
     # What {priority} and {encoding} stand for.

@@ -7,8 +7,8 @@ personal data and secrets from what the other side said. What a vendor reports l
 ``receipts`` and ``bounces``; ``smtp_reports`` gives the replies that they quote the same meaning.
 
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
-the endpoints, files or commands that supply tokens. It also uses certifi, idna, dkimpy and
-standardwebhooks. It never touches RabbitMQ, Redis or the archive.
+the endpoints, files or commands that supply tokens. It also uses certifi, cryptography, idna,
+dkimpy and standardwebhooks. It never touches RabbitMQ, Redis or the archive.
 """
 
 from typing import Any, Protocol, cast

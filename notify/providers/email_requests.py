@@ -48,12 +48,14 @@ class EmailRequests:
                 raise ConfigError([f"provider {settings.name}: {problem}"])
         self.composer = MailComposer(_Sender(name=settings.name, **given), attachments)
         self._used = settings.profile.placeholders()
+        self._ascii_copies = settings.profile.ascii_copies
         self._left_out = settings.all_answers.left_out
 
     def prepare(self, notification: Notification, receipts_to: ReceiptAddress | None) -> Email:
         """Applies the defaults and reads the attachments. Raises ``DeliveryFailure``."""
         generation = {"X-Notification-Generation": receipts_to.generation} if receipts_to else {}
-        return self.composer.prepare(notification, generation)
+        email = self.composer.prepare(notification, generation)
+        return email.with_ascii_copies() if self._ascii_copies else email
 
     def _mime(self, email: Email, now: float) -> bytes:
         """Returns the email as a MIME message."""

@@ -16,6 +16,7 @@ from notify.errors import ConfigError
 from notify.providers import build_provider
 from tests.providers.contracts import contract, described, settings_of
 from tests.providers.values import ADDRESS, failure, mail
+from tests.unit.configs import load
 
 from .loopback import PDF, RECEIPTS_TO, Vendor, full_email
 
@@ -142,3 +143,23 @@ def test_addresses_that_postmark_leaves_out_are_reported(vendor: Vendor) -> None
     error = failure(provider, full_email(), deadline=30)
     assert (error.reason, error.fails_over, error.suppress) == ("recipient_refused", False, False)
     assert "ada@" not in f"{error} {error.answer}"
+
+
+def test_a_copy_that_ses_cannot_address_does_not_stop_the_email(vendor: Vendor) -> None:
+    vendor.answers(200, {})
+    receipt = vendor.provider("ses").send(
+        mail(cc=("zoë@example.com", "a@münchen.example")), deadline=30
+    )
+    assert [each.address for each in receipt.left_out] == ["zoë@example.com"]
+    assert vendor.seen[0].json["Destination"]["CcAddresses"] == ["a@xn--mnchen-3ya.example"]
+
+
+def test_an_own_profile_keeps_its_name_when_a_built_in_one_gets_it(tmp_path: Path) -> None:
+    (tmp_path / "providers").mkdir()
+    own = 'title = "Own"\nsource = "https://own.example/"\nchannels = ["email"]\n'
+    files = {
+        "providers/mailgun.toml": own + 'request = { url = "http://127.0.0.1/", plain = "{body}" }',
+        "channels/email.toml": '[[providers]]\nname = "a"\ntype = "profile"\nprofile = "mailgun"',
+    }
+    (provider,) = load(tmp_path, files).channel("email").providers
+    assert (provider.profile.title, provider.may_resend) == ("Own", True)

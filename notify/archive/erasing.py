@@ -139,7 +139,7 @@ class PrivacyStore(Database):
         columns = DEAD_LETTERS.c
         query = select(columns.seq, columns.notification)
         rows = self._pages(query.where(columns.notification.contains('cc":')))
-        return [row.seq for row in rows if letter_without_copy(row, keys)]
+        return [row.seq for row in rows if letter_without_copy(row.notification, keys)]
 
     def erase_copies(self, keys: Sequence[str]) -> int:
         """Remove the person's copies from letters and records. Return how many of both changed."""
@@ -160,7 +160,7 @@ class PrivacyStore(Database):
                 continue
             stored = row._asdict()
             # A copy is no mere mention: ``erase_copies`` removes it.
-            stored["notification"] = letter_without_copy(row, keys) or row.notification
+            stored["notification"] = letter_without_copy(row.notification, keys) or row.notification
             found = [_unescape(stored[name]) for name in _TEXTS if stored[name]]
             if row.raw is not None:
                 found.append(_unescape(row.raw.decode("utf-8", "replace")))

@@ -7,17 +7,14 @@ that a later bounce of that copy is not taken for the recipient's.
 import json
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Final
 
-from sqlalchemy import Connection, Row, delete, or_, select, update
+from sqlalchemy import Connection, delete, or_, select, update
 
 from notify.archive.records.rows import copies_column, record_from_row
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS, RECEIPTS
 from notify.core.record import NotificationRecord
 from notify.recipients.copies import without_copies
-
-_ERASED: Final = {"recipient": "erased", "recipient_key": "", "code": None}
 
 
 def records_with_copy(connection: Connection, keys: Sequence[str]) -> list[NotificationRecord]:
@@ -36,7 +33,9 @@ def erase_in_records(
     ids = {each.id for each in records}
     for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))).all():
         copies = [
-            replace(each, **_ERASED) if each.recipient_key in keys else each
+            replace(each, recipient="erased", recipient_key="", code=None)
+            if each.recipient_key in keys
+            else each
             for each in record_from_row(row).copies
         ]
         change = update(NOTIFICATIONS).where(columns.seq == row.seq)
@@ -45,11 +44,11 @@ def erase_in_records(
     connection.execute(delete(RECEIPTS).where(*theirs))
 
 
-def letter_without_copy(row: Row[Any], keys: Sequence[str]) -> str | None:
+def letter_without_copy(notification: str | None, keys: Sequence[str]) -> str | None:
     """Return a letter's ``notification`` without the person's copy, or None if it has none."""
-    if 'cc":' not in (row.notification or ""):
+    if notification is None or 'cc":' not in notification:
         return None
-    values = json.loads(row.notification)
+    values = json.loads(notification)
     changed = without_copies(values, keys)
     return None if changed == values else json.dumps(changed, separators=(",", ":"))
 
@@ -59,6 +58,6 @@ def erase_in_letters(connection: Connection, keys: Sequence[str], seqs: Sequence
     columns = DEAD_LETTERS.c
     query = select(columns.seq, columns.notification).where(columns.seq.in_(seqs))
     for row in connection.execute(query.with_for_update()).all():
-        if changed := letter_without_copy(row, keys):
+        if changed := letter_without_copy(row.notification, keys):
             letter = update(DEAD_LETTERS).where(columns.seq == row.seq)
             connection.execute(letter.values(notification=changed))

@@ -228,7 +228,7 @@ WAYS = {
     "send": Way(by_command, ("content",)),
     "send --at": Way(by_command_later, ("file", "content")),
     "JSON Lines": Way(by_json_lines),
-    "CSV": Way(by_csv, ("file", "content", "headers")),
+    "CSV": Way(by_csv, ("file", "content")),
     "schedule": Way(by_schedule),
     "HTTP": Way(by_http, ("file",)),
     "HTTP batch": Way(by_http_batch, ("file",)),

@@ -1,7 +1,8 @@
 """Providers hand one notification to a gateway or a mail server, and report the outcome.
 
 Over HTTP, ``http_provider`` builds the request that a profile in ``profiles/`` describes, ``http``
-sends it, and ``answers`` maps the response to an outcome. For mail, ``mail_message`` writes the
+sends it, and ``answers`` maps the response to an outcome. ``placeholders`` fills the request, and
+``email_requests`` supplies the parts of an email. For mail servers, ``mail_message`` writes the
 message, ``smtp`` sends it, and ``smtp_replies`` maps the replies. Both use ``redaction`` to remove
 personal data and secrets from what the other side said. What a vendor reports later is read by
 ``receipts`` and ``bounces``; ``smtp_reports`` gives the replies that they quote the same meaning.

@@ -16,7 +16,14 @@ from notify.providers.receipt_events import split_events
 from notify.providers.receipts import IgnoredEvent, authorize, read_events, read_receipt
 from notify.providers.smtp_reports import judge_report
 from tests.providers.test_bounces import ADA, EXIM, bounced, complaint, original, plain
-from tests.providers.test_receipts import EXAMPLES, NOW, posted, provider_named, settings
+from tests.providers.test_receipts import (
+    EXAMPLES,
+    NOW,
+    content_of,
+    posted,
+    provider_named,
+    settings,
+)
 
 __all__ = ["original", "settings"]
 
@@ -118,7 +125,7 @@ def places(value):
 def test_no_odd_value_crashes_an_event_or_invents_an_opt_out(settings, data, name, value):
     scope, provider = provider_named(settings, name)
     spec, example = provider.receipt_spec, data.draw(st.sampled_from(EXAMPLES[name]))
-    content = posted(example["body"]).content(spec.format)
+    content = content_of(example, spec)
     container, key = data.draw(st.sampled_from([*places(content)]))
     container[key] = value
     with suppress(InvalidInput):

@@ -93,6 +93,12 @@ def posted(body: str, url: str = "https://n.example/", **headers: str) -> Vendor
     return VendorRequest(url=url, headers=named, body=body.encode(), received_at=NOW)
 
 
+def content_of(example: dict[str, Any], spec: ReceiptSpec) -> Any:
+    """Decodes an example, which has a body or a query."""
+    request = posted(example.get("body", ""), f"https://n.example/?{example.get('query', '')}")
+    return request.content(spec.format)
+
+
 def test_every_shipped_profile_with_receipts_has_examples() -> None:
     reporting = {name for name in shipped_names() if shipped(name).receipts}
     assert {*EXAMPLES, "dsn"} == {*GATEWAYS, *EMAIL_APIS, *MAIL_SERVERS} == {*reporting, "dsn"}
@@ -108,10 +114,9 @@ def test_an_email_api_has_the_receipts_of_its_mail_server(settings: Settings, na
 def test_a_vendors_events_are_read_without_personal_data(settings: Settings, name: str) -> None:
     scope, provider = provider_named(settings, name)
     for example in EXAMPLES[name]:
-        request = posted(example.get("body", ""), f"https://n.example/?{example.get('query')}")
         if "query" in example:
             scope = scope._replace(id="shop:7", generation="2")
-        content = request.content(provider.receipt_spec.format)
+        content = content_of(example, provider.receipt_spec)
         (event,) = split_events(content, provider.receipt_spec)
         receipt = read_receipt(event, provider.receipt_spec, scope, NOW)
         if isinstance(example["reads"], str):

@@ -99,7 +99,7 @@ BROKEN = [
     (OWN, PROFILE + "[priorities]\nhigh = 1", f"{OWN}: priorities.high"),
     (OWN, PROFILE + "[values.A]\nabout = 'x'", f"{OWN}: values.A"),
     (OWN, PROFILE + "[secrets.a]\nabout = 'x'\ndefault = 'y'", f"{OWN}: secrets.a.default: unk"),
-    (OWN, PROFILE + "[answers]\nformat = 'xml'", f"{OWN}: answers.format: "),
+    (OWN, PROFILE + "[answers]\nformat = 'yaml'", f"{OWN}: answers.format: "),
     (OWN, PROFILE + "[answers.otherwise]\noutcome = 'sent'\nreason = 'refused'",
      f"{OWN}: answers.otherwise: reason: sent goes with none"),
     (OWN, CODE + "outcome = 'sent'", f"{OWN}: answers.codes.0: needs code or status"),

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from notify.batches.batch import Row
 from notify.config import Settings
+from notify.core.channels import CHANNELS
 from notify.core.recipient_syntax import trim
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification
@@ -107,6 +108,9 @@ class RowBuilder:
         for name in _MAPPINGS.values():
             if name in defaults and isinstance(own.get(name), dict):
                 values[name] = defaults[name] | own[name]
+        # A template would report this as its own problem, and quote the cell.
+        if "channel" in values and values["channel"] not in CHANNELS:
+            raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
         if template is None and values.get("variables"):
             name = next(iter(values["variables"]))
             raise InvalidNotification(f"variables.{name}", "needs a template")

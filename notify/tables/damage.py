@@ -24,7 +24,7 @@ _FORMULA_ERROR: Final = re.compile(
 )
 _TOO_NARROW: Final = re.compile("#{5,}")
 # Spreadsheets save 123456789012 as 1.23457E+11. Programs write exponents in other ways.
-_ROUNDED: Final = re.compile(r"-?\d(?:[.,]\d+)?E\+\d{2,3}")
+_ROUNDED: Final = re.compile(r"-?\d(?:[.,](\d+))?E\+(\d{2,3})")
 _LONGEST_MARK: Final = 300
 # Bytes that cannot be decoded become these surrogates.
 _UNDECODED: Final = re.compile("[\udc80-\udcff]")
@@ -61,7 +61,8 @@ def spreadsheet_damage(text: str) -> str:
         return formula_problem(text)
     if _TOO_NARROW.fullmatch(text):
         return "is a value that the spreadsheet could not show; widen the column or fix its format"
-    return LOST_DIGITS if _ROUNDED.fullmatch(text) else ""
+    rounded = _ROUNDED.fullmatch(text)
+    return LOST_DIGITS if rounded and int(rounded[2]) > len(rounded[1] or "") else ""
 
 
 def has_undecoded_bytes(text: str) -> bool:

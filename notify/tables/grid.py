@@ -85,19 +85,19 @@ class Grid:
         """Returns the header, and the rows above it that are not empty."""
         above: list[GridLine] = []
         for line in self._lines:
-            if line.number <= LAST_HEADER_LINE and is_header(line, self._columns):
+            if line.number > LAST_HEADER_LINE and not _is_empty(line):
+                raise self._no_header(above)
+            if is_header(line, self._columns):
                 return line, above
             if not _is_empty(line):
                 above.append(line)
-                if line.number > LAST_HEADER_LINE:
-                    break
+        if not above:
+            raise InvalidInput(f"{self._name}: is empty; the first line must name the columns")
         raise self._no_header(above)
 
     def _no_header(self, lines: Sequence[GridLine]) -> InvalidInput:
         """No cell is quoted here. The first line may be somebody's number, or a password from a
         file to which a schedule's recipients were linked."""
-        if not lines:
-            return InvalidInput(f"{self._name}: is empty; the first line must name the columns")
         key, name_of = self._columns.key, self._columns.name_of
         for line in lines:
             if line.problem:

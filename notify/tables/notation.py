@@ -25,7 +25,9 @@ _NUMBERS: Final = {
     )
     for mark in DECIMAL_MARKS.values()
 }
-_TYPOGRAPHY: Final = str.maketrans("\u00a0\u202f\u2009\u2019\u2212", "   '-")
+_TYPOGRAPHY: Final = str.maketrans(
+    "\u00a0\u202f\u2009\u2019\u2212０１２３４５６７８９．，－／", "   '-0123456789.,-/"
+)
 _LIKE: Final = {
     "": "must be a number like 1234.50, without a unit",
     "point": "must be a number like 1234.50 or 1,234.50, without a unit (--decimal point)",
@@ -130,7 +132,7 @@ class Notation:
     def day(self, cell: Any) -> str:
         if isinstance(cell, int | float):
             raise ValueError(f"{_DATE_LIKE}; it is stored as a number")
-        text = _MIDNIGHT.sub("", cell_text(cell))
+        text = _MIDNIGHT.sub("", cell_text(cell).translate(_TYPOGRAPHY))
         with suppress(ValueError):
             date.fromisoformat(text)
             return text

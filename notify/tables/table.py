@@ -43,7 +43,7 @@ _OTHER_FORMATS: Final = {
 }
 _JSON_LINES: Final = re.compile(r"[\s\ufeff]*\{")
 _JSON_ARRAY: Final = re.compile(r'[\s\ufeff]*\[\s*(?:["{\[\]]|$)')
-_LATER_JSON: Final = re.compile(r'(?:[^\n"]*\n){1,10}?\s*(?:\[\s*)?\{\s*"[\w .-]+"\s*:')
+_LATER_JSON: Final = re.compile(r'((?:[^\n"]*\n){1,10}?)\s*(?:\[\s*)?\{\s*"[\w .-]+"\s*:')
 
 
 class Table:
@@ -113,7 +113,7 @@ class Table:
                 items = array_items(text, self.name)
             elif _JSON_LINES.match(start):
                 items = line_items(_bounded_lines(text), self.name)
-            elif (later := _LATER_JSON.match(start)) and columns.key not in later[0].lower():
+            elif (later := _LATER_JSON.match(start)) and columns.key not in later[1].lower():
                 raise InvalidInput(f"{self.name}:1: has text before its JSON; remove that text")
             else:
                 lines = csv_lines(_bounded_lines(text), self.name, columns)

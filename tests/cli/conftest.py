@@ -1,14 +1,17 @@
 """The command line in this process: quick, and a resource left open is an error."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from uuid import uuid4
 
 import click
 import pytest
 
 from notify import cli
 from notify.errors import NotifyError
+from notify.ledger import SharedRedis
+from notify.ledger.suppressions import SuppressionList
 from tests.deployment import Deployment
 from tests.unit.configs import EMAIL, WEBHOOK, write
 
@@ -47,6 +50,19 @@ def offline(
     for name, value in values.items():
         monkeypatch.setenv(name, value)
     return _runner(capsys)
+
+
+@pytest.fixture
+def stored(
+    redis_url: str, offline: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch
+) -> Iterator[SuppressionList]:
+    """What the commands see; with ``offline``, which has no other server."""
+    prefix = f"t{uuid4().hex[:8]}"
+    monkeypatch.setenv("NOTIFY_REDIS_URL", redis_url)
+    monkeypatch.setenv("NOTIFY_REDIS_PREFIX", prefix)
+    suppressions = SuppressionList(SharedRedis(redis_url), prefix=prefix)
+    yield suppressions
+    suppressions.close()
 
 
 @pytest.fixture

@@ -1,12 +1,10 @@
 """``notify suppression`` on a real Redis."""
 
 import json
-from collections.abc import Callable, Iterator
-from uuid import uuid4
+from collections.abc import Callable
 
 import pytest
 
-from notify.ledger import SharedRedis
 from notify.ledger.suppressions import SuppressionList
 from tests.cli.conftest import Ran
 from tests.suppressions.values import DOWN, hook
@@ -15,19 +13,6 @@ pytestmark = pytest.mark.redis
 
 PHONE = "+491701234567"
 HOOK = "https://example.com/hook/token-271828"
-
-
-@pytest.fixture
-def stored(
-    redis_url: str, offline: Callable[..., Ran], monkeypatch: pytest.MonkeyPatch
-) -> Iterator[SuppressionList]:
-    """What the commands see; with ``offline``, which has no other server."""
-    prefix = f"t{uuid4().hex[:8]}"
-    monkeypatch.setenv("NOTIFY_REDIS_URL", redis_url)
-    monkeypatch.setenv("NOTIFY_REDIS_PREFIX", prefix)
-    suppressions = SuppressionList(SharedRedis(redis_url), prefix=prefix)
-    yield suppressions
-    suppressions.close()
 
 
 def test_an_opt_out_is_shown_masked_and_removed_by_hand(

@@ -121,7 +121,7 @@ def test_rows_name_a_template_and_its_variables() -> None:
         (f",{PHONE},code,1,2", "column channel: is missing"),
         ("sms,,code,1,2", "column recipient: is missing"),
         ("sms,0170,code,1,2", "column recipient: must be a phone number"),
-        (f"fax,{PHONE},code,1,2", "column template: code has nothing for channel fax"),
+        (f"fax,{PHONE},code,1,2", "column channel: must be one of sms, email, webhook"),
     ],
 )  # fmt: skip
 def test_a_row_that_cannot_be_rendered_is_refused_by_column(row: str, expected: str) -> None:

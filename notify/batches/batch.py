@@ -144,7 +144,7 @@ def check_name(name: str, keys: Iterable[ApiKey] = ()) -> None:
         raise UsageError("a batch's name must be 1 to 96 letters, digits, '_' or '-'")
     check_id(f"{name}:1")
     if any(key.name == name for key in keys):
-        raise UsageError(f"the ids that begin with {name}: belong to an API key; take another name")
+        raise UsageError(f"the ids that begin with {name}: belong to an API key; use another name")
 
 
 def labelled(notification: Notification, name: str, value: str) -> Notification:

@@ -244,7 +244,7 @@ class BatchEngine:
         self._save(to_store, [result.number for result in results] if batch.failed else ())
         if self._new_failures >= _MAX_FAILURES:
             raise TooManyFailures(
-                f"{self._new_failures} rows could not be published, the last one because:"
+                f"{self._new_failures} rows could not be published; the last error was:"
                 f" {last_error}; batch {batch.name} is paused"
             )
 

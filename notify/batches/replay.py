@@ -192,13 +192,13 @@ class Replays:
         existing = self.batches.find(name)
         if existing is not None:
             if not existing.is_replay or existing.fingerprint != request.fingerprint:
-                message = f"there is a batch {name} already, of another order; take another name"
+                message = f"batch {name} exists with another request; use another name"
             elif existing.running:
                 message = f"replay {name} runs already {existing.running}"
             elif existing.state == PAUSED:
                 message = f"replay {name} is paused: notify batch resume {name}"
             else:
-                message = f"replay {name} is {existing.state}; take another name"
+                message = f"replay {name} is {existing.state}; use another name"
             raise UsageError(message)
         shown = {"wanted": request.describe_selection(), "edits": self._describe_edits(request)}
         batch = Batch(

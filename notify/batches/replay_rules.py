@@ -53,29 +53,29 @@ class LeftOutReason(StrEnum):
     NO_CHANNEL = "no channel", "its channel is not configured"
     NO_PROVIDER = (
         "no provider",
-        "the provider is not one of its channel, or takes other recipients only",
+        "the provider does not serve its channel or its recipient",
     )
     EXPIRED = "expired", "its expires_at has passed"
-    SUPPRESSED = "suppressed", "its recipient is suppressed, so that it would be archived again"
-    DELIVERED = "delivered", "it has been delivered since"
-    ON_ITS_WAY = "on its way", "it is on its way"
-    UNWANTED = "unwanted", "somebody cancelled it (--reason cancelled)"
+    SUPPRESSED = "suppressed", "its recipient is suppressed, so it would be archived again"
+    DELIVERED = "delivered", "it has been delivered since then"
+    ON_ITS_WAY = "on its way", "it is already queued or being sent"
+    UNWANTED = "unwanted", "it was cancelled (--reason cancelled)"
     UNKNOWN = (
         "unknown outcome",
-        "it may have arrived, so that this may be a second copy (--unknown)",
+        "it may have arrived, so a replay could send a duplicate (--unknown)",
     )
     FORGOTTEN = (
         "replayed",
-        "it was replayed, and nobody knows any more what became of it (--unknown)",
+        "it was replayed, and the result is no longer known (--unknown)",
     )
     SUPERSEDED = (
         "superseded",
-        "it was replayed and has died again: a later dead letter stands for it",
+        "it was replayed and failed again, so it has a newer dead letter",
     )
-    SAME_ID = "same id", "another letter of this replay has its id"
-    TAKEN = "taken", "another replay has it"
-    TOO_OFTEN = "too often", "it was replayed as often as is allowed"
-    PROVIDER_DOWN = "provider down", "the breaker of its provider is open"
+    SAME_ID = "same id", "another dead letter in this replay has the same id"
+    TAKEN = "taken", "another replay is sending it"
+    TOO_OFTEN = "too often", "it has reached the maximum number of replays"
+    PROVIDER_DOWN = "provider down", "its provider's circuit breaker is open"
     PURGED = "purged", "it is no longer in the archive"
     CANCELLED = "cancelled", "the replay was cancelled before its turn"
 
@@ -105,7 +105,7 @@ class ReplayEdits:
         """The notification as it is to be sent. Raises ``InvalidNotification``."""
         changes: dict[str, Any] = dict(self.corrections)
         if changes and notification.id.startswith(CALLBACK_PREFIX):
-            raise InvalidNotification(next(iter(changes)), "of a callback cannot be changed")
+            raise InvalidNotification(next(iter(changes)), "cannot be changed for a callback")
         if "recipient" in changes:
             changes["recipient"] = read_recipient(
                 notification.channel, changes["recipient"], settings.texts.default_region
@@ -114,7 +114,7 @@ class ReplayEdits:
             try:
                 changes["data"] = read_json(changes.pop("body"))
             except ValueError:
-                problem = "must be JSON, as this webhook posts data"
+                problem = "must be JSON, because this webhook posts data"
                 raise InvalidNotification("body", problem) from None
         elif "body" in changes:
             # The other forms of the content would be sent in place of the corrected body.
@@ -249,13 +249,13 @@ class ReplayRequest:
         names = {each.name for own in settings.channels.values() for each in own.providers}
         if self.edits.provider and self.edits.provider not in names:
             known = ", ".join(sorted(names))
-            raise UsageError(f"provider: there is no {self.edits.provider!r}; there are {known}")
+            raise UsageError(f"provider: there is no {self.edits.provider!r}; known: {known}")
 
     def check_count(self, letters: int) -> None:
         """Raises ``UsageError`` if a correction would apply to more than one letter."""
         if self.edits.corrections and letters > 1:
             names = " and ".join(self.edits.corrections)
-            raise UsageError(f"{names} can be changed of one dead letter only, and several match")
+            raise UsageError(f"{names} can be changed for only one dead letter, but several match")
 
     def describe_selection(self) -> dict[str, Any]:
         """The selection without personal data."""

@@ -205,3 +205,14 @@ def test_every_field_of_a_request_is_a_column_or_has_a_reason_not_to_be():
     assert all(name_of(f"{prefix}.x") for prefix in mappings.values())
     without = {*TIMING, "template_version", "attachments", "created_at"}
     assert set(FIELDS) - set(COLUMNS) - set(mappings) == without
+
+
+def test_a_providers_template_has_a_column_for_each_variable(read):
+    head = ["recipient", "provider_template", "provider_variable.2", "Provider Variable.1"]
+    row = read(xlsx([head, [PHONE, "login", 5, "Ada"]]), defaults={"channel": "sms"})
+    assert [*row.notification.provider_variables.items()] == [("1", "Ada"), ("2", "5")]
+
+
+def test_a_misspelt_channel_is_named_and_not_quoted(read):
+    row = read(f"channel,recipient\n{PHONE},sms\n", defaults={"template": "bill"})
+    assert (row.column, row.problem) == ("channel", "must be one of sms, email, webhook")

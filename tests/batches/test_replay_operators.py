@@ -193,7 +193,7 @@ def test_what_is_shown(deployment: Deployment, shell: Callable[..., Ran]) -> Non
         "2 of 3 dead letters would be sent again",
         "  2 with reason retries_exhausted",
         "  2 with channel sms",
-        "  left out: 1, unknown outcome: it may have arrived, so that this may be a second copy"
+        "  left out: 1, unknown outcome: it may have arrived, so a replay could send a duplicate"
         " (--unknown)",
         "  at 2 a second: about 1 s",
         "nothing was sent; repeat with --yes",

@@ -195,9 +195,9 @@ def test_a_wrong_order_is_refused(replays: Replays, deployment: Deployment) -> N
     for edits, said in (
         (
             ReplayEdits(provider="nobody"),
-            "provider: there is no 'nobody'; there are hooks, mails, texts",
+            "provider: there is no 'nobody'; known: hooks, mails, texts",
         ),
-        (ReplayEdits(body="New"), "body can be changed of one dead letter only"),
+        (ReplayEdits(body="New"), "body can be changed for only one dead letter"),
         (ReplayEdits(expires_in=-1.0), "expires-in: must be"),
     ):
         order = ReplayRequest(wanted=Filter(), actor="ann", edits=edits)

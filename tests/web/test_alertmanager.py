@@ -267,10 +267,10 @@ def test_a_page_uses_whichever_annotation_exists(annotations, line, description)
 
 def test_a_template_that_refuses_a_value_loses_no_page(site: Deployment) -> None:
     post(site, "own", group("Plain", "Smoke"))
-    post(site, "own", group("Linked", "Smoke at example.com"))
+    post(site, "own", group("Linked", "Smoke at www.example.com"))
     assert [body for _, body in arrived(site, "Smoke", 2)] == [
         "Wake up: Smoke (db0)",
-        "[FIRING:1] Linked\nSmoke at example.com (db0)",
+        "[FIRING:1] Linked\nSmoke at www.example.com (db0)",
     ]
 
 

@@ -3,16 +3,22 @@
 Kombu demands a valid certificate, but accepts one for any name. It can be given a name, but only
 one for all URLs of a list. Each class here overrides one layer of kombu or py-amqp, from the socket
 up to ``VerifiedConnection``, to pass the name of the current URL down.
+
+``AmqpTransport`` also reads many messages with one system call.
 """
 
 import ssl
-from typing import Any
+from contextlib import suppress
+from typing import Any, Final
 
 import amqp.transport
 from kombu.connection import Connection as KombuConnection
 from kombu.transport import pyamqp
 
 from notify.config.certificates import certificate_problem, verifying_context
+
+# Bytes per read: about thirty short messages, and more than a TLS record.
+_READ_SIZE: Final = 32768
 
 
 class UntrustedServer(OSError):
@@ -61,6 +67,26 @@ class AmqpConnection(pyamqp.Connection):
 
 class AmqpTransport(pyamqp.Transport):
     Connection = AmqpConnection
+
+    def on_readable(self, connection: Any, loop: Any) -> None:
+        """Reads what has arrived at once, and has py-amqp parse it from its buffer.
+
+        By itself py-amqp makes fifteen system calls for each message, and each one hands the
+        interpreter to the thread of the event loop.
+        """
+        transport, arrived = connection.connected and connection.transport, b""
+        # A failure shows again in kombu's own read, which knows how to report it.
+        if transport:
+            with suppress(OSError), transport.having_timeout(0) as sock:
+                arrived = sock.recv(_READ_SIZE)
+        if not arrived:
+            super().on_readable(connection, loop)
+            return
+        transport._read_buffer += arrived
+        # What TLS has decrypted already would not make the socket readable again.
+        decrypted = getattr(transport.sock, "pending", lambda: 0)
+        while connection.connected and (transport._read_buffer or decrypted()):
+            connection.on_inbound_frame(transport.read_frame())
 
     def establish_connection(self) -> Any:
         """Connects with our TLS options, so that nothing in a URL can turn verification off.

@@ -1,8 +1,8 @@
-"""Celery's side of a message: from RabbitMQ to a thread of its queue, and the acknowledgement.
+"""Celery's side of a message: from RabbitMQ to the pool, and the acknowledgement.
 
 ``DeliveryStrategy`` is the way of every message. The classes after it change Celery, kombu and
 py-amqp where these would lose a message, log its content, or let one message stop the worker.
-Everything here runs in Celery's event loop, the only thread that may use the connection.
+Everything here runs in Celery's thread, the only one that may use the connection.
 """
 
 import logging
@@ -29,6 +29,7 @@ from kombu.transport import pyamqp
 
 from notify.core.message import ID, TASK
 from notify.core.untrusted_json import check_depth
+from notify.delivery.acks import Acknowledger
 from notify.telemetry.logs import event
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ _DELAY_STEP: Final = "celery.worker.consumer.delayed_delivery:DelayedDelivery"
 
 
 class DeliveryStrategy:
-    """Hands each message of the task ``notify.deliver`` to a thread, and settles it afterwards.
+    """Hands each message of the task ``notify.deliver`` to the pool, and settles it afterwards.
 
     Celery's own strategy (celery/worker/strategy.py) acknowledges revoked and expired messages
     unsent, holds those with an ``eta`` in memory until the prefetch is full, and logs arguments.
@@ -54,9 +55,10 @@ class DeliveryStrategy:
         self._task = task
         self._app = app
         self._consumer = consumer
+        self._acks: Acknowledger = consumer.acks
 
     def __call__(self, message: Any, protocol_1: Any, *_: Any) -> None:
-        """Ignores the remaining arguments: promises with which a thread could ack or reject."""
+        """Ignores the remaining arguments: promises with which a task could ack or reject."""
         info, headers = message.delivery_info, protocol_1 or message.headers
         queue: WorkQueue = self._task.queues[info["queue"]]
         on_trial = info.get("on_trial", False)
@@ -71,9 +73,10 @@ class DeliveryStrategy:
             eta=None,
             expires=None,
         )
-        # A queue has a thread for each prefetched message: only after a reconnect can one wait.
+        # The pool starts every prefetched message at once: only after a reconnect can one wait.
         request.on_accepted(os.getpid(), time.monotonic())
         queue.pause.on_trial = queue.pause.on_trial or on_trial
+        self._acks.begin(message)
         self._consumer.pool.submit(
             queue.name,
             partial(self._task.run, queue, message, on_trial),
@@ -88,8 +91,8 @@ class DeliveryStrategy:
         headers = {"id": id, "task": TASK, "argsrepr": "()", "kwargsrepr": repr(shown)}
         return Request(
             message,
-            on_ack=partial(_ack_or_reject, message, message.ack),
-            on_reject=partial(_ack_or_reject, message, message.reject),
+            on_ack=partial(self._acks.ack, message),
+            on_reject=partial(self._acks.reject, message),
             app=self._app,
             task=self._task,
             hostname=self._consumer.hostname,
@@ -123,23 +126,6 @@ class DeliveryStrategy:
         request.reject(requeue=settlement.action == "requeue")
 
 
-def _ack_or_reject(
-    message: Any, method: Callable[..., Any], _: Any, errors: Any, *requeue: bool
-) -> None:
-    """Calls ``method``, and tolerates a lost connection, which Celery would log as critical.
-
-    RabbitMQ hands the message out again then, and the ledger knows what became of it.
-    """
-    try:
-        method(*requeue)
-    except errors:
-        connection = message.channel.connection
-        if connection is not None and connection.connected:
-            # RabbitMQ is not reading. Half a frame may have left, so the connection is unusable.
-            raise
-        log.info("connection lost: a message will come again")
-
-
 class WorkerConsumer(CeleryConsumer):
     """Knows one task, and dead-letters all other messages as they are.
 
@@ -160,6 +146,8 @@ class WorkerConsumer(CeleryConsumer):
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
+        self.acks = Acknowledger(self.connection_errors)
+        self.hub.on_tick.add(self.acks.flush)
         for queue in self.app.tasks[TASK].queues.values():
             queue.pause.consumer = self
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from notify.delivery.health import Consuming
+from notify.loop import Flag
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -17,15 +18,15 @@ class QueuePause:
     """Pauses and resumes the consumer of one queue.
 
     ``check`` returns what may be taken from the queue and why not more, or raises if that is
-    unknown. It may be slow, so it runs in a thread of its own. Everything else runs in the event
-    loop, the only thread that may use the connection.
+    unknown. It may be slow, so it runs in a thread of its own. Everything else runs in Celery's
+    thread, the only one that may use the connection.
 
     To try a provider, only one message at a time is fetched from the paused queue: a message that
     cannot be sent is requeued, and RabbitMQ counts that against its delivery limit.
     """
 
     def __init__(
-        self, queue: str, check: Callable[[], tuple[Consuming, str]], stopping: threading.Event
+        self, queue: str, check: Callable[[], tuple[Consuming, str]], stopping: Flag
     ) -> None:
         self._queue = queue
         self._check = check
@@ -54,7 +55,7 @@ class QueuePause:
             self.consumer.app.amqp.queues.deselect(self._queue)
 
     def _watch(self, epoch: int) -> None:
-        """Passes on the result of every check, since the loop drops callbacks on a reconnect."""
+        """Passes on the result of every check, since Celery drops callbacks on a reconnect."""
         while not self._stopping.wait(_CHECK_EVERY) and epoch == self._epoch:
             try:
                 consuming, reason = self._check()

@@ -49,6 +49,10 @@ class Probe:
             self.consumer.cut_connections()
 
     def on_return(self, message: Any) -> None:
+        """Passes the probe through the event loop, which proves that deliveries can run too."""
+        self.consumer.pool.loop.call_soon(self._note_return)
+
+    def _note_return(self) -> None:
         self.returned = time.monotonic()
 
 
@@ -74,7 +78,7 @@ class ProbeStep(bootsteps.StartStopStep):
         )
         self._consumer = Consumer(channel, [queue], on_message=probe.on_return, no_ack=True)
         self._consumer.consume()
-        probe.queue, probe.consumer = queue.name, consumer
+        probe.consumer, probe.queue = consumer, queue.name
         # From version 4 on RabbitMQ cancels the consumer, which is an error to Celery.
         version = str(consumer.connection.connection.server_properties.get("version", ""))
         if version.startswith("3."):

@@ -20,6 +20,7 @@ from notify.delivery.probe import Probe
 from notify.delivery.queue import WorkQueue
 from notify.delivery.stopping import GRACE
 from notify.errors import BrokerUnavailable, Unconfirmed
+from notify.loop import Flag
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.systemd import since, tell_ready, tell_status, tell_stopping
 
@@ -43,7 +44,7 @@ class Liveness:
     silence: float = 0.0
     """The time since a probe came back, or since the broker was last known to be at fault."""
     idle: float = 0.0
-    """For how long an unpaused queue has had ready messages and free threads, and taken none."""
+    """For how long an unpaused queue has had ready messages and free capacity, and taken none."""
 
 
 def fault(liveness: Liveness) -> str:
@@ -108,7 +109,7 @@ class Watchdog:
         queues: Sequence[WorkQueue],
         depth: QueueDepth,
         probe: Probe,
-        stopping: threading.Event,
+        stopping: Flag,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._queues = queues

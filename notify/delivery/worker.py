@@ -4,7 +4,6 @@ import logging
 import os
 import signal
 import socket
-import threading
 import warnings
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -36,6 +35,7 @@ from notify.delivery.queue import WorkQueue
 from notify.delivery.stopping import stop_problem
 from notify.delivery.watchdog import EXIT_NOT_ALIVE, Watchdog
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
+from notify.loop import Flag
 from notify.stores.provision import check_services
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.memory import tune_garbage_collector
@@ -75,8 +75,8 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     ``UsageError`` if there is no such queue, ``TopologyMismatch`` if the broker lacks something,
     and ``Unavailable``.
 
-    The signal sets ``stopping``. Threads that wait for a provider then requeue their messages,
-    sends under way finish, and ``ThreadPool.on_stop`` keeps the connection until all are settled.
+    The signal sets ``stopping``. Deliveries that wait for a provider then requeue their messages,
+    sends in flight finish, and ``GreenletPool.on_stop`` keeps the connection until all are settled.
     """
     if settings.application.channels:
         raise ConfigError(["application.channels: is for applications; a worker needs providers"])
@@ -96,13 +96,13 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     renice(min(getattr(settings.channel(c).queues, p).nice for c, p in wanted))
     configured, settings = settings, check(settings, wanted)
 
-    stopping = threading.Event()
+    stopping = Flag()
     factory = PipelineFactory(settings, stopping.wait)
     queues = []
     for each, priority in wanted:
-        threads = getattr(settings.channel(each).queues, priority).concurrency
-        pipeline = factory.pipeline(each, threads)
-        queues.append(WorkQueue(pipeline, priority, threads, stopping))
+        concurrency = getattr(settings.channel(each).queues, priority).concurrency
+        pipeline = factory.pipeline(each, concurrency)
+        queues.append(WorkQueue(pipeline, priority, concurrency, stopping))
 
     probe = Probe(factory.publisher, _PROBE_TIMEOUT)
     depth = QueueDepth(settings.broker.model_copy(update={"connect_timeout": _PROBE_TIMEOUT}))
@@ -216,7 +216,7 @@ def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
 class Worker(CeleryWorker):
     """Stops on SIGTERM and SIGINT: what is in flight is finished, the rest handed back."""
 
-    stopping: threading.Event
+    stopping: Flag
 
     def install_platform_tweaks(self, worker: Any) -> None:
         def stop_soon(number: int, frame: FrameType | None) -> None:
@@ -235,7 +235,7 @@ def make_celery_worker(
     name: str,
     queues: Sequence[WorkQueue],
     probe: Probe,
-    stopping: threading.Event,
+    stopping: Flag,
     tell_ready: Callable[[], None],
 ) -> Worker:
     """A worker that is ready to start."""
@@ -268,7 +268,7 @@ def make_celery_worker(
     worker = Worker(
         app=app,
         hostname=f"{name}@{socket.gethostname()}",
-        pool_cls="notify.delivery.queue:ThreadPool",
+        pool_cls="notify.delivery.pool:GreenletPool",
         concurrency=sum(queue.concurrency for queue in queues),
         queues=[queue.name for queue in queues],
         without_mingle=True,

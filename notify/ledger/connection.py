@@ -111,9 +111,11 @@ class SharedRedis:
         self.timeout = timeout
         # A forked process must neither wait for its parent's threads nor do their work.
         self._queues: dict[int, _CallQueue] = {}
-        self._batches = Batcher[_PendingCall](partial(in_thread, self._send_calls))
+        self._batches = Batcher[_PendingCall](lambda calls: in_thread(self._send_calls, calls))
         # These have a round trip of their own, so that a slow replica delays no other command.
-        self._replicated_batches = Batcher[_PendingCall](partial(in_thread, self._send_replicated))
+        self._replicated_batches = Batcher[_PendingCall](
+            lambda calls: in_thread(self._send_replicated, calls)
+        )
 
     def execute(self, *commands: Command[Any]) -> None:
         """Executes the commands in order, in one round trip, and sets their replies.
@@ -125,7 +127,7 @@ class SharedRedis:
 
     def execute_alone(self, *commands: Command[Any]) -> None:
         """Like ``execute``, for commands that block: no other thread waits for this connection."""
-        self._execute(commands, partial(in_thread, self._round_trip))
+        in_thread(self._execute, commands, self._round_trip)
 
     def execute_replicated(self, *commands: Command[Any]) -> None:
         """Like ``execute_alone``, where the last command is ``WAIT``. Greenlets share that one."""

@@ -62,6 +62,7 @@ OWNERS = {
     "jinja2": {"templates", "web"},
     "kombu": {"delivery"},
     "markdown_it": {"web"},
+    "markupsafe": {"web"},
     "phonenumbers": {"recipients"},
     "pika": {"broker", "archiver"},
     "prometheus_client": {"telemetry"},

@@ -9,22 +9,24 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from sqlalchemy import (
     JSON,
     URL,
+    ColumnElement,
     Connection,
     Engine,
     Table,
     Text,
+    any_,
     cast,
     column,
     create_engine,
     event,
     func,
-    insert,
     literal,
     make_url,
     select,
@@ -214,6 +216,18 @@ def chunks(values: Collection[Any]) -> list[list[Any]]:
     return [listed[n : n + _MAX_PARAMETERS] for n in range(0, len(listed), _MAX_PARAMETERS)]
 
 
+def among(
+    connection: Connection, texts: ColumnElement[Any], values: Collection[str]
+) -> ColumnElement[bool]:
+    """Like ``texts.in_(values)``, but with one parameter, which is much cheaper for thousands."""
+    array = literal(json.dumps([*values]), Text)
+    if connection.dialect.name == "sqlite":
+        return texts.in_(select(func.json_each(array).table_valued("value")))
+    # As an array it is looked up in the index, whatever the planner thinks of the table's size.
+    listed = select(func.json_array_elements_text(cast(array, JSON))).scalar_subquery()
+    return texts == any_(func.array(listed))
+
+
 # Inserting many rows.
 
 
@@ -221,7 +235,11 @@ def insert_rows(connection: Connection, table: Table, rows: Sequence[RowValues])
     """Insert rows that all have the same columns in the same order."""
     if connection.dialect.name == "sqlite":
         if rows:
-            connection.execute(insert(table), [*rows])
+            # SQLAlchemy would take as long for the parameters as SQLite does for the rows.
+            names = ", ".join(f'"{name}"' for name in rows[0])
+            places = ", ".join("?" * len(rows[0]))
+            statement = f'INSERT INTO "{table.name}" ({names}) VALUES ({places})'
+            connection.exec_driver_sql(statement, [*map(itemgetter(*rows[0]), rows)])
         return
     for statement in postgresql_inserts(table, rows):
         connection.execute(statement)
@@ -242,10 +260,11 @@ def postgresql_inserts(table: Table, rows: Sequence[RowValues]) -> Iterator[Any]
 
 def _json_arrays(rows: Sequence[RowValues]) -> Iterator[str]:
     """Encode the rows as JSON arrays of a limited size."""
+    encode = json.JSONEncoder(separators=(",", ":"), default=_hexadecimal).encode
     encoded: list[str] = []
     size = 0
     for row in rows:
-        encoded.append(json.dumps(row, default=_hexadecimal))
+        encoded.append(encode(row))
         size += len(encoded[-1])
         if size > _MAX_JSON_BYTES:
             yield f"[{','.join(encoded)}]"

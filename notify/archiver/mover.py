@@ -19,6 +19,9 @@ log = logging.getLogger(__name__)
 
 # Records gather for so many seconds, so that a commit is worth its while.
 _INTERVAL: Final = 0.2
+# With a backlog, one transaction takes so many batches. Records are spread over the pages of three
+# indexes, and each commit writes every page that it has touched.
+_BATCHES: Final = 4
 # SQLite has no queue of writers: the others try for the lock ten times a second, and must find it
 # free even while records have a backlog.
 _BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
@@ -32,6 +35,9 @@ def move_batch(stream: RecordStream, archive: Database) -> int:
         # Reading under the lock keeps us from saving a record that was erased since we read it.
         lock_records(connection)
         entries = stream.read()
+        for full in range(1, _BATCHES):
+            if len(entries) == full * BATCH_SIZE:
+                entries |= stream.read(after=next(reversed(entries)))
         records = [record for record in entries.values() if record]
         save_records(connection, records)
     if unreadable := len(entries) - len(records):
@@ -47,6 +53,6 @@ def moving(
     def step() -> bool:
         moved = move_batch(stream, archive)
         on_moved(moved)
-        return moved == BATCH_SIZE and not stop.wait(_BACKLOG_PAUSE[archive.dialect])
+        return moved >= _BATCHES * BATCH_SIZE and not stop.wait(_BACKLOG_PAUSE[archive.dialect])
 
     return repeating(step, _INTERVAL, stop)

@@ -15,6 +15,7 @@ from notify.archiver.settling import ReceiptArchive
 from notify.config import Settings
 from notify.stores import Stores
 from notify.telemetry.logs import set_up_logging
+from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.metrics import ArchiverMetrics
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter
@@ -57,6 +58,7 @@ def run_archiver(settings: Settings) -> None:
             "callbacks": repeating(lambda: relay.publish(callbacks), _OUTBOX_SECONDS, stop),
             "waiting callbacks": repeating(lambda: relay.watch(callbacks), _SWEEP_SECONDS, stop),
         }
+        tune_garbage_collector()
         # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
         valid = not settings.problems
         with (

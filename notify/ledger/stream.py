@@ -79,8 +79,10 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
         id, generation, state, channel, priority, recipient, key, queued = values[:8]
         template, labels, callback, provider, provider_id = values[8:13]
         extras = values[13] if len(values) > 13 and isinstance(values[13], dict) else {}
-        history = map(read_attempt, json.loads(f"[{fields['h']}]"))
-        attempts = tuple(each for each in history if each["generation"] == generation)
+        attempts: tuple[dict[str, Any], ...] = ()
+        if fields["h"]:
+            history = map(read_attempt, json.loads(f"[{fields['h']}]"))
+            attempts = tuple(each for each in history if each["generation"] == generation)
         failure = attempts[-1] if attempts and state == State.WAITING else {}
         if state not in (State.SENT, State.WAITING, State.CANCELLED):
             return None

@@ -2,7 +2,9 @@
 
 import json
 from collections.abc import Sequence
+from functools import lru_cache
 from hashlib import blake2b
+from operator import attrgetter
 from typing import Any, Final
 
 from sqlalchemy import (
@@ -29,6 +31,7 @@ _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
     *("provider", "provider_id", "reason", "code"),
 )
+_get_texts: Final = attrgetter(*_TEXTS)
 _TIMES: Final = ("created_at", "changed_at", "sent_at")
 MAX_TEXT: Final = 256
 QUARTER_HOUR: Final = 900_000_000  # in microseconds
@@ -36,6 +39,7 @@ CHANGES: Final = META.c.name == "changes"
 _encode: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
+@lru_cache(1024)
 def label_key(name: str, value: str) -> int:
     """Return the 64-bit hash that stands for a label in the table of labels."""
     hashed = blake2b(f"{name}={value}".encode(errors="replace"), digest_size=8)
@@ -45,24 +49,42 @@ def label_key(name: str, value: str) -> int:
 def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) -> dict[str, Any]:
     """Return the row of ``notifications`` for a record. No content makes this raise."""
     application, colon, _ = record.id.partition(":")
-    return {
-        **{name: clean(getattr(record, name), MAX_TEXT) for name in _TEXTS},
-        **{name: micros(getattr(record, name)) for name in _TIMES},
-        "seq": seq,
-        "change": change,
-        "latest": latest,
-        "generation": record.generation,
-        "parts": record.parts,
-        "copies": copies_column(record.copies),
-        "state": record.state.value,
-        "application": application if colon else None,
-        "labels": _encode(dict(record.labels)),
-        "attempts": _encode(record.attempts),
-    }
+    texts = _get_texts(record)
+    # One look at all texts together is enough for nearly every record.
+    together = "".join(filter(None, texts))
+    if len(together) > MAX_TEXT or not together.isascii() or "\x00" in together:
+        texts = tuple(clean(text, MAX_TEXT) for text in texts)
+    return dict(
+        zip(_TEXTS, texts, strict=True),
+        created_at=micros(record.created_at),
+        changed_at=micros(record.changed_at),
+        sent_at=micros(record.sent_at),
+        seq=seq,
+        change=change,
+        latest=latest,
+        generation=record.generation,
+        parts=record.parts,
+        copies=copies_column(record.copies),
+        state=str(record.state),
+        application=application if colon else None,
+        labels=_encode(dict(record.labels)) if record.labels else "{}",
+        attempts=_encode(record.attempts) if record.attempts else "[]",
+    )
 
 
 def copies_column(copies: Sequence[CopyRecord]) -> str | None:
     return _encode(encode_copies(copies)) if copies else None
+
+
+def label_row(label: tuple[str, str], row: dict[str, Any]) -> dict[str, Any]:
+    """Return the row of ``notification_labels`` for one label of a row of ``notifications``."""
+    return {
+        "label": label_key(*label),
+        "state": row["state"],
+        "channel": row["channel"],
+        "created_at": row["created_at"],
+        "seq": row["seq"],
+    }
 
 
 def record_from_row(row: Row[Any]) -> NotificationRecord:

@@ -27,7 +27,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from notify.archive.callbacks import insert_callbacks
 from notify.archive.columns import clean, micros
-from notify.archive.database import chunks, insert_rows
+from notify.archive.database import among, chunks, insert_rows
 from notify.archive.receipts import (
     match_receipts,
     release_receipts,
@@ -37,7 +37,7 @@ from notify.archive.records.rows import (
     MAX_TEXT,
     QUARTER_HOUR,
     STATES,
-    label_key,
+    label_row,
     record_from_row,
     record_row,
 )
@@ -80,10 +80,10 @@ def save_records(
     change = lock_records(connection)
     known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
     numbers: dict[tuple[str, int], tuple[int, int]] = {}  # of the row, and of its last change
-    for ids in chunks({record.id for record in records}):
-        for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))):
-            known[row.id][row.generation] = record_from_row(row)
-            numbers[row.id, row.generation] = row.seq, row.change
+    theirs = among(connection, columns.id, {record.id for record in records})
+    for row in connection.execute(select(NOTIFICATIONS).where(theirs)):
+        known[row.id][row.generation] = record_from_row(row)
+        numbers[row.id, row.generation] = row.seq, row.change
     stored = dict(numbers)
 
     news, counted = [], []
@@ -92,7 +92,7 @@ def save_records(
             # A publisher's word must not keep a record at the top of all lists, and from expiring.
             record = replace(record, created_at=record.changed_at)
         generations, key = known[record.id], (record.id, record.generation)
-        if any(_is_later_use(other, record) for other in generations.values()):
+        if generations and any(_is_later_use(other, record) for other in generations.values()):
             continue
         for other in [each for each in generations.values() if _is_later_use(record, each)]:
             release_receipts(connection, record)
@@ -121,15 +121,14 @@ def save_records(
             values = record_row(record, *numbers[id, generation], generation == max(known[id]))
             rows.append(values)
             if values["latest"]:
-                place = {name: values[name] for name in ("state", "channel", "created_at", "seq")}
-                labels += [{"label": label_key(*each), **place} for each in record.labels.items()]
+                labels += [label_row(label, values) for label in record.labels.items()]
     _delete_rows(connection, [seq for (id, _), (seq, _) in stored.items() if id in changed])
     insert_rows(connection, NOTIFICATIONS, rows)
     insert_rows(connection, NOTIFICATION_LABELS, labels)
     _count_activity(connection, counted)
     connection.execute(update(META).where(CHANGES).values(value=change))
-    latest = [each for each in counted if each.generation == max(known[each.id])]
-    insert_callbacks(connection, latest)
+    named = [each for each in counted if each.callback]
+    insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
     save_records(connection, match_receipts(connection, known))
     return news
 

@@ -31,7 +31,7 @@ _GROUP_MEMORY: Final = 45_000_000
 
 def submit_new(services: Services, key: ApiKey, new: NewNotification) -> Submission:
     """Raises ``NotAllowed``, ``InvalidNotification`` and ``ConfigError``."""
-    values = {name: value for name, value in new if value is not None}
+    values = {name: value for name, value in vars(new).items() if value is not None}
     # Empty tuples are the defaults, for which ``Notification`` skips its checks.
     values["cc"], values["bcc"] = tuple(new.cc), tuple(new.bcc)
     values["attachments"] = tuple(Attachment.from_dict(dict(each)) for each in new.attachments)

@@ -15,6 +15,7 @@ from notify.web.api.body_limits import limits_for
 from notify.web.api.problems import ProblemError
 
 BODY_PROBLEMS: Final = ("malformed", "too-large", "unsupported-encoding")
+_Responder = Callable[[Any, Request], Coroutine[Any, Any, Response]]
 
 
 class KeyedRoute(APIRoute):
@@ -25,19 +26,26 @@ class KeyedRoute(APIRoute):
     """
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        handle, scopes = super().get_route_handler(), self._scopes()
+        respond, scopes = self.responder(), self._scopes()
         model: Any = self.body_field.field_info.annotation if self.body_field else None
 
         async def guarded(request: Request) -> Response:
             request.scope["auth"] = key = _authenticate(request)
             require_scope(key, *scopes)
             self.authorize(request)
-            if model:
-                limits = limits_for(model, request.app.state.services.settings)
-                request = _ValidatedRequest(request, await read_body(request, model, limits))
-            return await handle(request)
+            if not model:
+                return await respond(None, request)
+            limits = limits_for(model, request.app.state.services.settings)
+            return await respond(await read_body(request, model, limits), request)
 
         return guarded
+
+    def responder(self) -> _Responder:
+        """Returns what answers an authorized request, given its validated body or None."""
+        handle = super().get_route_handler()
+        return lambda body, request: handle(
+            request if body is None else _ValidatedRequest(request, body)
+        )
 
     def authorize(self, request: Request) -> None:
         """A hook for further checks before the body is read. They raise ``ProblemError``."""
@@ -50,6 +58,16 @@ class KeyedRoute(APIRoute):
         if not self.openapi_extra or "security" not in self.openapi_extra:
             raise TypeError(f"the route {self.name} declares no scope")
         return tuple(self.openapi_extra["security"][0]["ApiKey"])
+
+
+class DirectRoute(KeyedRoute):
+    """Calls ``async def endpoint(body, request) -> Response`` without FastAPI in between.
+
+    Resolving parameters and validating the response would take an eighth of the CPU time.
+    """
+
+    def responder(self) -> _Responder:
+        return self.endpoint
 
 
 class _ValidatedRequest(Request):

@@ -130,6 +130,8 @@ def _validate(body: bytes, model: type[BaseModel], limits: BodyLimits) -> BaseMo
 
 def parse_body(body: bytes, limits: BodyLimits) -> Any:
     """Parses JSON that is within the limits. Use ``inputs.read_row`` for each of its rows."""
+    if not limits.rows and _is_plainly_within(body, limits):
+        return _parse_json(body, "The body")
     outline = outline_of(body)
     if exceeded := limits.exceeded_by(outline):
         raise ProblemError("too-large", f"The body has more than {exceeded}")
@@ -141,6 +143,12 @@ def parse_body(body: bytes, limits: BodyLimits) -> Any:
         return _parse_by_rows(body, outline, limits.rows)
     del outline
     return _parse_json(body, "The body")
+
+
+def _is_plainly_within(body: bytes, limits: BodyLimits) -> bool:
+    """Whether the body is too short, and has too few brackets, to exceed any limit."""
+    short = len(body) <= min(limits.size, limits.values, _PARSED_INLINE)
+    return short and body.count(b"[") + body.count(b"{") <= MAX_JSON_DEPTH
 
 
 def _parse_by_rows(body: bytes, outline: bytearray, limits: RowLimits) -> Any:

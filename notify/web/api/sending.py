@@ -18,7 +18,7 @@ from notify.web.api.accepting import (
     single_answer,
     submit_new,
 )
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
+from notify.web.api.access import BODY_PROBLEMS, DirectRoute, KeyedRoute, SendKey
 from notify.web.api.bodies import had_large_body, memory_to_read
 from notify.web.api.inputs import read_row
 from notify.web.api.models import (
@@ -57,31 +57,18 @@ def _id_from_header(request: Request) -> str | None:
     return id_from_text(request.auth, text)
 
 
-def _report_rate(request: Request, response: Response, allowance: Allowance | None) -> None:
-    """Adds the ``RateLimit`` headers to the response, also if that turns out to be a problem."""
+def _report_rate(request: Request, allowance: Allowance | None) -> dict[str, str]:
+    """Returns the ``RateLimit`` headers, and keeps them in case the response is a problem."""
     if headers := rate_headers(allowance):
-        response.headers.update(headers)
         request.state.problem_headers = headers
+    return headers
 
 
-@router.post(
-    "",
-    status_code=202,
-    response_description="Accepted. `Location` is where to look it up.",
-    openapi_extra={"parameters": [_IDEMPOTENCY_KEY], "security": [{"ApiKey": ["send"]}]},
-    responses={
-        200: {"model": AcceptedNotification, "description": "It was accepted before."},
-        **documented([*_PROBLEMS, "id-reused"]),
-    },
-)
-async def send_notification(
-    new: NewNotification, request: Request, response: Response
-) -> AcceptedNotification:
+async def send_notification(new: NewNotification, request: Request) -> Response:
     """Returns once RabbitMQ has confirmed it or, with `send_at`, Redis has stored it.
 
     Give an id, and retry the request after a timeout or a retryable problem: it is delivered once.
     """
-    # Without dependencies: resolving them is a large part of what FastAPI spends on a request.
     key, state = request.auth, request.app.state
     if id := _id_from_header(request):
         if new.id is not None and full_id(key, new.id) != id:
@@ -91,11 +78,30 @@ async def send_notification(
         submission = await run_in_threadpool(submit_new, state.services, key, new)
     else:
         submission = submit_new(state.services, key, new)
-    _report_rate(request, response, await state.group_commit.accept(key, submission))
+    headers = _report_rate(request, await state.group_commit.accept(key, submission))
     accepted = single_answer(submission)
-    response.status_code = 200 if accepted.duplicate else 202
-    response.headers["Location"] = f"{router.prefix}/{accepted.id}"
-    return accepted
+    return Response(
+        accepted.model_dump_json(),
+        200 if accepted.duplicate else 202,
+        headers | {"Location": f"{router.prefix}/{accepted.id}"},
+        "application/json",
+    )
+
+
+router.add_api_route(
+    "",
+    send_notification,
+    methods=["POST"],
+    route_class_override=DirectRoute,
+    status_code=202,
+    response_model=AcceptedNotification,
+    response_description="Accepted. `Location` is where to look it up.",
+    openapi_extra={"parameters": [_IDEMPOTENCY_KEY], "security": [{"ApiKey": ["send"]}]},
+    responses={
+        200: {"model": AcceptedNotification, "description": "It was accepted before."},
+        **documented([*_PROBLEMS, "id-reused"]),
+    },
+)
 
 
 @router.post(
@@ -139,7 +145,7 @@ def send_batch(
         services, key, ((submit_row(number, row), memory_to_read(row)) for number, row in rows)
     )
     submissions = [each for each in items if isinstance(each, Submission)]
-    _report_rate(request, response, allowance)
+    response.headers.update(_report_rate(request, allowance))
 
     answer = batch_answer(items)
     too_fast = next((e.error for e in submissions if isinstance(e.error, RateExceeded)), None)

@@ -1,5 +1,6 @@
 """RabbitMQ, asked directly: depths, and what is in a queue."""
 
+import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -9,10 +10,8 @@ from urllib.parse import quote, unquote, urlsplit
 
 import amqp
 import requests
-from amqp.serialization import dumps
 
 from benching.values import Broken
-from benching.waiting import until
 
 _IDLE_SECONDS: Final = 10.0
 # RabbitMQ puts back what a connection held that has ended.
@@ -28,8 +27,8 @@ class Taken:
     properties: dict[str, Any]
 
     @property
-    def header_bytes(self) -> int:
-        return len(dumps("F", (self.headers,)))
+    def notification(self) -> dict[str, Any]:
+        return dict(json.loads(self.body)[1]["notification"])
 
 
 def connect(url: str) -> amqp.Connection:
@@ -65,15 +64,6 @@ def purge(url: str, *queues: str) -> None:
     with channel(url) as opened:
         while sum([int(opened.queue_purge(queue)) for queue in queues]):
             time.sleep(_COMES_BACK)
-
-
-def until_depth(url: str, queue: str, count: int, seconds: float = 60.0) -> None:
-    with channel(url) as opened:
-
-        def there() -> bool:
-            return int(opened.queue_declare(queue, passive=True).message_count) == count
-
-        until(there, f"{count} messages in {queue}", seconds)
 
 
 def take_all(url: str, queue: str) -> list[Taken]:

@@ -21,13 +21,13 @@ def digest(parts: Iterable[str | bytes]) -> str:
     return made.hexdigest()[:16]
 
 
-def each_once(counted: Iterable[str], wanted: Iterable[str], where: str, times: int = 1) -> None:
-    """Raises ``Unlike`` unless exactly the wanted ids were counted, each so many times."""
+def each_once(counted: Iterable[str], wanted: Iterable[str], where: str) -> None:
+    """Raises ``Unlike`` unless exactly the wanted ids were counted, each once."""
     counts, left = Counter(counted), set(wanted)
     missing = sorted(left - counts.keys())
     foreign = sorted(counts.keys() - left)
-    other = sorted(id for id in left if counts[id] not in (0, times))
-    for ids, what in ((missing, "missing"), (foreign, "unexpected"), (other, f"not {times} times")):
+    other = sorted(id for id in left if counts[id] > 1)
+    for ids, what in ((missing, "missing"), (foreign, "unexpected"), (other, "repeated")):
         if ids:
             some = ", ".join(ids[:_SHOWN])
             raise Unlike(f"{where}: {len(ids)} of {len(left)} {what}, such as {some}")

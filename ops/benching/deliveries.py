@@ -1,21 +1,20 @@
 """One run of a worker, ours or a peer's: its queue is filled, it is started, and watched."""
 
-import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from benching.brokers import depth, purge, queue_type
 from benching.children import Child, ending
-from benching.gateway import Watch, pace, steps
-from benching.meters import Sampler, cpu_seconds, machine_seconds, memory_mb
+from benching.gateway import Watch, pace
+from benching.meters import Sampler, cpu_seconds, memory_mb
 from benching.ours import Ours
 from benching.stage import QUEUE, Stage
-from benching.values import Facts, Figure, Points, Run, Unlike
+from benching.values import Facts, Figure, Run, Unlike
 from benching.waiting import until
 from benching.work import PROBES, ids, publish_all, texts
 from notify import Client
 
-SECONDS = 600.0
+SECONDS = 120.0
 # Often enough, and little beside what is measured.
 _SAMPLED = 0.5
 _LOOK = 0.1
@@ -35,20 +34,15 @@ class Pace:
 
     rate: float
     cpu_us: float
-    machine: float
-    """Processors that were in use by anything."""
     peak_mb: float
-    curve: Points
 
 
 @dataclass(frozen=True, kw_only=True)
 class Look:
-    """What had been used when so many were at the gateway; times are in seconds."""
+    """What had been used when so many were at the gateway."""
 
     hits: int
-    at: float
     cpu: float
-    machine: float
 
 
 def fill(client: Client, count: int, probes: int = PROBES, first: int = 0) -> None:
@@ -68,32 +62,29 @@ def follow(
     children: Sequence[Child],
     count: int,
     *,
-    times: int = 1,
-    ends: bool = False,
     ready: Callable[[], bool] = lambda: True,
 ) -> Pace:
-    """Waits until so many ids were hit so many times; measures their first hits, between the first
-    tenth, or the hit at which ``ready`` becomes true, and the last tenth.
+    """Waits until the gateway has had so many requests, and measures the middle of them.
 
-    ``ends`` allows that a child is gone before its last hits are in the gateway's log.
+    That is from the first tenth, or from when ``ready`` becomes true, to the last tenth.
     """
     used: list[Look] = []
     waiting = 0
 
     def over() -> bool:
         nonlocal waiting
-        for child in () if ends else children:
+        for child in children:
             child.check()
         now = watch.count()
         cpu = cpu_seconds(_pids(children))
-        used.append(Look(hits=now, at=time.monotonic(), cpu=cpu, machine=machine_seconds()))
+        used.append(Look(hits=now, cpu=cpu))
         # The log lags by what nginx keeps to itself, at both ends alike.
         if waiting == len(used) - 1 and not ready():
             waiting = len(used)
-        return now >= count * times
+        return now >= count
 
     with Sampler(lambda: memory_mb(_pids(children)), _SAMPLED) as memory:
-        until(over, f"{count * times} hits at the gateway", SECONDS, every=_LOOK)
+        until(over, f"{count} hits at the gateway", SECONDS, every=_LOOK)
     high = count - count // 10
     low = max(count // 10, used[waiting - 1].hits if waiting else 0)
     # Where all was over before it was ready, it was too little to measure anyhow.
@@ -104,9 +95,7 @@ def follow(
     return Pace(
         rate=pace(times_of, low, high),
         cpu_us=max(last.cpu - first.cpu, 0.0) / max(last.hits - first.hits, 1) * 1e6,
-        machine=(last.machine - first.machine) / max(last.at - first.at, _LOOK),
         peak_mb=memory.peak,
-        curve=steps(times_of),
     )
 
 
@@ -128,7 +117,6 @@ def deliver(
     place: Place,
     start: Callable[[], Iterable[Child]],
     *,
-    times: int = 1,
     ready: str = "",
 ) -> Run:
     """What the gateway saw of workers whose queue is full. Raises ``Unlike``, ``Broken``.
@@ -141,9 +129,9 @@ def deliver(
         def all_ready() -> bool:
             return all(ready in child.text() for child in children)
 
-        found = follow(watch, children, count, times=times, ready=all_ready)
-    facts = {**watch.facts(ids(count), times), **_afterwards(stage, place)}
-    return run_of(found, facts)
+        found = follow(watch, children, count, ready=all_ready)
+    facts = {**watch.facts(ids(count)), **_afterwards(stage, place)}
+    return _run_of(found, facts)
 
 
 def _afterwards(stage: Stage, place: Place) -> Facts:
@@ -154,14 +142,12 @@ def _afterwards(stage: Stage, place: Place) -> Facts:
     return {"queue": kind, "acknowledged": True}
 
 
-def run_of(found: Pace, facts: Facts) -> Run:
+def _run_of(found: Pace, facts: Facts) -> Run:
     return Run(
         figures=(
-            Figure(name="rate", unit="a second", value=found.rate),
+            Figure(name="Rate", unit="per second", value=found.rate),
             Figure(name="CPU", unit="µs each", value=found.cpu_us),
-            Figure(name="memory", unit="MB", value=found.peak_mb),
-            Figure(name="machine", unit="processors", value=found.machine),
+            Figure(name="Peak memory", unit="MB", value=found.peak_mb),
         ),
         facts=facts,
-        curves={"hits": found.curve},
     )

@@ -1,4 +1,4 @@
-"""The gateway: an nginx that answers at once, after 200 ms, or with 503, and counts in its log.
+"""The gateway: an nginx that answers at once or after 200 ms, and counts in its log.
 
 What it notes about the probes is their bytes: all headers that it got a name for, and the body.
 About all else it notes when, which id, and how many bytes.
@@ -8,6 +8,7 @@ import os
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
@@ -16,13 +17,13 @@ import requests
 
 from benching.children import Child, program
 from benching.comparing import digest, each_once
-from benching.values import Broken, Facts, Points, Unlike
+from benching.values import Broken, Facts, Unlike
 from benching.waiting import until
 from benching.work import PROBE
 
 MODULES: Final = Path("/usr/lib/nginx/modules")
 ECHO: Final = MODULES / "ngx_http_echo_module.so"
-FAST, SLOW, FAIL = "fast", "slow", "fail"
+FAST, SLOW = "fast", "slow"
 SLOW_SECONDS: Final = 0.2
 # Longer than nginx keeps lines to itself.
 FLUSH: Final = 0.2
@@ -53,7 +54,6 @@ http {{
       if ($probe) {{ rewrite ^ /probe last; }}
       echo_sleep {slow}; echo_exec @answer;
     }}
-    location /fail/ {{ return 503 '{answer}'; }}
     location = /ready {{ access_log off; return 200; }}
     location = /probe {{ internal; echo_read_request_body; echo_exec @answer; }}
     location @answer {{ return 200 '{answer}'; }}
@@ -92,7 +92,7 @@ class Gateway:
                 probe=PROBE,
                 slow=SLOW_SECONDS,
                 flush_ms=round(FLUSH * 1000),
-                answer='{"id":"abc"}',
+                answer='{"id":"$http_idempotency_key"}',
             )
         )
         command = [program("nginx"), "-p", str(self._folder), "-c", str(config)]
@@ -138,7 +138,7 @@ class Watch:
         self._where = where
         self._start = self._hits.stat().st_size if self._hits.exists() else 0
         self._first_probe = self._probes.stat().st_size if self._probes.exists() else 0
-        self._read = self._start
+        self._read = self._followed = self._start
         self._count = 0
 
     def count(self) -> int:
@@ -152,17 +152,23 @@ class Watch:
 
     def hits(self) -> Iterator[Hit]:
         """All of them, in the order in which they were answered."""
-        with self._hits.open(encoding="utf-8") as log:
-            log.seek(self._start)
-            for line in log:
-                if line.endswith("\n"):
-                    at, id, shape = line[:-1].split("\t")
-                    yield Hit(at=float(at), id=id, shape=shape)
+        return map(_hit, self._lines_from(self._start))
 
-    def facts(self, wanted: Iterator[str], times: int = 1) -> Facts:
-        """What the gateway has seen. Raises ``Unlike`` unless it was each id so many times."""
+    def new_hits(self) -> list[Hit]:
+        """Those since the last call."""
+        lines = list(self._lines_from(self._followed))
+        self._followed += sum(map(len, lines))
+        return [*map(_hit, lines)]
+
+    def _lines_from(self, position: int) -> Iterator[bytes]:
+        with self._hits.open("rb") as log:
+            log.seek(position)
+            yield from takewhile(lambda line: line.endswith(b"\n"), log)
+
+    def facts(self, wanted: Iterator[str]) -> Facts:
+        """What the gateway has seen. Raises ``Unlike`` unless it was each id once."""
         hits, ids = list(self.hits()), list(wanted)
-        each_once((hit.id for hit in hits), ids, "at the gateway", times)
+        each_once((hit.id for hit in hits), ids, "at the gateway")
         shapes = sorted({hit.shape for hit in hits})
         if len(shapes) != 1:
             raise Unlike(f"at the gateway: requests of {len(shapes)} shapes: {', '.join(shapes)}")
@@ -181,13 +187,12 @@ class Watch:
             return digest(sorted(set(log)))
 
 
+def _hit(line: bytes) -> Hit:
+    at, id, shape = line[:-1].decode().split("\t")
+    return Hit(at=float(at), id=id, shape=shape)
+
+
 def pace(ordered: Sequence[float], low: int, high: int) -> float:
     """Hits a second from one place to another."""
     last = min(high, len(ordered)) - 1
     return (last - low) / max(ordered[last] - ordered[low], 0.001)
-
-
-def steps(ordered: Sequence[float], most: int = 500) -> Points:
-    """How many so many seconds after the first, for a plot."""
-    stride = max(1, len(ordered) // most)
-    return [(ordered[n] - ordered[0], n + 1.0) for n in range(0, len(ordered), stride)]

@@ -16,42 +16,21 @@ from notify.testing.drill.site import to_toml
 READY: Final = '"event":"ready"'
 # Everything on, and nothing limited by it: the limiter is asked about each message.
 LIMITS: Final[Mapping[str, Any]] = {"rate": "100000/s", "concurrency": 1000}
-RETRY_DELAYS: Final = (1, 5, 20, 80, 320, 1280, 3600)
 
 
 class Ours:
-    """One configuration, and what runs with it.
+    """One configuration, and the processes that run with it."""
 
-    ``limits``, ``breaker`` and ``retry`` are values for these tables of texts and mails.
-    """
-
-    def __init__(
-        self,
-        folder: Path,
-        environ: Mapping[str, str],
-        *,
-        concurrency: int,
-        limits: Mapping[str, Any] = LIMITS,
-        breaker: Mapping[str, Any] | None = None,
-        retry: Mapping[str, Any] | None = None,
-        record: bool = True,
-    ) -> None:
+    def __init__(self, folder: Path, environ: Mapping[str, str], *, concurrency: int) -> None:
         self._folder = folder
         config = folder / "config"
         shutil.copytree(ROOT / "config", config)
-        main = tomllib.loads((config / "notify.toml").read_text(encoding="utf-8"))
-        main["broker"]["retry_delays"] = RETRY_DELAYS
-        if not record:
-            main.setdefault("archive", {})["keep_sent"] = 0
-        (config / "notify.toml").write_text(to_toml(main), encoding="utf-8")
-        for channel in ("sms", "email"):
+        for channel in ("sms", "email", "webhook"):
             path = config / "channels" / f"{channel}.toml"
             values = tomllib.loads(path.read_text(encoding="utf-8"))
             values["queues"] = {p: {"concurrency": concurrency} for p in ("urgent", "normal")}
-            values["retry"] |= retry or {}
             for provider in values["providers"]:
-                provider["limits"] = provider.get("limits", {}) | limits
-                provider["breaker"] = provider.get("breaker", {}) | (breaker or {})
+                provider["limits"] = provider.get("limits", {}) | LIMITS
             path.write_text(to_toml(values), encoding="utf-8")
         self.environ = {
             **os.environ,

@@ -10,10 +10,14 @@ from benching.values import Run
 
 @dataclass(frozen=True, kw_only=True)
 class Contestant:
-    """Who is measured. ``run`` is called once a round, with the round's number from 1."""
+    """Who is measured. ``run`` is called once a round, with the round's number from 1.
+
+    The facts of those that are ``compared`` must be equal.
+    """
 
     name: str
     run: Callable[[int], Run]
+    compared: bool = True
 
 
 def alternate(contestants: Sequence[Contestant], rounds: int) -> dict[str, tuple[Run, ...]]:
@@ -25,9 +29,11 @@ def alternate(contestants: Sequence[Contestant], rounds: int) -> dict[str, tuple
             run = each.run(number)
             found[each.name].append(run)
             say(f"  {number}  {each.name:<34}{shown(run)}")
-        check_alike({name: runs[-1].facts for name, runs in found.items()})
+        check_alike(
+            {each.name: found[each.name][-1].facts for each in contestants if each.compared}
+        )
     return {name: tuple(runs) for name, runs in found.items()}
 
 
 def shown(run: Run) -> str:
-    return ", ".join(f"{each.value:,.4g} {each.unit}" for each in run.figures)
+    return ", ".join(f"{each.name} {each.value:,.1f} {each.unit}" for each in run.figures)

@@ -1,9 +1,6 @@
 """How many schedules a beat can hold, and how fast it fires them, beside RedBeat as it comes.
 
-    PYTHONPATH=ops .venv/bin/python -m benching.schedules [--stored 1000000] [--due 10000]
-                                                           [--rounds 3] [--json FILE]
-
-Private RabbitMQ and Redis servers are started for it and gone afterwards. Measured are
+It measures
 
 - an idle look at the schedules, with more and more of them stored and none due: milliseconds,
   median and slowest of fifty;
@@ -15,16 +12,13 @@ Private RabbitMQ and Redis servers are started for it and gone afterwards. Measu
 Both take turns in one run, on the same servers; beside what is due, as many of ours are stored.
 """
 
-import argparse
 import json
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
@@ -35,14 +29,13 @@ from benching.children import ROOT
 from benching.meters import memory_mb
 from benching.peers import redbeat
 from benching.saying import put as say
-from benching.scheduleplace import Place, place
+from benching.scheduleplace import Place
 from benching.values import Broken, Unlike
 from notify.broker.topology import work_queue
 from notify.schedules.beat import Scheduler, beat_app
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Schedules
 from notify.telemetry.systemd import Reporter
-from notify.testing.local import PrivateServers
 
 LOOKS: Final = 50
 QUEUE: Final = work_queue("sms", "normal")
@@ -221,23 +214,3 @@ def measure(at: Place, stored: int, due: int, rounds: int) -> dict[str, Any]:
     ratios = {name: round(typical[name] / typical["ours"], 1) for name in ("confirm", "plain")}
     say(f"median: {typical} s; RedBeat takes {ratios} times as long")
     return {"idle": idle, "burst": burst, "median_s": typical, "times_as_long": ratios}
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--stored", type=int, default=1_000_000)
-    parser.add_argument("--due", type=int, default=10_000)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--json", type=Path)
-    given = parser.parse_args()
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="notify-bench-")))
-        servers = stack.enter_context(PrivateServers(folder / "servers", fresh=True))
-        at = stack.enter_context(place(folder, servers))
-        found = measure(at, given.stored, given.due, given.rounds)
-    if given.json:
-        given.json.write_text(json.dumps(found, indent=2) + "\n", encoding="utf-8")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,66 +1,60 @@
-"""How much is done in each form: the short one for function, the usual one, the full one."""
+"""How much work each scenario does: in the short form, the usual one and the full one."""
 
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Final
 
 
 @dataclass(frozen=True, kw_only=True)
 class Sizes:
-    """Numbers of messages, and seconds."""
+    """Numbers of messages, unless a name or comment says otherwise."""
 
     form: str
     rounds: int
-    # Threads of each worker, whoever's.
-    threads: int = 16
-    # Sends under way in the scenario with a slow gateway.
-    many: int = 450
+    # The concurrencies among which each contestant's best is found.
+    concurrencies: tuple[int, ...]
+    baseline_threads: tuple[int, ...]
+    in_flight: int
+    """The concurrency with a gateway that takes 200 ms."""
     published: int
+    posted: int
     delivered: int
-    slow: int
+    delivered_by_baselines: int
+    """They are slower, so they get fewer."""
+    recorded: int
     mails: int
-    retries: int
-    failing: int
-    # Queued before urgent ones are measured; how many a second of these, and for how long.
+    end_to_end: int
+    """The scenario also runs with ten times as many."""
     queued: int
+    """Normal notifications behind which urgent ones are timed."""
     urgent_rate: float
     urgent_seconds: float
-    # Queued while so many are delivered.
-    scale: tuple[int, ...]
-    scale_sample: int
-    soak_minutes: float
-    idle_seconds: float
-    letters: int
-    # In the archives behind the console, and where these are kept for the next run.
     records: int
+    """In the archives behind the console."""
     archives: Path | None = None
+    """Where those archives are kept for the next run."""
     schedules: int
     due: int
-    # How far ahead schedules are put that all are due at once.
     ahead: int
-
-    def evolve(self, **changes: Any) -> Self:
-        return replace(self, **changes)
+    """The seconds from storing the schedules that are ``due`` until their time."""
 
 
 SHORT: Final = Sizes(
     form="short",
     rounds=1,
-    many=32,
+    concurrencies=(16,),
+    baseline_threads=(8,),
+    in_flight=32,
     published=200,
+    posted=200,
     delivered=120,
-    slow=120,
+    delivered_by_baselines=120,
+    recorded=9_000,
     mails=60,
-    retries=200,
-    failing=40,
-    queued=20_000,
+    end_to_end=40,
+    queued=8_000,
     urgent_rate=20.0,
     urgent_seconds=0.5,
-    scale=(800, 1_600),
-    scale_sample=100,
-    soak_minutes=0.03,
-    idle_seconds=1.0,
-    letters=300,
     records=2_000,
     schedules=100,
     due=20,
@@ -69,36 +63,30 @@ SHORT: Final = Sizes(
 USUAL: Final = Sizes(
     form="usual",
     rounds=3,
-    published=12_000,
+    concurrencies=(64, 256),
+    baseline_threads=(2, 8, 32),
+    in_flight=500,
+    published=2_500,
+    posted=5_000,
     delivered=8_000,
-    slow=16_000,
-    mails=10_000,
-    retries=10_000,
-    failing=2_000,
-    queued=120_000,
+    delivered_by_baselines=1_200,
+    recorded=20_000,
+    mails=2_000,
+    end_to_end=1_000,
+    queued=30_000,
     urgent_rate=50.0,
-    urgent_seconds=20.0,
-    scale=(5_000, 20_000),
-    scale_sample=3_000,
-    soak_minutes=0.5,
-    idle_seconds=30.0,
-    letters=20_000,
+    urgent_seconds=6.0,
     records=200_000,
     schedules=10_000,
     due=2_000,
     ahead=20,
 )
-FULL: Final = USUAL.evolve(
+FULL: Final = replace(
+    USUAL,
     form="full",
     queued=1_000_000,
     urgent_seconds=60.0,
-    scale=(10_000, 100_000, 1_000_000),
-    scale_sample=6_000,
-    soak_minutes=60.0,
-    idle_seconds=60.0,
-    letters=150_000,
     records=10_000_000,
     schedules=1_000_000,
     due=10_000,
 )
-FORMS: Final = {each.form: each for each in (SHORT, USUAL, FULL)}

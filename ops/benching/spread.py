@@ -4,22 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
-from typing import Self
 
 from benching.values import Aim, Points, Run
-
-
-@dataclass(frozen=True, kw_only=True)
-class Spread:
-    """What became of some figure in all rounds."""
-
-    median: float
-    least: float
-    most: float
-
-    @classmethod
-    def of(cls, values: Sequence[float]) -> Self:
-        return cls(median=median(values), least=min(values), most=max(values))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -46,9 +32,7 @@ class Ratio:
 
     @property
     def name(self) -> str:
-        if self.aim.to is not None:
-            return f"{self.aim.of} : {self.aim.to}"
-        return self.aim.of if self.aim.less is None else f"{self.aim.of} - {self.aim.less}"
+        return self.aim.of if self.aim.to is None else f"{self.aim.of} ÷ {self.aim.to}"
 
     @property
     def reached(self) -> bool | None:
@@ -86,8 +70,6 @@ def _measured(values: Mapping[str, Sequence[float]], aim: Aim) -> Iterable[float
     if aim.to is not None:
         pairs = zip(values[aim.of], values[aim.to], strict=True)
         return (one / other if other else 0.0 for one, other in pairs)
-    if aim.less is not None:
-        return (one - other for one, other in zip(values[aim.of], values[aim.less], strict=True))
     return values[aim.of]
 
 

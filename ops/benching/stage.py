@@ -8,25 +8,29 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import redis
 import requests
 
+from benching.brokers import purge
 from benching.gateway import Gateway
 from benching.mailsink import MailSink
 from benching.meters import family
 from benching.ours import Ours
 from benching.saying import say
 from benching.sizes import Sizes
+from benching.waiting import until
+from notify.core.channels import CHANNELS
+from notify.core.notification import PRIORITIES
+from notify.ledger.connection import online_replicas
 from notify.testing.local import PrivateServers, Servers
 from notify.testing.local.ports import choose, is_free
 
 VHOST: Final = "bench"
 PEERS: Final = "peers"
 QUEUE: Final = "notify.sms.normal"
-URGENT: Final = "notify.sms.urgent"
 MAILS: Final = "notify.email.normal"
-DEAD: Final = "notify.dead"
 # Processes count on from their first port; a second of a kind is 20 further on.
 _PORTS: Final = 40
 
@@ -49,19 +53,19 @@ class Stage:
     @cached_property
     def url(self) -> str:
         """The virtual host of ours, with all that is declared in it."""
-        self.ours(concurrency=self.sizes.threads).declare()
+        self.ours(concurrency=1).declare()
         return self.vhost()
 
     @cached_property
     def peers_url(self) -> str:
         """The same queues in a virtual host where peers may declare more."""
-        ours = self.ours(concurrency=self.sizes.threads)
+        ours = self.ours(concurrency=1)
         ours.environ["NOTIFY_BROKER_URLS"] = self.vhost(PEERS)
         ours.declare()
         return self.vhost(PEERS)
 
-    def ours(self, **changes: Any) -> Ours:
-        """Notify with a configuration of its own, which ``changes`` are for."""
+    def ours(self, *, concurrency: int) -> Ours:
+        """Notify with a configuration of its own."""
         self._made += 1
         environ = self.servers.environment() | {
             "NOTIFY_BROKER_URLS": self.vhost(),
@@ -70,7 +74,27 @@ class Stage:
             "NOTIFY_METRICS_FIRST_PORT": str(_first_port()),
         }
         folder = self.folder / f"ours-{self._made}"
-        return Ours(folder, environ, **changes)
+        return Ours(folder, environ, concurrency=concurrency)
+
+    def reset(self) -> None:
+        """Removes what an earlier scenario has left, even if it failed."""
+        purge(self.url, *(f"notify.{name}.{each}" for name in CHANNELS for each in PRIORITIES))
+        self.redis.flushall()
+
+    @contextmanager
+    def replica(self) -> Iterator[None]:
+        """Runs a replica of Redis, which workers find and wait for by themselves."""
+        primary = urlsplit(self.servers.redis_url)
+        self.redis.config_set("repl-diskless-sync-delay", 0)
+        with (
+            PrivateServers(self.new_file("replica"), rabbitmq=False, fresh=True) as second,
+            redis.Redis.from_url(second.redis_url) as replica,
+        ):
+            replica.config_set("masterauth", primary.password or "")
+            replica.replicaof(primary.hostname, primary.port)
+            until(lambda: online_replicas(self.redis.info("replication")), "the replica", 30)
+            yield
+        until(lambda: not online_replicas(self.redis.info("replication")), "its end", 30)
 
     def new_file(self, name: str) -> Path:
         self._made += 1

@@ -2,13 +2,10 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Final
 
 # A fact about work that was done. Work is alike where all facts that both have are equal.
 Facts = Mapping[str, str | int | float | bool]
 Points = list[tuple[float, float]]
-
-ONCE_EACH: Final = "each once"
 
 
 class Unlike(Exception):
@@ -17,10 +14,6 @@ class Unlike(Exception):
 
 class Broken(Exception):
     """Something that a benchmark needs does not run."""
-
-
-class Impossible(Exception):
-    """This machine cannot show it, and the other scenarios can go on."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,35 +27,20 @@ class Figure:
 
 @dataclass(frozen=True, kw_only=True)
 class Run:
-    """One run of one contestant: its figures, the first of which is the main one; and what it did.
-
-    ``curves`` by name are for plots.
-    """
+    """One run of one contestant: its figures, with the main one first, and the work it did."""
 
     figures: tuple[Figure, ...]
     facts: Facts = field(default_factory=dict)
-    curves: Mapping[str, Points] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Aim:
-    """What a ratio of two figures (``of`` : ``to``), a difference (``of`` - ``less``) or one
-    figure by itself should be at least, or at most."""
+    """A target for the ratio of the figures ``of`` and ``to``, or for ``of`` alone."""
 
     of: str
     to: str | None = None
-    less: str | None = None
     least: float | None = None
     most: float | None = None
-
-
-@dataclass(frozen=True, kw_only=True)
-class Axes:
-    """The labels of a plot of curves."""
-
-    title: str
-    x: str
-    y: str
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,4 +49,5 @@ class Findings:
 
     runs: Mapping[str, tuple[Run, ...]]
     aims: tuple[Aim, ...] = ()
-    axes: Axes | None = None
+    notes: tuple[str, ...] = ()
+    """Paragraphs that are printed below the tables."""

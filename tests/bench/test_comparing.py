@@ -15,19 +15,13 @@ OTHER: Facts = {**FACTS, "payload": "other"}
     [
         (["a", "b"], "1 of 3 missing, such as c"),
         (["a", "b", "c", "d"], "1 of 3 unexpected, such as d"),
-        (["a", "b", "c", "b"], "1 of 3 not 1 times, such as b"),
+        (["a", "b", "c", "b"], "1 of 3 repeated, such as b"),
         ([], "3 of 3 missing, such as a, b, c"),
     ],
 )
 def test_each_must_be_counted_once(counted: list[str], problem: str) -> None:
     with pytest.raises(Unlike, match=f"^here: {problem}$"):
         each_once(counted, "abc", "here")
-
-
-def test_or_as_often_as_is_asked_for() -> None:
-    each_once("abcabc", "abc", "here", times=2)
-    with pytest.raises(Unlike, match="not 2 times"):
-        each_once("abcab", "abc", "here", times=2)
 
 
 def test_the_digest_depends_on_where_one_ends_and_the_next_begins() -> None:

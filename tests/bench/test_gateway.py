@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import requests
 
-from benching.gateway import FAIL, FAST, SLOW, Gateway, Watch
+from benching.gateway import FAST, SLOW, Gateway, Watch
 from benching.mailsink import MailSink
 from benching.values import Facts, Unlike
 from benching.work import PROBE
@@ -28,18 +28,19 @@ def post(gateway: Gateway, id: str, text: str = "Hello", kind: str = FAST) -> in
     return requests.post(url, data=text, headers=headers, timeout=5).status_code
 
 
-def facts(watch: Watch, ids: str, times: int = 1) -> Facts:
-    count = len(ids) * times
+def facts(watch: Watch, ids: str) -> Facts:
+    count = len(ids)
     eventually(lambda: watch.count() >= count, f"{count} hits in the log")
-    return watch.facts(iter(ids), times)
+    return watch.facts(iter(ids))
 
 
-@pytest.mark.parametrize(("kind", "status"), [(FAST, 200), (SLOW, 200), (FAIL, 503)])
+@pytest.mark.parametrize(("kind", "status"), [(FAST, 200), (SLOW, 200)])
 def test_it_answers_and_counts(gateway: Gateway, kind: str, status: int) -> None:
     watch = gateway.begin()
     assert [post(gateway, id, kind=kind) for id in "ab"] == [status, status]
     found = facts(watch, "ab")
     assert found["count"] == 2
+    assert [[hit.id for hit in watch.new_hits()] for _ in range(2)] == [["a", "b"], []]
     assert str(found["request"]).startswith(f"POST {status} ")
 
 
@@ -57,7 +58,7 @@ def test_the_same_id_twice_is_refused(gateway: Gateway) -> None:
     for id in ("a", "b", "a"):
         post(gateway, id)
     eventually(lambda: watch.count() == 3, "3 hits in the log")
-    with pytest.raises(Unlike, match="at the gateway: 1 of 2 not 1 times, such as a"):
+    with pytest.raises(Unlike, match="at the gateway: 1 of 2 repeated, such as a"):
         watch.facts(iter("ab"))
 
 

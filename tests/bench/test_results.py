@@ -1,14 +1,15 @@
-"""From figures to ratios, JSON and tables."""
+"""From figures to ratios and tables."""
 
-from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from benching import report
-from benching.gateway import pace, steps
-from benching.plots import draw
-from benching.spread import Spread, all_series, instant, ratios
-from benching.values import Aim, Axes, Figure, Findings, Run
+from benching.command import run_scenarios
+from benching.gateway import pace
+from benching.registry import Scenario
+from benching.spread import all_series, instant, ratios
+from benching.values import Aim, Broken, Figure, Findings, Run
 
 
 def run(rate: float, memory: float = 50.0) -> Run:
@@ -17,7 +18,6 @@ def run(rate: float, memory: float = 50.0) -> Run:
             Figure(name="rate", unit="a second", value=rate),
             Figure(name="memory", unit="MB", value=memory),
         ),
-        curves={"hits": [(0.0, 1.0), (1.0, rate)]},
     )
 
 
@@ -28,18 +28,11 @@ FINDINGS = Findings(
     aims=(
         Aim(of="ours", to="theirs", least=3),
         Aim(of="ours", to="theirs", least=5),
-        Aim(of="ours", less="theirs", most=800),
         Aim(of="ours: memory", most=60),
         Aim(of="theirs"),
-        Aim(of="theirs", to="ours", least=0.1, most=0.2),
+        Aim(of="theirs", to="ours", most=0.2),
     ),
-    axes=Axes(title="Hits", x="seconds", y="hits"),
 )
-
-
-def whole() -> dict[str, object]:
-    machine = {"processors": "2 x some", "redis": "7.0"}
-    return report.whole("short", machine, {"some": report.as_json("A title", FINDINGS)})
 
 
 def test_ratios_are_of_the_same_round() -> None:
@@ -47,13 +40,11 @@ def test_ratios_are_of_the_same_round() -> None:
     assert [each.values for each in found] == [
         (4, 3, 5),
         (4, 3, 5),
-        (750, 600, 1000),
         (50, 50, 50),
         (250, 300, 250),
         (0.25, pytest.approx(1 / 3), 0.2),
     ]
-    assert [each.reached for each in found] == [True, False, True, True, None, False]
-    assert Spread.of(found[0].values) == Spread(median=4, least=3, most=5)
+    assert [each.reached for each in found] == [True, False, True, None, False]
 
 
 def test_an_aim_names_a_figure_that_there_is() -> None:
@@ -62,41 +53,38 @@ def test_an_aim_names_a_figure_that_there_is() -> None:
 
 
 def test_the_tables() -> None:
-    text = report.markdown(whole())
-    assert "processors 2 x some; redis 7.0" in text
-    assert "### A title (`some`)" in text
-    assert "| ours | a second | 1,000 | 900 to 1,250 |" in text
-    assert "| ours: memory | MB | 50 |  |" in text
-    assert "| ours : theirs | 4 | 3 to 5 | ≥ 3 | yes |" in text
-    assert "| ours : theirs | 4 | 3 to 5 | ≥ 5 | **no** |" in text
-    assert "| ours - theirs | 750 | 600 to 1,000 | ≤ 800 | yes |" in text
-    assert "| theirs | 250 | 250 to 300 |  |  |" in text
-    assert "| theirs : ours | 0.25 | 0.2 to 0.333 | 0.1 to 0.2 | **no** |" in text
+    assert report.tables(FINDINGS).splitlines() == [
+        "|  | rate (a second) | memory (MB) |",
+        "|---|---|---|",
+        "| ours | 1,000 | 50 |",
+        "| theirs | 250 | 50 |",
+        "",
+        "| Comparison | Median | Range | Target | Met |",
+        "|---|---|---|---|---|",
+        "| ours ÷ theirs | 4 | 3 to 5 | ≥ 3 | yes |",
+        "| ours ÷ theirs | 4 | 3 to 5 | ≥ 5 | **no** |",
+        "| ours: memory | 50 |  | ≤ 60 | yes |",
+        "| theirs | 250 | 250 to 300 |  |  |",
+        "| theirs ÷ ours | 0.25 | 0.2 to 0.333 | ≤ 0.2 | **no** |",
+    ]
 
 
-def test_what_was_kept_is_told_and_drawn_again(tmp_path: Path) -> None:
-    results, kept = whole(), tmp_path / "results.json"
-    report.write(kept, results)
-    again = report.read(kept)
-    assert report.markdown(again) == report.markdown(results)
-    made = draw(again, tmp_path / "plots")
-    assert [path.name for path in made] == ["some.png", "some-curves.png"]
+def test_a_failing_scenario_does_not_stop_the_others(capsys) -> None:
+    def fail(stage):
+        raise Broken("no gateway")
 
-
-@pytest.mark.parametrize("text", ["{}", "[]", '{"v": 99}', "no JSON"])
-def test_other_files_are_refused(text: str, tmp_path: Path) -> None:
-    path = tmp_path / "other.json"
-    path.write_text(text)
-    with pytest.raises(ValueError):
-        report.read(path)
+    scenarios = [Scenario("a", "First", fail), Scenario("b", "Second", lambda stage: FINDINGS)]
+    assert run_scenarios(scenarios, SimpleNamespace(reset=lambda: None)) == 1
+    assert capsys.readouterr().out == (
+        "\n### First (`a`)\n\nFailed: Broken: no gateway\n"
+        f"\n### Second (`b`)\n\n{report.tables(FINDINGS)}\n"
+    )
 
 
 def test_the_pace_leaves_out_beginning_and_end() -> None:
     """Ten in a second, after a slow beginning and before a slow end."""
     hits = [0.0, *(100 + number / 10 for number in range(11)), 500.0]
     assert pace(hits, 1, 12) == pytest.approx(10.0)
-    assert steps([0.0, 1.0, 3.0]) == [(0.0, 1.0), (1.0, 2.0), (3.0, 3.0)]
-    assert len(steps([float(number) for number in range(5000)])) == 500
 
 
 def test_an_instant_between_two_looks_is_on_a_straight_line() -> None:

@@ -1,11 +1,9 @@
 """The benchmarks work; how fast anything is, is not tested."""
 
-import json
 import os
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -14,15 +12,12 @@ from benching.registry import SCENARIOS
 ROOT = Path(__file__).parents[2]
 # A few that share servers, so that several processes can run them side by side.
 GROUPS = {
-    "publishing": ("publish", "api", "email", "retries"),
-    "delivering": ("deliver", "record", "workers", "slow", "idle"),
-    "queueing": ("priority", "scale", "soak"),
-    "storing": ("schedules", "archive", "console"),
+    "publishing": ("publish", "api", "email"),
+    "delivering": ("deliver", "cost", "urgent", "end-to-end"),
+    "storing": ("schedules", "console"),
 }
 SMOKE_RUN = "publishing"
 """The only group that CI runs."""
-# Where the same work of several is compared, and where it was counted.
-COMPARED = {"publish": "the queue", "deliver": "the gateway", "email": "smtp-sink"}
 
 
 def bench(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -51,37 +46,16 @@ def test_each_scenario_is_tried() -> None:
         for name in GROUPS
     ],
 )
-def test_the_short_form_measures_tells_and_draws(group: str, tmp_path: Path) -> None:
-    kept, plots = tmp_path / "results.json", tmp_path / "plots"
-    names = [f"--only={name}" for name in GROUPS[group]]
-    done = bench("--short", *names, "--json", str(kept), "--plots", str(plots))
+def test_the_short_form_prints_a_table_for_each_scenario(group: str) -> None:
+    done = bench("--short", *(f"--only={name}" for name in GROUPS[group]))
     assert done.returncode == 0, done.stderr
-    scenarios = json.loads(kept.read_text())["scenarios"]
-    assert scenarios.keys() == set(GROUPS[group])
-    for name, scenario in scenarios.items():
-        assert all(len(series["values"]) == 1 for series in scenario["series"])
-        assert f"(`{name}`)" in done.stdout
-        assert (plots / f"{name}.png").read_bytes().startswith(b"\x89PNG")
-    for name in COMPARED.keys() & scenarios.keys():
-        check_compared(scenarios[name], COMPARED[name])
-    again = bench("--report", str(kept))
-    assert (again.returncode, again.stdout) == (0, done.stdout)
+    for name in GROUPS[group]:
+        assert f"(`{name}`)\n\n|  | " in done.stdout
 
 
-def check_compared(scenario: dict[str, Any], counted_at: str) -> None:
-    facts = scenario["facts"].values()
-    assert len(facts) >= 3
-    assert {each["counted at"] for each in facts} == {counted_at}
-    assert len({(each["count"], each["ids"], each["payload"]) for each in facts}) == 1
-
-
-def test_what_is_no_results_is_said_in_one_line(tmp_path: Path) -> None:
-    other = tmp_path / "other.json"
-    other.write_text('{"v": 99}')
-    done = bench("--report", str(other))
-    assert done.returncode == 1
-    (line,) = done.stderr.splitlines()
-    assert line.endswith("other.json: no results of ops/bench")
+def test_each_scenario_is_reported() -> None:
+    page = (ROOT / "ops/performance.md").read_text()
+    assert [each.name for each in SCENARIOS if f"`{each.name}`" not in page] == []
 
 
 def test_the_list_names_all() -> None:

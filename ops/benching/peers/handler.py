@@ -1,4 +1,4 @@
-"""Bare FastAPI handlers with the API's validation, and no key, no Redis and no RabbitMQ."""
+"""A bare FastAPI handler with the API's validation, and no key, no Redis and no RabbitMQ."""
 
 from datetime import UTC, datetime
 
@@ -14,9 +14,8 @@ app = FastAPI()
 settings = load_settings()
 
 
-@app.post("/def")
-def validate(request: NewNotification) -> JSONResponse:
-    """An ordinary function, which FastAPI runs in a thread."""
+@app.post("/validate")
+async def validate(request: NewNotification) -> JSONResponse:
     notification = Notification(
         id=f"shop:{request.id}",
         channel=request.channel,
@@ -25,8 +24,3 @@ def validate(request: NewNotification) -> JSONResponse:
     )
     prepare(notification, settings, datetime.now(UTC))
     return JSONResponse({"id": notification.id, "state": "queued", "duplicate": False}, 202)
-
-
-@app.post("/async")
-async def validate_without_thread(request: NewNotification) -> JSONResponse:
-    return validate(request)

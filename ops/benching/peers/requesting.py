@@ -1,7 +1,7 @@
 """The request that everybody makes: the same bytes as ours."""
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import requests
@@ -26,11 +26,9 @@ def body(notification: Mapping[str, Any]) -> bytes:
     return json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode()
 
 
-def post(
-    notification: Mapping[str, Any], by: Callable[..., requests.Response] = requests.post
-) -> None:
+def post(notification: Mapping[str, Any]) -> None:
     """Makes it. Raises what requests raises, for an answer that is no success, too."""
-    answer = by(
+    answer = requests.post(
         _URL,
         data=body(notification),
         headers=headers(notification["id"]),

@@ -3,7 +3,6 @@
 import json
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 from benching.children import ROOT, Child, python
 from benching.ours import Ours
@@ -44,28 +43,20 @@ class Peers:
             settings.REDIS: stage.servers.redis_url,
             settings.URL: f"{stage.gateway.url()}/sms",
             settings.HEADERS: json.dumps(shown_headers(ours)),
-            settings.THREADS: str(stage.sizes.threads),
-            settings.COUNT: str(stage.sizes.delivered),
         }
 
-    def celery(self, prefix: str) -> Child:
-        """Confirms are for its retries, as every publish of ours has them."""
-        threads = str(self._stage.sizes.threads)
-        arguments = ("-A", "benching.peers.celeryapp", "worker", "-P", "threads", "-c", threads)
-        return self._start(prefix, "celery", *arguments, "-l", "INFO")
+    def celery(self, threads: int) -> Child:
+        """Its retries have confirms, as everything that Notify publishes has."""
+        app = "benching.peers.celeryapp"
+        return self._start("celery", "-A", app, "worker", "-Pthreads", f"-c{threads}", "-lINFO")
 
-    def dramatiq(self, prefix: str) -> Child:
-        threads = str(self._stage.sizes.threads)
-        arguments = ("benching.peers.dramatiqapp", "--processes", "1", "--threads", threads)
-        return self._start(prefix, "dramatiq", *arguments)
+    def dramatiq(self, threads: int) -> Child:
+        app = "benching.peers.dramatiqapp"
+        return self._start("dramatiq", app, "--processes", "1", "--threads", str(threads))
 
-    def bare(self) -> Child:
-        return self._start("", "benching.peers.bare")
-
-    def _start(self, prefix: str, *arguments: str) -> Child:
-        environ = self._environ | {settings.PREFIX: prefix, settings.CONFIRM: "1"}
-        log = self._stage.new_file(f"{Path(arguments[0]).name}.log")
-        return Child(python(*arguments), environ, log)
+    def _start(self, name: str, *arguments: str) -> Child:
+        environ = self._environ | {settings.PREFIX: name, settings.CONFIRM: "1"}
+        return Child(python(name, *arguments), environ, self._stage.new_file(f"{name}.log"))
 
     def fill_dramatiq(self, count: int) -> str:
         """In a process of its own, as its messages need dramatiq's settings; the queue's name."""

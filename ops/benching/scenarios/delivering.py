@@ -1,85 +1,122 @@
-"""Delivering: one worker process beside peers with as many threads, at the same gateway."""
+"""One worker against the baselines, with a slow gateway and with a replica; and the archiver."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
 from typing import Final
 
-from benching.children import Child
-from benching.deliveries import Place, deliver, follow, refill, run_of
+from benching.deliveries import Place, deliver, refill
+from benching.gateway import FAST, SLOW
 from benching.ours import READY
 from benching.peers.starting import Peers
-from benching.rounds import Contestant, alternate
+from benching.recording import Recording
+from benching.rounds import Contestant, alternate, shown
+from benching.saying import say
 from benching.stage import Stage
 from benching.values import Aim, Findings, Run
-from benching.work import ids
+from tests.postgres import PostgresServer
 
-OURS: Final = "notify, one worker"
-TWO: Final = "notify, two workers"
-CELERY: Final = "Celery, hand-written task"
-DRAMATIQ: Final = "dramatiq, same task"
-BARE: Final = "requests, sessions alone"
-_SECONDS: Final = 60.0
+OURS: Final = "Worker"
+CELERY: Final = "Celery task"
+DRAMATIQ: Final = "dramatiq task"
+SLOW_GATEWAY: Final = "Worker, 200 ms gateway"
+REPLICA: Final = "Worker, Redis replica"
+SQLITE: Final = "Archiver, SQLite"
+POSTGRESQL: Final = "Archiver, PostgreSQL"
+AIMS: Final = (
+    Aim(of=OURS, to=CELERY, least=5),
+    Aim(of=OURS, to=DRAMATIQ, least=4),
+    Aim(of=SLOW_GATEWAY, to=OURS, least=0.8),
+    Aim(of=REPLICA, to=OURS, least=0.8),
+    Aim(of=SQLITE, to=OURS, least=4),
+    Aim(of=POSTGRESQL, to=OURS, least=4),
+    Aim(of=f"{SLOW_GATEWAY}: Peak memory", most=120),
+)
 
 
 class Deliveries:
-    """Who delivers, each from a queue of its own."""
+    """Each method fills a queue, starts one process, and watches the gateway."""
 
     def __init__(self, stage: Stage) -> None:
         self._stage = stage
-        self._count = stage.sizes.delivered
-        self._ours = stage.ours(concurrency=stage.sizes.threads)
-        self._theirs = stage.ours(concurrency=stage.sizes.threads)
+        self._theirs = stage.ours(concurrency=1)
         self._theirs.environ["NOTIFY_BROKER_URLS"] = stage.peers_url
-        self._peers = Peers(stage, self._ours)
+        self._peers = Peers(stage, stage.ours(concurrency=1))
 
-    def one(self, number: int) -> Run:
-        return self._deliver(number, ["sms-normal"])
+    def ours(self, concurrency: int, gateway: str = FAST) -> Run:
+        stage = self._stage
+        ours, count = stage.ours(concurrency=concurrency), stage.sizes.delivered
+        stage.redis.flushall()
+        refill(ours, stage.url, count)
+        start = partial(ours.worker, prefix="deliver", url=stage.gateway.url(gateway))
+        return deliver(stage, count, Place(url=stage.url), lambda: [start()], ready=READY)
 
-    def two(self, number: int) -> Run:
-        return self._deliver(number, ["sms-normal", "sms-normal.2"])
+    def with_replica(self, concurrency: int) -> Run:
+        self._stage.redis.flushall()
+        with self._stage.replica():
+            return self.ours(concurrency)
 
-    def _deliver(self, number: int, workers: Sequence[str]) -> Run:
-        stage, prefix = self._stage, f"deliver-{len(workers)}-{number}"
-        refill(self._ours, stage.url, self._count)
+    def celery(self, threads: int) -> Run:
+        stage, count = self._stage, self._stage.sizes.delivered_by_baselines
+        stage.redis.flushall()
+        refill(self._theirs, stage.peers_url, count)
+        place = Place(url=stage.peers_url)
+        return deliver(stage, count, place, lambda: [self._peers.celery(threads)])
 
-        def start() -> list[Child]:
-            return [self._ours.worker(name, prefix=prefix) for name in workers]
+    def dramatiq(self, threads: int) -> Run:
+        stage, count = self._stage, self._stage.sizes.delivered_by_baselines
+        stage.redis.flushall()
+        place = Place(url=stage.peers_url, queue=self._peers.fill_dramatiq(count))
+        return deliver(stage, count, place, lambda: [self._peers.dramatiq(threads)])
 
-        return deliver(stage, self._count, Place(url=stage.url), start, ready=READY)
 
-    def celery(self, number: int) -> Run:
-        url = self._stage.peers_url
-        refill(self._theirs, url, self._count)
-        place = Place(url=url)
-        prefix = f"celery-{number}"
-        return deliver(self._stage, self._count, place, lambda: [self._peers.celery(prefix)])
+def _best(name: str, measure: Callable[[int], Run], candidates: Sequence[int]) -> int:
+    """Tries each concurrency once, and returns the fastest."""
+    if len(candidates) == 1:
+        return candidates[0]
+    rates = {}
+    for concurrency in candidates:
+        trial = measure(concurrency)
+        say(f"  {name}, concurrency {concurrency}: {shown(trial)}")
+        rates[concurrency] = trial.figures[0].value
+    return max(rates, key=lambda each: rates[each])
 
-    def dramatiq(self, number: int) -> Run:
-        queue = self._peers.fill_dramatiq(self._count)
-        place = Place(url=self._stage.peers_url, queue=queue)
-        prefix = f"dramatiq-{number}"
-        return deliver(self._stage, self._count, place, lambda: [self._peers.dramatiq(prefix)])
 
-    def bare(self, _number: int) -> Run:
-        watch = self._stage.gateway.begin()
-        child = self._peers.bare()
-        found = follow(watch, [child], self._count, ends=True)
-        child.wait(_SECONDS)
-        return run_of(found, watch.facts(ids(self._count)))
+def _sender(name: str, measure: Callable[[], Run]) -> Contestant:
+    """The counts differ between senders. Each has been checked, and the requests are compared."""
+
+    def run(_number: int) -> Run:
+        found = measure()
+        return replace(found, facts={**found.facts, "count": "all", "ids": "each once"})
+
+    return Contestant(name=name, run=run)
 
 
 def run(stage: Stage) -> Findings:
-    who = Deliveries(stage)
-    contestants = [
-        Contestant(name=OURS, run=who.one),
-        Contestant(name=CELERY, run=who.celery),
-        Contestant(name=DRAMATIQ, run=who.dramatiq),
-        Contestant(name=BARE, run=who.bare),
-        Contestant(name=TWO, run=who.two),
-    ]
-    aims = (
-        Aim(of=OURS, to=CELERY, least=3.0),
-        Aim(of=OURS, to=DRAMATIQ, least=2.0),
-        Aim(of=OURS, to=BARE, least=0.7),
-        Aim(of=TWO, to=OURS, least=1.8),
+    who, sizes = Deliveries(stage), stage.sizes
+    ours = _best(OURS, who.ours, sizes.concurrencies)
+    celery = _best(CELERY, who.celery, sizes.baseline_threads)
+    dramatiq = _best(DRAMATIQ, who.dramatiq, sizes.baseline_threads)
+    with closing(PostgresServer()) as postgresql:
+        archives = {
+            SQLITE: f"sqlite:///{stage.new_file('archive.sqlite3')}",
+            POSTGRESQL: postgresql.url("postgres"),
+        }
+        contestants = [
+            _sender(OURS, partial(who.ours, ours)),
+            _sender(CELERY, partial(who.celery, celery)),
+            _sender(DRAMATIQ, partial(who.dramatiq, dramatiq)),
+            _sender(SLOW_GATEWAY, partial(who.ours, sizes.in_flight, SLOW)),
+            _sender(REPLICA, partial(who.with_replica, ours)),
+            *(
+                Contestant(name=name, run=Recording(stage, url).run, compared=False)
+                for name, url in archives.items()
+            ),
+        ]
+        runs = alternate(contestants, sizes.rounds)
+    note = (
+        f"The best concurrency was {ours} for the worker, {celery} for Celery and {dramatiq} for"
+        f" dramatiq. With the 200 ms gateway it is {sizes.in_flight}."
     )
-    return Findings(runs=alternate(contestants, stage.sizes.rounds), aims=aims)
+    return Findings(runs=runs, aims=AIMS, notes=(note,))

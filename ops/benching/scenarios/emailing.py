@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from benching.brokers import depth, purge
-from benching.children import Child, ending, program, python
+from benching.children import Child, ending, program
 from benching.deliveries import SECONDS
 from benching.mailsink import Post
 from benching.meters import Sampler, cpu_seconds, memory_mb
@@ -15,8 +15,9 @@ from benching.values import Aim, Facts, Figure, Findings, Run, Unlike
 from benching.waiting import until
 from benching.work import ids, mail, publish_all
 
-OURS: Final = "notify, one worker"
-ALONE: Final = "notify, its SMTP alone, 1 session"
+OURS: Final = "Worker"
+SOURCE: Final = "Postfix's smtp-source"
+SESSIONS: Final = 16
 # Its letters differ in size from ours by so much at most.
 TOLERANCE: Final = 0.02
 _EVERY: Final = 0.01
@@ -29,7 +30,7 @@ class Mails:
     def __init__(self, stage: Stage) -> None:
         self._stage = stage
         self._count = stage.sizes.mails
-        self._ours = stage.ours(concurrency=stage.sizes.threads)
+        self._ours = stage.ours(concurrency=SESSIONS)
         self._size = self._size_of(self._first_of_ours)
         theirs = self._size_of(lambda: self._source(1, 1, _GUESS))
         self._length = _GUESS + self._size - theirs
@@ -46,19 +47,10 @@ class Mails:
             raise Unlike(f"{MAILS}: {left} were delivered and not acknowledged")
         run = self._run(post)
         further = (
-            Figure(name="CPU with its start", unit="µs each", value=used / self._count * 1e6),
-            Figure(name="memory", unit="MB", value=memory.peak),
+            Figure(name="CPU, including its start", unit="µs each", value=used / self._count * 1e6),
+            Figure(name="Peak memory", unit="MB", value=memory.peak),
         )
         return Run(figures=(*run.figures, *further), facts=run.facts)
-
-    def alone(self, _: int) -> Run:
-        """No queue, no claim, no record: what is left is what smtp-source does."""
-        post = self._stage.sink.begin()
-        command = python("benching.mailer", str(self._count))
-        child = Child(command, self._ours.environ, self._stage.new_file("mailer.log"))
-        self._wait(post, None)
-        child.wait(SECONDS)
-        return self._run(post)
 
     def source(self, sessions: int) -> Callable[[int], Run]:
         def sent(_: int) -> Run:
@@ -122,23 +114,15 @@ class Mails:
             "payload": f"about {self._size} bytes",
             "counted at": "smtp-sink",
         }
-        rate = Figure(name="rate", unit="a second", value=post.pace())
+        rate = Figure(name="Rate", unit="per second", value=post.pace())
         return Run(figures=(rate,), facts=facts)
 
 
 def run(stage: Stage) -> Findings:
     mails = Mails(stage)
-    threads = stage.sizes.threads
-    one, many = "smtp-source, 1 session", f"smtp-source, {threads} sessions"
     contestants = [
         Contestant(name=OURS, run=mails.ours),
-        Contestant(name=ALONE, run=mails.alone),
-        Contestant(name=one, run=mails.source(1)),
-        Contestant(name=many, run=mails.source(threads)),
+        Contestant(name=SOURCE, run=mails.source(SESSIONS)),
     ]
-    aims = (
-        Aim(of=OURS, to=one, least=0.7),
-        Aim(of=ALONE, to=one, least=0.7),
-        Aim(of=OURS, to=many),
-    )
+    aims = (Aim(of=OURS, to=SOURCE),)
     return Findings(runs=alternate(contestants, stage.sizes.rounds), aims=aims)

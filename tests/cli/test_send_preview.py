@@ -29,7 +29,7 @@ def test_an_email_is_shown_if_the_only_provider_is_an_api(
 ) -> None:
     (tmp_path / "token").write_text("secret")
     provider = (
-        '[[providers]]\nname = "api"\ntype = "profile"\nprofile = "postmark"\n'
+        '[[providers]]\nname = "api"\ntype = "profile"\nprofile = "postmark-api"\n'
         f'values.sender = "shop@example.org"\nsecrets.server_token_file = "{tmp_path}/token"\n'
     )
     write(tmp_path, {"channels/email.toml": provider})

@@ -36,7 +36,7 @@ def site(deploy: Callable[..., Deployment], vendor: Vendor, tmp_path) -> Callabl
             f'values = {{ api = "{vendor.url}", sender = "notify@example.com" }}\n'
             f'secrets.api_key_file = "{tmp_path}/key"\n'
         )
-        if profile == "sendgrid":
+        if profile == "sendgrid-api":
             api += f'secrets.public_key_file = "{tmp_path}/public"\n'
         both = api + PROVIDERS["email"] if api_first else PROVIDERS["email"] + api
         deployment = deploy(providers={"email": both}, unknown="resend")
@@ -51,7 +51,7 @@ def site(deploy: Callable[..., Deployment], vendor: Vendor, tmp_path) -> Callabl
 def test_without_an_idempotency_key_an_unknown_outcome_waits_for_its_receipt(
     site, vendor: Vendor
 ) -> None:
-    deployment, lost, refused = site("sendgrid"), mail(), mail()
+    deployment, lost, refused = site("sendgrid-api"), mail(), mail()
     deployment.worker("email")
     deployment.archiver()
     deployment.api()
@@ -82,7 +82,7 @@ def test_without_an_idempotency_key_an_unknown_outcome_waits_for_its_receipt(
 def test_a_resend_moves_neither_from_nor_to_an_api(site, vendor: Vendor, api_first: bool) -> None:
     """The first provider loses the outcome, and is disabled before it can resend."""
     deployment, email, other = (
-        site("resend", api_first=api_first),
+        site("resend-api", api_first=api_first),
         mail(),
         mail(recipient="bob@example.com"),
     )

@@ -42,7 +42,7 @@ GATEWAYS = {
     "whatsapp": 'values = {phone_number_id = "1", language = "de"}\nsecrets.token_file = "key"',
 }
 # The other email APIs share the receipts of their mail servers.
-EMAIL_APIS = {"sendgrid": 'values.sender = "n@example.com"\nsecrets.api_key_file = "key"'}
+EMAIL_APIS = {"sendgrid-api": 'values.sender = "n@example.com"\nsecrets.api_key_file = "key"'}
 MAIL_SERVERS = {
     "ses": f'receipts_topics = ["{TOPIC}"]',
     "mailgun": 'receipts_secret_file = "key"',
@@ -101,12 +101,15 @@ def content_of(example: dict[str, Any], spec: ReceiptSpec) -> Any:
 
 def test_every_shipped_profile_with_receipts_has_examples() -> None:
     reporting = {name for name in shipped_names() if shipped(name).receipts}
-    assert {*EXAMPLES, "dsn"} == {*GATEWAYS, *EMAIL_APIS, *MAIL_SERVERS} == {*reporting, "dsn"}
+    reporting -= {f"{name}-api" for name in MAIL_SERVERS}
+    assert (
+        {*EXAMPLES, "dsn"} == {*GATEWAYS, *EMAIL_APIS, *MAIL_SERVERS} == {*reporting, *MAIL_SERVERS}
+    )
 
 
 @pytest.mark.parametrize("name", ["ses", "mailgun", "postmark", "resend"])
 def test_an_email_api_has_the_receipts_of_its_mail_server(settings: Settings, name: str) -> None:
-    own = shipped(name).receipts.model_copy(update={"secret": None})
+    own = shipped(f"{name}-api").receipts.model_copy(update={"secret": None})
     assert own == provider_named(settings, name)[1].receipt_spec
 
 

@@ -302,7 +302,7 @@ def test_a_matrix_recipient_needs_a_room_and_cannot_choose_another_path() -> Non
     assert "/rooms/a%2F..%2Fb%3F/send/" in url
 
 
-@pytest.mark.parametrize(("name", "host"), [("ses", "email"), ("amazon-sns", "sns")])
+@pytest.mark.parametrize(("name", "host"), [("ses-api", "email"), ("amazon-sns", "sns")])
 def test_the_default_url_follows_the_region(name: str, host: str) -> None:
     values = {"region": "us-west-2", "key_id": "k", "sender": "n@example.org"}
     composer, notification = composer_of(name, values=values)

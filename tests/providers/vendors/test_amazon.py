@@ -1,4 +1,4 @@
-"""The profiles ses and amazon-sns against boto3 and moto."""
+"""The profiles ses-api and amazon-sns against boto3 and moto."""
 
 import json
 from base64 import b64decode
@@ -17,7 +17,7 @@ from tests.providers.values import PHONE, TEXTS, failure, mail, sms
 from .loopback import PDF, PNG, RECEIPTS_TO, Seen, Vendor, full_email, has_rule
 
 REGION = "eu-west-1"
-KEY_ID, SECRET = contract("ses")["values"]["key_id"], contract("ses")["secrets"]["secret"]
+KEY_ID, SECRET = contract("ses-api")["values"]["key_id"], contract("ses-api")["secrets"]["secret"]
 PUBLISHED = (
     "<PublishResponse><PublishResult><MessageId>m</MessageId></PublishResult></PublishResponse>"
 )
@@ -75,7 +75,7 @@ def test_an_sms_is_the_request_of_boto3(vendor: Vendor, sender: dict[str, str]) 
 
 def test_an_email_is_the_request_of_boto3(vendor: Vendor) -> None:
     vendor.answers(200, {"MessageId": "m"})
-    vendor.provider("ses", configuration_set="events").send(full_email(), deadline=30)
+    vendor.provider("ses-api", configuration_set="events").send(full_email(), deadline=30)
     with client("sesv2", vendor) as ses:
         ses.send_email(
             FromEmailAddress="Billing <billing@example.org>",
@@ -95,7 +95,7 @@ def test_every_error_of_botocores_models_has_a_meaning(vendor: Vendor) -> None:
     with client("sesv2", vendor) as ses, client("sns", vendor) as sns:
         emails = ses.meta.service_model.operation_model("SendEmail").error_shapes
         texts = sns.meta.service_model.operation_model("Publish").error_shapes
-    assert [e.name for e in emails if not has_rule("ses", 400, x_amzn_errortype=e.name)] == []
+    assert [e.name for e in emails if not has_rule("ses-api", 400, x_amzn_errortype=e.name)] == []
     body = "<ErrorResponse><Error><Code>{}</Code></Error></ErrorResponse>".format
     unlisted = {e.error_code for e in texts if not has_rule("amazon-sns", 400, body(e.error_code))}
     # These concern topics, their encryption keys and mobile push, which an SMS does not use.
@@ -146,7 +146,7 @@ def test_moto_receives_the_sms(moto: Vendor) -> None:
 def test_moto_receives_the_whole_email_from_a_verified_sender_only(moto: Vendor) -> None:
     from moto.ses import ses_backends
 
-    provider = moto.provider("ses")
+    provider = moto.provider("ses-api")
     error = failure(provider, mail(), deadline=60)
     assert (error.reason, error.code) == ("unsupported", "MessageRejected")
 

@@ -16,7 +16,7 @@ from notify.errors import ConfigError
 from notify.providers import build_provider
 from tests.providers.contracts import contract, described, settings_of
 from tests.providers.values import ADDRESS, failure, mail
-from tests.unit.configs import load
+from tests.unit.configs import SMS, load
 
 from .loopback import PDF, RECEIPTS_TO, Vendor, full_email
 
@@ -33,9 +33,9 @@ def sent(vendor: Vendor) -> bytes:
 
 def test_only_an_api_with_an_idempotency_key_resends() -> None:
     resends = {name: settings_of(name, contract(name)).may_resend for name in APIS}
-    assert resends == dict.fromkeys(("mailgun", "postmark", "sendgrid", "ses"), False) | {
-        "resend": True
-    }
+    assert resends == dict.fromkeys(
+        ("mailgun-api", "postmark-api", "sendgrid-api", "ses-api"), False
+    ) | {"resend-api": True}
 
 
 @pytest.mark.parametrize("name", APIS)
@@ -72,7 +72,7 @@ def test_the_providers_defaults_a_file_and_an_unsubscribe_link_are_sent(
 def test_a_display_name_cannot_add_an_address(vendor: Vendor) -> None:
     vendor.answers(200, {})
     for name in ('x" <eve@example.com>, "y', "Zoë, <eve@example.com>"):
-        vendor.provider("postmark").send(mail(recipient_name=name), deadline=30)
+        vendor.provider("postmark-api").send(mail(recipient_name=name), deadline=30)
         line = vendor.seen[-1].json["To"]
         (to,) = message_from_bytes(f"To: {line}\n\n".encode(), policy=policy.default)[
             "To"
@@ -85,8 +85,8 @@ def test_what_a_vendor_cannot_carry_is_passed_on_without_a_request(vendor: Vendo
     large = mail(attachments=(Attachment.from_bytes("a.pdf", bytes(7_600_000)),))
     mistyped = mail(attachments=(Attachment.from_bytes("a.txt", PDF, type="application/pdf"),))
     for name, email, cause in (
-        ("postmark", large, "takes 10000000"),
-        ("resend", mistyped, "type differs"),
+        ("postmark-api", large, "takes 10000000"),
+        ("resend-api", mistyped, "type differs"),
     ):
         error = failure(vendor.provider(name), email)
         assert error.reason == "unsupported" and cause in error.detail
@@ -98,7 +98,7 @@ def test_an_own_profile_carries_only_what_its_request_uses(vendor: Vendor) -> No
         "url": vendor.url,
         "json": {"f": "{from.line}", "t": "{to.address}", "c": "{cc.list}", "b": "{body}"},
     }
-    profile = type(shipped("ses"))(
+    profile = type(shipped("ses-api"))(
         name="own",
         title="Own",
         source="https://own.example/",
@@ -114,12 +114,12 @@ def test_an_own_profile_carries_only_what_its_request_uses(vendor: Vendor) -> No
 @pytest.mark.parametrize("sender", ["", "shop", "Shop <shop@example.org>", "a@example.org\nBcc: b"])
 def test_an_unusable_sender_is_reported_at_the_start(vendor: Vendor, sender: str) -> None:
     with pytest.raises(ConfigError, match="sender"):
-        vendor.provider("sendgrid", sender=sender)
+        vendor.provider("sendgrid-api", sender=sender)
 
 
 def test_postmark_gets_no_metadata_that_it_would_refuse(vendor: Vendor) -> None:
     vendor.answers(200, {"MessageID": "m-1"})
-    receipt = vendor.provider("postmark").send(
+    receipt = vendor.provider("postmark-api").send(
         mail(id="x" * 81), deadline=30, receipts_to=RECEIPTS_TO
     )
     assert (receipt.provider_id, vendor.seen[0].json["Metadata"]) == (
@@ -132,7 +132,7 @@ def test_addresses_that_postmark_leaves_out_are_reported(vendor: Vendor) -> None
     message = (
         "Message OK, but will not deliver to these inactive addresses: {}. Inactive ones bounced."
     )
-    provider = vendor.provider("postmark")
+    provider = vendor.provider("postmark-api")
     vendor.answers(
         200, {"ErrorCode": 0, "Message": message.format("mary@example.com, canada@example.com")}
     )
@@ -147,7 +147,7 @@ def test_addresses_that_postmark_leaves_out_are_reported(vendor: Vendor) -> None
 
 def test_a_copy_that_ses_cannot_address_does_not_stop_the_email(vendor: Vendor) -> None:
     vendor.answers(200, {})
-    receipt = vendor.provider("ses").send(
+    receipt = vendor.provider("ses-api").send(
         mail(cc=("zoë@example.com", "a@münchen.example")), deadline=30
     )
     assert [each.address for each in receipt.left_out] == ["zoë@example.com"]
@@ -158,8 +158,9 @@ def test_an_own_profile_keeps_its_name_when_a_built_in_one_gets_it(tmp_path: Pat
     (tmp_path / "providers").mkdir()
     own = 'title = "Own"\nsource = "https://own.example/"\nchannels = ["email"]\n'
     files = {
-        "providers/mailgun.toml": own + 'request = { url = "http://127.0.0.1/", plain = "{body}" }',
-        "channels/email.toml": '[[providers]]\nname = "a"\ntype = "profile"\nprofile = "mailgun"',
+        "providers/mailgun-api.toml": own
+        + 'request = { url = "http://127.0.0.1/", plain = "{body}" }',
+        "channels/email.toml": SMS.partition("values")[0].replace("generic-http", "mailgun-api"),
     }
     (provider,) = load(tmp_path, files).channel("email").providers
     assert (provider.profile.title, provider.may_resend) == ("Own", True)

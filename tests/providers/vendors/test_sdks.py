@@ -169,9 +169,9 @@ def test_mailgun(vendor: Vendor) -> None:
     from mailgun import Client
 
     vendor.answers(200, {"id": "<m-1@example.org>", "message": "Queued. Thank you."})
-    assert send(vendor, "mailgun", full_email()) == "<m-1@example.org>"
+    assert send(vendor, "mailgun-api", full_email()) == "<m-1@example.org>"
     _, mime = form_parts(vendor.seen[0])["message"]
-    with Client(auth=("api", secret("mailgun", "api_key")), api_url=vendor.url) as client:
+    with Client(auth=("api", secret("mailgun-api", "api_key")), api_url=vendor.url) as client:
         client.mimemessage.create(
             domain="mg.example.org",
             data={
@@ -196,7 +196,7 @@ def test_postmark(vendor: Vendor) -> None:
     """
     vendor.answers(200, {"ErrorCode": 0, "Message": "OK", "MessageID": "m-1"})
     email = full_email()
-    assert send(vendor, "postmark", email) == "m-1"
+    assert send(vendor, "postmark-api", email) == "m-1"
     assert vendor.seen[0].json == {
         "From": "Billing <billing@example.org>",
         "To": "Ada Lovelace <ada@example.com>",
@@ -215,7 +215,9 @@ def test_postmark(vendor: Vendor) -> None:
             | {"ContentID": "cid:logo.png"},
         ],
     }
-    assert all(has_rule("postmark", 422, {"ErrorCode": code}) for code in (10, 300, 405, 406, 701))
+    assert all(
+        has_rule("postmark-api", 422, {"ErrorCode": code}) for code in (10, 300, 405, 406, 701)
+    )
 
 
 def test_resend(vendor: Vendor, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -223,9 +225,9 @@ def test_resend(vendor: Vendor, monkeypatch: pytest.MonkeyPatch) -> None:
 
     vendor.answers(200, {"id": "m-1"})
     email = full_email()
-    id = send(vendor, "resend", email)
+    id = send(vendor, "resend-api", email)
     monkeypatch.setattr(resend, "api_url", vendor.url)
-    monkeypatch.setattr(resend, "api_key", secret("resend", "api_key"))
+    monkeypatch.setattr(resend, "api_key", secret("resend-api", "api_key"))
     fields = {
         "from": "Billing <billing@example.org>",
         "to": ["Ada Lovelace <ada@example.com>"],
@@ -250,7 +252,7 @@ def test_resend(vendor: Vendor, monkeypatch: pytest.MonkeyPatch) -> None:
     assert ours.json == theirs.json
 
     errors = [(int(s), name) for s, names in resend.exceptions.ERRORS.items() for name in names]
-    assert errors and [e for e in errors if not has_rule("resend", e[0], {"name": e[1]})] == []
+    assert errors and [e for e in errors if not has_rule("resend-api", e[0], {"name": e[1]})] == []
 
 
 def test_sendgrid(vendor: Vendor) -> None:
@@ -260,7 +262,7 @@ def test_sendgrid(vendor: Vendor) -> None:
 
     vendor.answers(202, "", X_Message_Id="m-1")
     email = full_email()
-    assert send(vendor, "sendgrid", email) == "m-1"
+    assert send(vendor, "sendgrid-api", email) == "m-1"
     message = sdk.Mail(
         sdk.From("billing@example.org", "Billing"),
         sdk.To("ada@example.com", "Ada Lovelace"),
@@ -279,13 +281,13 @@ def test_sendgrid(vendor: Vendor) -> None:
     # The SDK inserts each attachment at the front.
     message.attachment = sdk.Attachment(base64(PNG), "logo.png", "image/png", "inline", "logo.png")
     message.attachment = sdk.Attachment(base64(PDF), "invoice.pdf", "application/pdf", "attachment")
-    SendGridAPIClient(secret("sendgrid", "api_key"), host=vendor.url).send(message)
+    SendGridAPIClient(secret("sendgrid-api", "api_key"), host=vendor.url).send(message)
     ours, theirs = vendor.both("Authorization", "Content-Type")
     assert ours.json == theirs.json
 
     expected = {400: NEXT, 401: DENIED, 403: DENIED, 413: NEXT, 429: BUSY, 500: ERROR, 503: BUSY}
     unlisted = dict.fromkeys((404, 405, 415), UNLISTED)
-    assert meanings(vendor, "sendgrid", email, err_dict) == expected | unlisted | {504: TIMEOUT}
+    assert meanings(vendor, "sendgrid-api", email, err_dict) == expected | unlisted | {504: TIMEOUT}
 
 
 def test_pagerduty(server_tls: ssl.SSLContext, ca_file: str) -> None:
@@ -360,7 +362,7 @@ def spoiled(headers: dict[str, str]) -> list[dict[str, str]]:
     return [{}, *(headers | {name: text} for name in headers for text in ("", "1", "ä", "AAAA"))]
 
 
-@pytest.mark.parametrize(("profile", "signer"), [("telnyx", Telnyx), ("sendgrid", SendGrid)])
+@pytest.mark.parametrize(("profile", "signer"), [("telnyx", Telnyx), ("sendgrid-api", SendGrid)])
 def test_a_receipt_needs_the_signature_that_the_sdk_accepts(profile: str, signer) -> None:
     vendor = signer()
     headers, key = vendor.headers(BODY), {"public_key": vendor.key}

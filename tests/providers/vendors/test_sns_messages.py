@@ -94,8 +94,8 @@ def sns(tls_files) -> Iterator[Sns]:
         proxying = Proxying(int(server.url.rpartition(":")[2]))
         with Peer(proxying) as proxy:
             provider = settings_of(
-                "ses",
-                contract("ses"),
+                "ses-api",
+                contract("ses-api"),
                 receipts_topics=[TOPIC],
                 proxy=f"http://127.0.0.1:{proxy.port}",
                 ca_file=str(tls_files[0]),

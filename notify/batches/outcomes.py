@@ -113,13 +113,13 @@ def reconcile(
     begun = batch.created_at or datetime.now(UTC)
     failures = {row.number: row.error or "" for row in batches.stored_rows(batch.name, failed=True)}
     summary = Reconciliation()
-    for page in _pages(rows):
-        ids = [(row.notification.id, 1) if row.notification else ("", 1) for row in page]
-        for row, (_, outcome, detail) in zip(page, _look_up(ids, batch, stores), strict=True):
-            id = row.notification.id if row.notification else ""
+    for page in _pages(_with_ids(rows, batch, batches)):
+        found = _look_up([(id, 1) for _, id in page], batch, stores)
+        for (row, id), (_, outcome, detail) in zip(page, found, strict=True):
             if outcome == NOT_FOUND:
+                id = id if row.notification else ""
                 row = prepare_row(row, settings, begun)
-            if row.notification is None:
+            if outcome == NOT_FOUND and row.notification is None:
                 outcome = REJECTED
                 detail = f"{row.column}: {row.problem}" if row.column else row.problem
             elif outcome == NOT_FOUND and row.number in failures:
@@ -133,6 +133,22 @@ def reconcile(
                 summary.missing.append(result)
             on_outcome(result)
     return summary
+
+
+def _with_ids(rows: Iterable[Row], batch: Batch, batches: BatchStore) -> Iterator[tuple[Row, str]]:
+    """Pairs each row with its id. A row that is invalid today may have been sent under an earlier
+    configuration or release, so it gets the id that it had then."""
+    stored_rows = batches.stored_rows(batch.name)
+    stored_row = next(stored_rows, None)
+    for row in rows:
+        while stored_row is not None and stored_row.number < row.number:
+            stored_row = next(stored_rows, None)
+        if row.notification:
+            yield row, row.notification.id
+        elif stored_row is not None and stored_row.number == row.number:
+            yield row, stored_row.id
+        else:
+            yield row, f"{batch.name}:{row.number}"
 
 
 def _published_ids(batch: Batch, batches: BatchStore) -> Iterator[tuple[str, int]]:

@@ -3,14 +3,16 @@
 The fingerprints, digests and request hashes here were computed by commit c1ef7ae.
 """
 
+import hashlib
 import json
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
 from notify.batches import Batch
 from notify.batches.recipient_file import FileFormat, open_recipient_file
-from notify.batches.store import BatchStore
+from notify.batches.store import BatchStore, StoredRow
 from notify.config import load_settings
 from notify.templates import Templates
 from tests.batches.bills import configure
@@ -152,3 +154,37 @@ def test_a_paused_batch_resumes_with_no_second_copy_and_no_conflict(
     received = deployment.sandbox.wait_for(3, timeout=30)
     assert sorted(each.recipient[-1] for each in received) == ["1", "2", "3"]
     assert deployment.depth("notify.dead") == 0
+
+
+@pytest.mark.broker
+@pytest.mark.redis
+def test_rows_that_are_refused_today_are_not_reported_as_unsent_if_they_were_sent(
+    deployment, tmp_path, monkeypatch, capsys
+):
+    """Otherwise the operator would send them again."""
+    shell = shell_of(deployment, monkeypatch, capsys)
+    path, row = tmp_path / "people.csv", "sms,+491701234567,#N/A\n"
+    path.write_text(f"id,channel,recipient,body\n,{row}own,{row},{row}")
+    with closing(BatchStore(deployment.settings.archive.url)) as batches:
+        batches.create()
+        batch = Batch(
+            name="old",
+            source={"path": str(path), "encoding": "", "defaults": {}},
+            fingerprint=hashlib.sha256(path.read_bytes()).hexdigest(),
+            total=3,
+        )
+        batches.add(batch)
+        taken = replace(batches.take("old", "owner", 500), cursor=3, published={"sms": 2})
+        batches.save(taken, [StoredRow(number=3, id="own")], ())
+        batches.release(taken, "paused")
+    for id in ("old:2", "own"):
+        assert shell("send", "sms", "+491701234567", "--body", "#N/A", "--id", id).code == 0
+    assert shell("batch", "resume", "old").out == "2 of 3 published\n  1 rejected\n"
+    deployment.worker()
+
+    def outcomes():
+        lines = shell("batch", "show", "old", "--outcomes", "-").out.splitlines()
+        return [line.split(",")[:3] for line in lines[1:]]
+
+    expected = [["2", "old:2", "sent"], ["3", "own", "sent"], ["4", "", "rejected"]]
+    eventually(lambda: outcomes() == expected, "two rows are sent")

@@ -28,7 +28,7 @@ def alternate(contestants: Sequence[Contestant], rounds: int) -> dict[str, tuple
         for each in (*contestants[start:], *contestants[:start]):
             run = each.run(number)
             found[each.name].append(run)
-            say(f"  {number}  {each.name:<34}{shown(run)}")
+            say(f"  {number}  {each.name:<34} {shown(run)}")
         check_alike(
             {each.name: found[each.name][-1].facts for each in contestants if each.compared}
         )

@@ -30,7 +30,7 @@ from notify.testing.local.ports import choose
 
 _APPLICATION: Final = "shop"
 _SECRET: Final = "c2VjcmV0IG9mIGEgYmVuY2htYXJrLCBub3Qgb2YgYW55Ym9keQ=="
-_SECONDS: Final = 180.0
+_SECONDS: Final = 120.0
 _LOOK: Final = 0.1
 _WARM_UP: Final = 32
 
@@ -76,7 +76,9 @@ class Site:
             posting.result()
         recorded = "notifications WHERE latest AND state = 'delivered'"
         until(lambda: self._count(recorded) == self._sent, "the receipts", _SECONDS, _LOOK)
-        # One for "delivered", and one for "sent" unless the receipt has overtaken the record.
+        # The relay deletes the rows of the states to which the application does not subscribe.
+        waiting = "callbacks WHERE published_at IS NULL"
+        until(lambda: not self._count(waiting), "the relay of callbacks", _SECONDS, _LOOK)
         callbacks = self._count("callbacks") - callbacks_before
         until(lambda: watch.count() >= count + callbacks, "the callbacks", _SECONDS, _LOOK)
         seconds = time.monotonic() - begun

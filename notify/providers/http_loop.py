@@ -37,5 +37,7 @@ class LoopTransfers:
         while not finished.wait(_CHECK_EVERY if abort else None):
             if abort and abort() and not transfer.done():
                 self._multi.remove_handle(curl)
+                # pycurl removes the handle again in the next turn, even from a new transfer.
+                finished.wait()
                 raise pycurl.error(pycurl.E_ABORTED_BY_CALLBACK, "aborted")
         transfer.result()

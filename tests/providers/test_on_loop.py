@@ -36,6 +36,21 @@ def test_many_requests_are_in_flight_at_once_and_reuse_their_connections(loop):
         assert (peer.connections, loop.threads.count) == (30, 1)
 
 
+def test_a_request_that_follows_an_abandoned_response_at_once_is_sent(loop):
+    def serve(connection):
+        read_request(connection)
+        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n")
+        peer.closing.wait()
+
+    def send_twice():
+        request = Request(url=peer.url, status_decides=True)
+        return [client.send(request, 60).status for _ in range(2)]
+
+    client = HttpClient()
+    with Peer(serve) as peer:
+        assert start(loop, send_twice)[0].result(60) == [200, 200]
+
+
 def test_a_guarded_client_cannot_use_the_connection_of_an_unguarded_one(loop):
     trusted, guarded = HttpClient(), HttpClient(guard=AddressGuard())
     with Peer(answering(OK, OK)) as peer:

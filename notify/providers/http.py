@@ -49,7 +49,7 @@ MAX_IDLE: Final = 4
 _MAX_CONNECTIONS: Final = 4
 # Once the meaning of a response is known, its rest may take so many more seconds. Reading it keeps
 # the connection usable, and the body of a failure is shown to operators.
-_LINGER_AFTER_SUCCESS: Final = 0.1
+_LINGER_AFTER_SUCCESS: Final = 0.05
 _LINGER_AFTER_FAILURE: Final = 1.0
 _STATUS_LINE: Final = re.compile(rb"HTTP/[0-9.]+ +([0-9])")
 # Each write fits one TLS record. The server can read nothing of a partial record, so REQUEST_SIZE

@@ -125,4 +125,6 @@ class GreenletPool(BasePool):
 
     def _get_info(self) -> dict[str, Any]:
         running = {name: jobs.running for name, jobs in self._queues.items()}
-        return {**super()._get_info(), "running": running, "threads": self.loop.threads.count}
+        # "threads" is the former name of "running"; programs may still read it.
+        own = {"running": running, "threads": running, "helper_threads": self.loop.threads.count}
+        return {**super()._get_info(), **own}

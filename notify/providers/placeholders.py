@@ -59,6 +59,8 @@ def fill_text(
     template: str, values: Placeholders, encode: Callable[[str], str] = lambda text: text
 ) -> str | None:
     """Fill a text with encoded values; None if it is a single placeholder without a value."""
+    if "{" not in template:  # most keys and headers
+        return template
     whole = PLACEHOLDER.fullmatch(template)
     if whole and values.get(whole[1]) is None:
         return None

@@ -99,7 +99,7 @@ def run(
         batch = batches.get(name)
         if batch.state == CANCELLED:
             return batch
-        raise UsageError(f"batch {name} runs already {batch.running}")
+        raise UsageError(f"batch {name} is already running {batch.running}")
     BatchEngine(batches, taken, rows, send, options).run()
     return batches.get(name)
 

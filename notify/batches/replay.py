@@ -194,7 +194,7 @@ class Replays:
             if not existing.is_replay or existing.fingerprint != request.fingerprint:
                 message = f"batch {name} exists with another request; use another name"
             elif existing.running:
-                message = f"replay {name} runs already {existing.running}"
+                message = f"replay {name} is already running {existing.running}"
             elif existing.state == PAUSED:
                 message = f"replay {name} is paused: notify batch resume {name}"
             else:

@@ -90,7 +90,7 @@ def test_killed_twice_and_started_again_with_the_same_command(
     assert (facts["name"], facts["sent"], facts["left_out"]) == (run.name, COUNT, {})
     assert f"going on with {run.name}" in done.err
     other = shell("dead", "replay", "--state", "replayed", "--name", run.name, "--yes")
-    assert (other.code, f"there is a batch {run.name} already" in other.err) == (2, True)
+    assert (other.code, f"batch {run.name} exists with another" in other.err) == (2, True)
     check_each_once(archived, COUNT)
 
 
@@ -127,11 +127,11 @@ def test_paused_from_another_shell_and_resumed(
     process = deployment.start(*command)
     until_sent(replays, process, "slow", 5)
     second = shell("batch", "resume", "slow")
-    assert (second.code, f"runs already on {os.uname().nodename}" in second.err) == (2, True)
+    assert (second.code, f"is already running on {os.uname().nodename}" in second.err) == (2, True)
     plan = json.loads(shell("dead", "replay", "--all", "--json").out)
     assert plan["waiting_in_other_replays"]["slow"] > COUNT / 2
     second = shell(*command)
-    assert (second.code, "replay slow runs already on" in second.err) == (2, True)
+    assert (second.code, "replay slow is already running on" in second.err) == (2, True)
     assert shell("batch", "pause", "slow").out == "slow: paused\n"
     assert process.popen.wait(10) == 5
     second = shell(*command)
@@ -180,7 +180,7 @@ def test_cancelled_while_another_host_may_run_it(
     assert (again.code, "repeat this" in again.out) == (0, False)
     assert replays.batches.results("far") == {"cancelled": 2}
     again = shell("batch", "retry-failed", "far", "--yes")
-    assert (again.code, "far is a replay itself" in again.err) == (2, True)
+    assert (again.code, "far is a replay; to continue it" in again.err) == (2, True)
 
 
 def test_what_is_shown(deployment: Deployment, shell: Callable[..., Ran]) -> None:

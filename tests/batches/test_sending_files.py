@@ -139,7 +139,7 @@ def test_paused_resumed_and_cancelled_from_another_shell(
     until_sent(deployment, process, "slow", 20)
     second = deployment.cli("send", "--file", str(path), "--name", "slow")
     assert second.returncode == 2
-    assert f"batch slow runs already on {os.uname().nodename}, process" in second.stderr
+    assert f"batch slow is already running on {os.uname().nodename}, process" in second.stderr
     assert deployment.cli("batch", "pause", "slow").stdout == "slow: paused\n"
     assert process.popen.wait(5) == 5
     paused = sent(deployment, "slow")

@@ -151,7 +151,7 @@ def test_the_export_is_that_of_the_command(site: Deployment, tmp_path: Path) -> 
         ("/replay", 400, "Select some dead letters"),
         ("/replay?all=true&rate=nan", 400, "rate"),
         ("/replay?all=true&at_most=0", 400, "at_most"),
-        ("/replay?all=true&with_provider=other", 400, "there are hooks, mails, texts"),
+        ("/replay?all=true&with_provider=other", 400, "known: hooks, mails, texts"),
         ("/replay?batch=nothing", 200, "No open dead letter matches"),
         ("/replay/question?letter=999999", 200, "nothing to send"),
         ("/providers/sms/other/pause", 404, "No provider other"),

@@ -583,18 +583,20 @@ def test_every_422_is_documented_as_a_problem() -> None:
 def test_a_generated_client_works(
     shop: Application, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "config.json").write_text('{"post_hooks": []}')
+    (tmp_path / "config.json").write_text(
+        '{"post_hooks": [], "package_name_override": "generated"}'
+    )
     generate = [sys.executable, "-m", "openapi_python_client", "generate", "--fail-on-warning"]
     options = [f"--path={ROOT}/ops/openapi.json", "--meta=none", "--config=config.json"]
     subprocess.run([*generate, *options], cwd=tmp_path, check=True, timeout=120)
     monkeypatch.syspath_prepend(tmp_path)
-    models = import_module("notify_client.models")
+    models = import_module("generated.models")
 
     def call(operation: str, **arguments: Any) -> Any:
-        module = import_module(f"notify_client.api.notifications.{operation}")
+        module = import_module(f"generated.api.notifications.{operation}")
         return module.sync_detailed(client=client, **arguments).parsed
 
-    with import_module("notify_client").AuthenticatedClient(shop.url, token=shop.key) as client:
+    with import_module("generated").AuthenticatedClient(shop.url, token=shop.key) as client:
         text = models.NewNotification.from_dict(TEXT | {"labels": {"by": "client"}})
         assert call("send_notification", body=text, idempotency_key="made").id == "shop:made"
         eventually(lambda: call("get_notification", id="made").state == "delivered", "delivered")

@@ -81,8 +81,8 @@ def test_headers_of_a_later_version_change_nothing(name: str) -> None:
 
 def test_a_field_of_a_later_version_is_refused_by_its_name() -> None:
     message = golden("work-least")
-    message["body"][1]["notification"]["reply_to"] = "+491701234568"
-    with pytest.raises(MessageError, match="reply_to: is not a field"):
+    message["body"][1]["notification"]["colour"] = "red"
+    with pytest.raises(MessageError, match="colour: is not a field"):
         decode(message["headers"], message["body"][1]["notification"])
 
 

@@ -123,7 +123,7 @@ class Notification:
         if problem := spec.recipient.problem(self.recipient):
             raise InvalidNotification("recipient", problem)
         if _template_values(self) != _NO_TEMPLATE_VALUES:
-            self._read_provider_template()
+            self._set_extras(read_provider_template(*_template_values(self)))
         _check_content(self)
         if self.data is not None:
             object.__setattr__(self, "_data_size", _check_data(self.data))
@@ -147,10 +147,7 @@ class Notification:
     def _read_email_fields(self) -> None:
         """Checks the ``EMAIL_FIELDS``, and replaces each with its stored form."""
         values = read_email_fields(dict(zip(EMAIL_FIELDS, _email_values(self), strict=True)))
-        for name, value in values.items():
-            if value and name not in CHANNEL_SPECS[self.channel].extras:
-                raise InvalidNotification(name, f"is not used by channel {self.channel}")
-            object.__setattr__(self, name, value)
+        self._set_extras(values)
         object.__setattr__(self, "_email_fields", tuple(filter(values.get, values)))
         if self.unsubscribe is not None and self.has_copies:
             raise InvalidNotification(
@@ -159,9 +156,9 @@ class Notification:
                 " recipient",
             )
 
-    def _read_provider_template(self) -> None:
-        """Checks the ``PROVIDER_TEMPLATE_FIELDS``, and replaces each with its stored form."""
-        for name, value in read_provider_template(*_template_values(self)).items():
+    def _set_extras(self, values: Mapping[str, Any]) -> None:
+        """Stores checked values of fields that only some channels have."""
+        for name, value in values.items():
             if value and name not in CHANNEL_SPECS[self.channel].extras:
                 raise InvalidNotification(name, f"is not used by channel {self.channel}")
             object.__setattr__(self, name, value)

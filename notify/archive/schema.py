@@ -9,6 +9,7 @@ from sqlalchemy import (
     BigInteger,
     Boolean,
     Column,
+    ColumnElement,
     Double,
     ForeignKey,
     Index,
@@ -258,6 +259,36 @@ CALLBACKS: Final = Table(
         "callbacks_waiting", "name", "seq", sqlite_where=_UNPUBLISHED, postgresql_where=_UNPUBLISHED
     ),
     sqlite_autoincrement=True,
+)
+
+
+def _inbox_index(name: str, where: ColumnElement[bool]) -> Index:
+    """Return an index that holds one list of each person's items, in the order of the list."""
+    columns = ("person_key", "at", "id")
+    return Index(f"inbox_items_{name}", *columns, sqlite_where=where, postgresql_where=where)
+
+
+# The in-app inbox. ``person_key`` is the digest of the person's id, ``id`` is the notification's,
+# and ``at`` is when it was sent. An archived item always has a ``read_at`` too.
+INBOX_ITEMS: Final = Table(
+    "inbox_items",
+    METADATA,
+    Column("person_key", _indexed_text(32), primary_key=True),
+    Column("id", _indexed_text(128), primary_key=True),
+    Column("at", BigInteger, nullable=False),
+    Column("read_at", BigInteger),
+    Column("archived_at", BigInteger),
+    Column("title", Text),
+    Column("body", Text),
+    Column("link", Text),
+    Column("data", Text),
+    Column("category", Text),
+    # The id of the workflow run that sent the item.
+    Column("run", Text),
+    Index("inbox_items_at", "at"),
+    _inbox_index("current", column("archived_at").is_(None)),
+    _inbox_index("unread", column("read_at").is_(None)),
+    _inbox_index("archived", column("archived_at").is_not(None)),
 )
 
 # Who looked at personal data.

@@ -445,7 +445,7 @@ def redis_is_in_trouble(stage: Stage) -> None:
         server.config_set("maxmemory", 0)
         server.flushall()
         stage.witness.until("NotifyLedgerLostKeys", "NotifySchedulesLost")
-    stage.hook("slow", Answer(delay=2.0), count=1)
+    stage.hook("slow", Answer(delay=4.0), count=1)
     eventually(lambda: stage.deployment.sandbox.received("/hook/slow0"), "the request")
     os.kill(stage.servers.redis_pid, signal.SIGSTOP)
     try:
@@ -458,7 +458,9 @@ def redis_is_in_trouble(stage: Stage) -> None:
 def rabbitmq_is_in_trouble(stage: Stage) -> None:
     # Their retries are to be published while RabbitMQ takes nothing.
     stage.hook("late", Answer(status=503, delay=4.0), count=8)
-    eventually(lambda: stage.deployment.sandbox.received("/hook/late0"), "the request")
+    # A slow receiver gets only a few at once, and the others never return from their delay queue.
+    received = stage.deployment.sandbox.received
+    eventually(lambda: any(received(f"/hook/late{n}") for n in range(8)), "a request")
     with alarm(stage.servers):
         stage.witness.until("NotifyBrokerAlarm", "NotifyPublishingFails", seconds=60)
     stage.servers.stop_broker(kill=True)

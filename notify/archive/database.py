@@ -63,12 +63,21 @@ _CONNECTION_OPTIONS: Final = {
     "keepalives_count": "3",
     "tcp_user_timeout": "50000",
 }
-# The following settings last for one transaction. JIT compilation would add 100 ms to queries that
-# take a few.
-_READ_SETTINGS: Final = "SET LOCAL jit = off"
-# Writers wait for a lock as long as on SQLite, and always commit synchronously.
+# The following settings last for one transaction. By default, the server keeps the locks of a host
+# that died within a transaction for two hours. With these it notices within 25 s.
+_NOTICE_A_DEAD_CLIENT: Final = """
+set_config('tcp_keepalives_idle', '10', true), set_config('tcp_keepalives_interval', '5', true),
+set_config('tcp_keepalives_count', '3', true)
+"""
+# JIT compilation would add 100 ms to queries that take a few.
+_READ_SETTINGS: Final = f"SELECT set_config('jit', 'off', true), {_NOTICE_A_DEAD_CLIENT}"
+# Writers wait for a lock as long as on SQLite, and always commit synchronously. They block each
+# other, so the server also ends one that leaves an answer unacknowledged, or that stays silent
+# while its connection is alive: a frozen process, or a dead host behind PgBouncer.
 _WRITE_SETTINGS: Final = f"""
-SELECT set_config('lock_timeout', '{_BUSY_SECONDS:.0f}s', true),
+SELECT set_config('lock_timeout', '{_BUSY_SECONDS:.0f}s', true), {_NOTICE_A_DEAD_CLIENT},
+       set_config('tcp_user_timeout', '25s', true),
+       set_config('idle_in_transaction_session_timeout', '2min', true),
        CASE current_setting('synchronous_commit')
            WHEN 'off' THEN set_config('synchronous_commit', 'local', true) END
 """

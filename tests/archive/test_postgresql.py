@@ -200,6 +200,16 @@ def test_a_writer_waits_ten_seconds_for_a_lock(store: Store, other: Store) -> No
     assert store.add([dead()]) == 1
 
 
+def test_a_silent_writer_loses_its_locks_and_its_changes(store, other):
+    with pytest.raises(StoreUnavailable), other.writing() as silent:
+        limit = "idle_in_transaction_session_timeout"
+        assert silent.exec_driver_sql(f"SHOW {limit}").scalar() == "2min"
+        silent.exec_driver_sql(f"LOCK TABLE dead_letters; SET LOCAL {limit} = '0.2s'")
+        assert store.add([dead()]) == 1
+        silent.exec_driver_sql("DELETE FROM dead_letters")
+    assert store.count(ALL) == 1
+
+
 def test_connections_of_before_a_restart_are_replaced(
     store: Store, running: PostgresServer
 ) -> None:

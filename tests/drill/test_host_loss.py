@@ -1,12 +1,21 @@
-"""The whole drill host-loss. It needs root, and a machine that does little else."""
+"""Losing a whole host. These tests need root, and a machine that does little else."""
 
 import json
 import subprocess
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
 
+from notify.archive import Store
+from notify.archive.records.writing import lock_records
+from notify.errors import StoreUnavailable
+from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS, ClusterPrograms
+from notify.testing.local.network import PrivateNetwork
+from notify.testing.local.process import ServerProcess
+from notify.testing.local.servers import lock_directory
 from notify.testing.processes import notify
+from tests.waiting import eventually
 
 
 @pytest.mark.drill
@@ -27,3 +36,35 @@ def test_nothing_is_lost_when_one_host_is_killed_and_another_is_cut_off(tmp_path
     # No failover takes less than the three seconds for which the sentinels wait.
     assert 3 < killed["urgent"] <= 30 < killed["away"]
     assert 3 < cut["urgent"] <= 90 < cut["away"]
+
+
+@pytest.mark.drill
+def test_a_host_that_dies_with_the_archives_lock_does_not_keep_it(tmp_path):
+    address = HOSTS[FIRST_HOST]
+    with ExitStack() as stack:
+        network = stack.enter_context(PrivateNetwork([address]))
+        lock = stack.enter_context(lock_directory(tmp_path))
+        postgres = ServerProcess(ClusterPrograms(tmp_path / "hosts").postgres(), lock)
+        stack.callback(postgres.stop, kill=True)
+        postgres.start()
+        postgres.wait_until_ready()
+        survivor = stack.enter_context(closing(Store(ARCHIVE_URL)))
+        survivor.create()
+
+        network.plug_in(address, FIRST_HOST)
+        with network.on_host(address):
+            victim = stack.enter_context(closing(Store(ARCHIVE_URL)))
+            stack.enter_context(suppress(StoreUnavailable))
+            transaction = stack.enter_context(victim.writing())
+            stack.callback(transaction.invalidate)
+            lock_records(transaction)
+        network.unplug(address)
+
+        def can_write():
+            with suppress(StoreUnavailable), survivor.writing() as connection:
+                lock_records(connection)
+                return True
+            return False
+
+        assert not can_write()
+        eventually(can_write, "the lock")

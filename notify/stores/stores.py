@@ -9,6 +9,7 @@ from notify.broker import Publisher
 from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
+from notify.ledger.people import PersonStore
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
 from notify.ledger.suppressions import SuppressionList
@@ -104,6 +105,11 @@ class Stores:
         return SuppressionList(
             self.redis, self.settings.endpoints, prefix=redis.prefix, replicas=redis.replicas
         )
+
+    @_Once
+    def people(self) -> PersonStore:
+        redis = self.settings.redis
+        return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def admissions(self) -> Admissions:

@@ -1,0 +1,169 @@
+"""A person: an id with addresses, devices, language, time zone, quiet hours and preferences."""
+
+import hashlib
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, Self
+
+from notify.core.recipient_syntax import address_problem, phone_problem, url_problem
+from notify.errors import InvalidNotification
+
+_ADDRESS_CHECKS: Final[Mapping[str, Callable[[str], str | None]]] = {
+    "email": address_problem,
+    "sms": phone_problem,
+    "webhook": url_problem,
+}
+ADDRESS_CHANNELS: Final = tuple(_ADDRESS_CHECKS)
+"""The channels on which a person has one address. Push uses devices, and the inbox uses the id."""
+PERSON_FIELDS: Final = (*ADDRESS_CHANNELS, "language", "zone", "quiet")
+"""What is stored about a person, apart from devices and preferences."""
+TO_FIELDS: Final = (*PERSON_FIELDS, "push")
+"""What a run's ``to`` may give in place of the stored fields."""
+ALL_CHANNELS: Final = "*"
+"""The channel of a preference that covers a whole category."""
+DEVICE_LIFETIME: Final = timedelta(days=270)
+"""A device that is not renewed for this long is dropped."""
+MAX_DEVICES: Final = 25
+"""Registering one more drops the device that was renewed longest ago."""
+
+# No slash, so that an id fits in a URL's path.
+_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|+=~-]{0,127}")
+_LISTS: Final = {"push": MAX_DEVICES, "quiet": 14}
+_MAX_TEXT: Final = {"language": 64, "zone": 128, "quiet": 64, "push": 4096}
+
+
+def person_id_problem(id: str) -> str | None:
+    """Returns what is wrong with a person's id, without quoting it, or None."""
+    if _ID.fullmatch(id):
+        return None
+    return (
+        "must be a person's id: 1 to 128 ASCII letters, digits or _.:@|+=~-, beginning with a"
+        " letter or digit"
+    )
+
+
+def person_key(id: str) -> str:
+    """The digest that replaces a person's id in keys, labels and tokens.
+
+    It equals ``notify.recipients.digest("person", id)``, under which the person's runs are found.
+    """
+    return hashlib.sha256(f"person\0{id}".encode(errors="replace")).hexdigest()[:32]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RegisteredDevice:
+    """A phone or browser. ``address`` is a recipient of the channel ``push``."""
+
+    address: str = field(repr=False)
+    renewed_at: datetime
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Preference:
+    """A person's choice for a category and a channel, with when and by whom it was set."""
+
+    category: str
+    channel: str
+    enabled: bool
+    at: datetime
+    by: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Person:
+    """What is known about a person. With only a ``key``, nothing is stored.
+
+    ``id`` is None if the person is known only by that digest. ``addresses`` are by channel.
+    ``erased_at`` stays set if the person is stored again after an erasure.
+    """
+
+    key: str
+    id: str | None = None
+    addresses: Mapping[str, str] = field(default_factory=dict, repr=False)
+    devices: tuple[RegisteredDevice, ...] = ()
+    language: str | None = None
+    zone: str | None = None
+    quiet: tuple[str, ...] = ()
+    preferences: tuple[Preference, ...] = ()
+    erased_at: datetime | None = None
+    stored: bool = False
+    """Whether the id itself is stored. A preference that was set through a link stores no id."""
+
+    @property
+    def exists(self) -> bool:
+        """False if nothing is stored, or only what an erasure leaves."""
+        return self.stored or any(not self.erased_since(each.at) for each in self.preferences)
+
+    def erased_since(self, created_at: datetime) -> bool:
+        """Whether an erasure covers something that was created at this time."""
+        return self.erased_at is not None and created_at <= self.erased_at
+
+    def preference(self, category: str, channel: str) -> Preference | None:
+        """The preference for the channel, or else for the whole category, if there is one."""
+        found = {each.channel: each for each in self.preferences if each.category == category}
+        return found.get(channel) or found.get(ALL_CHANNELS)
+
+    def recipients(self, channel: str) -> tuple[str, ...]:
+        """The person's recipients on a channel, whether or not they are suppressed."""
+        if channel == "push":
+            return tuple(device.address for device in self.devices)
+        recipient = self.id if channel == "inbox" else self.addresses.get(channel)
+        return (recipient,) if recipient else ()
+
+    def overlaid(self, to: Mapping[str, Any] | None) -> Self:
+        """The person as one run sees them: the fields of a checked ``to`` replace stored ones."""
+        if not to:
+            return self
+        now = datetime.now(UTC)
+        devices = tuple(
+            RegisteredDevice(address=each, renewed_at=now) for each in to.get("push", ())
+        )
+        return replace(
+            self,
+            addresses={**self.addresses, **{n: to[n] for n in ADDRESS_CHANNELS if n in to}},
+            devices=devices if "push" in to else self.devices,
+            language=to.get("language", self.language),
+            zone=to.get("zone", self.zone),
+            quiet=tuple(to.get("quiet", self.quiet)),
+        )
+
+
+def check_to(to: Any, prefix: str = "to.") -> dict[str, Any]:
+    """Checks the syntax of a person's fields, and returns those that are set as plain JSON.
+
+    Raises ``InvalidNotification`` for the field's name behind ``prefix``.
+    """
+    if to is None:
+        return {}
+    if not isinstance(to, Mapping):
+        raise InvalidNotification("to", 'must be an object such as {"email": "ada@example.com"}')
+    if unknown := [name for name in to if name not in TO_FIELDS]:
+        name = str(unknown[0])
+        where = prefix + name if name.isidentifier() and len(name) <= 40 else "to"
+        raise InvalidNotification(where, f"is unknown; the fields are {', '.join(TO_FIELDS)}")
+    checked: dict[str, Any] = {}
+    for name in TO_FIELDS:
+        if (value := to.get(name)) in (None, "", [], ()):
+            continue
+        texts = value if name in _LISTS and isinstance(value, list | tuple) else [value]
+        if len(texts) > _LISTS.get(name, 1):
+            raise InvalidNotification(prefix + name, f"must have at most {_LISTS[name]} entries")
+        for text in texts:
+            if problem := _text_problem(name, text):
+                raise InvalidNotification(prefix + name, problem)
+        checked[name] = list(dict.fromkeys(texts)) if name in _LISTS else value
+    return checked
+
+
+def _text_problem(name: str, text: Any) -> str | None:
+    if not isinstance(text, str):
+        return "must be text, or a list of texts" if name in _LISTS else "must be text"
+    if re.search("[\ud800-\udfff]", text):
+        return "must be valid Unicode"
+    if name in _ADDRESS_CHECKS:
+        return _ADDRESS_CHECKS[name](text)
+    if not text or not text.isprintable() or len(text) > _MAX_TEXT[name]:
+        return f"must be 1 to {_MAX_TEXT[name]} printable characters"
+    return None

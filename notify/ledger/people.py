@@ -1,0 +1,231 @@
+"""Stored people. Each is one Redis hash under the digest of the id, read with one command.
+
+``person_scripts`` describes the hash, and has the Lua that makes each change atomic.
+"""
+
+import json
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+from notify.core.person import (
+    ADDRESS_CHANNELS,
+    DEVICE_LIFETIME,
+    MAX_DEVICES,
+    Person,
+    Preference,
+    RegisteredDevice,
+    person_key,
+)
+from notify.ledger import person_scripts as scripts
+from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
+from notify.recipients import digest
+
+_PAGE: Final = 500
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MICROSECOND: Final = timedelta(microseconds=1)
+_QUIET_SEPARATOR: Final = ";"
+
+Choices = Mapping[str, Mapping[str, bool | None]]
+"""Preferences by category and channel. None removes one, so that the default applies again."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PersonUpdate:
+    """One atomic change to a person, which the caller has checked.
+
+    ``fields`` are among ``PERSON_FIELDS``; None removes one. ``register`` and ``unregister`` are
+    addresses of devices. ``known_devices`` and ``known_preferences`` come from an export: they keep
+    their times, and never replace something newer.
+    """
+
+    key: str
+    id: str | None = None
+    fields: Mapping[str, str | Sequence[str] | None] = field(default_factory=dict, repr=False)
+    choices: Choices = field(default_factory=dict)
+    register: Sequence[str] = field(default=(), repr=False)
+    unregister: Sequence[str] = field(default=(), repr=False)
+    known_devices: Sequence[RegisteredDevice] = ()
+    known_preferences: Sequence[Preference] = ()
+
+
+class PersonStore:
+    """The stored people. Thread-safe. Methods raise ``LedgerUnavailable``.
+
+    ``by`` is the author of a change. ``clock`` (epoch seconds) replaces the clocks of this process
+    and of Redis, so that tests can let months pass.
+    """
+
+    def __init__(
+        self,
+        redis: SharedRedis,
+        *,
+        prefix: str = "notify",
+        replicas: int | None = None,
+        clock: Callable[[], float] | None = None,
+    ) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+        self._clock = clock
+
+    # Reading. Devices that were not renewed in time are left out; suppressed ones are not.
+
+    def get(self, id: str) -> Person:
+        """Returns an empty person, with this id, if nothing is stored."""
+        command = self.get_command(id)
+        self._redis.execute(command)
+        return command.reply
+
+    def get_command(self, id: str) -> Command[Person]:
+        """Like ``get``, as a command that can share a round trip."""
+        return self._get_command(person_key(id), id)
+
+    def get_by_key(self, key: str) -> Person:
+        """Like ``get``, for a person of whom only the digest is known."""
+        command = self._get_command(key, None)
+        self._redis.execute(command)
+        return command.reply
+
+    def scan(self) -> Iterator[Person]:
+        """Yields everybody who has a hash, in no order. While keys are being deleted from Redis, a
+        person may come twice, but none who stays is missed."""
+        start = hash_key(self._prefix, "")
+        with translated(self._redis.client):
+            names = self._redis.client.scan_iter(start + "?" * 32, count=10 * _PAGE, _type="hash")
+            while page := [*islice(names, _PAGE)]:
+                commands = [self._get_command(name.removeprefix(start), None) for name in page]
+                self._redis.execute(*commands)
+                yield from (command.reply for command in commands)
+
+    # Writing.
+
+    def update(self, update: PersonUpdate, *, by: str) -> Person:
+        """Makes the change, and returns the person after it."""
+        changed, after = self._update_command(update, by), self._get_command(update.key, update.id)
+        self._replication.confirm(self._prefix, changed, after)
+        return after.reply
+
+    def update_many(self, updates: Iterable[PersonUpdate], *, by: str) -> int:
+        """Makes the changes, hundreds in each round trip. Returns how many changed something."""
+        rest, changed = iter(updates), 0
+        while commands := [self._update_command(each, by) for each in islice(rest, _PAGE)]:
+            self._replication.confirm(self._prefix, *commands)
+            changed += sum(command.reply for command in commands)
+        return changed
+
+    def set_preferences(
+        self, key: str, choices: Choices, *, by: str, id: str | None = None
+    ) -> Person:
+        """Stores preferences, also for a person who is not stored. A choice that is stored already
+        keeps its time and author."""
+        return self.update(PersonUpdate(key=key, id=id, choices=choices), by=by)
+
+    def mark_erased(self, key: str, *, by: str) -> Person:
+        """Records the time of an erasure, so that workers drop everything older. Returns the
+        person, whose addresses are still stored."""
+        after = self._get_command(key, None, expired_devices=True)
+        self._replication.confirm(self._prefix, self._command(scripts.MARK_ERASED, key, by), after)
+        return after.reply
+
+    def erase(self, key: str, *, by: str) -> None:
+        """Deletes everything but the time of the erasure and the opt-outs."""
+        self._replication.confirm(self._prefix, self._command(scripts.ERASE, key, by))
+
+    def _get_command(
+        self, key: str, id: str | None, *, expired_devices: bool = False
+    ) -> Command[Person]:
+        now = datetime.fromtimestamp((self._clock or time.time)(), UTC)
+        parse = partial(_read, key, id, _EPOCH if expired_devices else now - DEVICE_LIFETIME)
+        return Command("HGETALL", hash_key(self._prefix, key), parse=parse, read_only=True)
+
+    def _update_command(self, update: PersonUpdate, by: str) -> Command[int]:
+        return self._command(scripts.UPDATE, update.key, by, MAX_DEVICES, _encode(update))
+
+    def _command(self, script: Script, key: str, by: str, *args: Any) -> Command[Any]:
+        now = "" if self._clock is None else int(self._clock() * 1e6)
+        lifetime = DEVICE_LIFETIME // _MICROSECOND
+        common = now, self._prefix, key, by, lifetime
+        return script.command([hash_key(self._prefix, key)], (*common, *args))
+
+
+def hash_key(prefix: str, key: str) -> str:
+    """The Redis key of the person with this digest."""
+    return f"{prefix}:person:{key}"
+
+
+def preference_field(category: str, channel: str) -> str:
+    """The hash field of a preference. Its value begins with "1" for on and "0" for off."""
+    return f"p:{category}:{channel}"
+
+
+def read_preference(name: str, value: str) -> Preference:
+    """Reads a hash field that holds a preference."""
+    _, category, channel = name.split(":")
+    enabled, at, by = value.split(" ", 2)
+    return Preference(
+        category=category, channel=channel, enabled=enabled == "1", at=_instant(at), by=by
+    )
+
+
+def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str, str]) -> Person:
+    devices, preferences = [], []
+    for name, value in sorted(fields.items()):
+        if name.startswith("p:"):
+            preferences.append(read_preference(name, value))
+        elif name.startswith("d:"):
+            at, _, address = value.partition(" ")
+            devices.append(RegisteredDevice(address=address, renewed_at=_instant(at)))
+    return Person(
+        key=key,
+        id=id or fields.get("id"),
+        stored="id" in fields,
+        addresses={name: fields[name] for name in ADDRESS_CHANNELS if name in fields},
+        devices=tuple(each for each in devices if each.renewed_at > renewed_after),
+        language=fields.get("language"),
+        zone=fields.get("zone"),
+        quiet=tuple(fields["quiet"].split(_QUIET_SEPARATOR)) if "quiet" in fields else (),
+        preferences=tuple(preferences),
+        erased_at=_instant(fields["erased"]) if "erased" in fields else None,
+    )
+
+
+def _encode(update: PersonUpdate) -> str:
+    """The argument of the script ``UPDATE``."""
+    fields = {
+        name: value if isinstance(value, str) else _QUIET_SEPARATOR.join(value or ())
+        for name, value in update.fields.items()
+    }
+    chosen = [
+        (category, channel, "" if enabled is None else str(int(enabled)))
+        for category, channels in update.choices.items()
+        for channel, enabled in channels.items()
+    ]
+    known = [
+        (each.category, each.channel, str(int(each.enabled)), _micros(each.at), each.by)
+        for each in update.known_preferences
+    ]
+    devices: list[tuple[str, ...]] = [(digest("push", each), each) for each in update.register]
+    devices += [
+        (digest("push", each.address), each.address, _micros(each.renewed_at))
+        for each in update.known_devices
+    ]
+    parts = {
+        "fields": fields | ({"id": update.id} if update.id else {}),
+        "preferences": [*known, *chosen],
+        "register": devices,
+        "unregister": [digest("push", each) for each in update.unregister],
+    }
+    return json.dumps({name: part for name, part in parts.items() if part}, ensure_ascii=False)
+
+
+def _instant(micros: str) -> datetime:
+    return _EPOCH + int(micros) * _MICROSECOND
+
+
+def _micros(instant: datetime) -> str:
+    return str((instant - _EPOCH) // _MICROSECOND)

@@ -15,6 +15,7 @@ from pydantic import ValidationError
 from notify.compat.config.keys import OldKeys
 from notify.config.api_keys import KEY_ID, KEYS_FILE, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
+from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
 from notify.config.profiles import MailProfile, Profile, shipped_names
 from notify.config.providers import ProfileProvider, SmtpProvider
@@ -25,6 +26,7 @@ from notify.config.toml_files import misnamed_files, read_toml
 from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
+from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.errors import ConfigError
 
 ENVIRONMENT_KEYS = {
@@ -41,6 +43,8 @@ ENVIRONMENT_KEYS = {
     "NOTIFY_METRICS_FIRST_PORT": ("metrics", "first_port"),
     "NOTIFY_RECEIPTS_URL": ("receipts", "url"),
     "NOTIFY_RECEIPTS_SECRET_FILE": ("receipts", "secret_file"),
+    "NOTIFY_LINKS_URL": ("links", "url"),
+    "NOTIFY_LINKS_SECRET_FILE": ("links", "secret_file"),
     "NOTIFY_API_LISTEN": ("api", "listen"),
     "NOTIFY_CONSOLE_LISTEN": ("console", "listen"),
 }
@@ -54,9 +58,15 @@ MODELS: Mapping[str, type[ChannelSettings]] = {
     "email": EmailSettings,
     "webhook": WebhookSettings,
 }
-OWN_FILES = {"channels": "channels/NAME.toml", "callbacks": CALLBACKS_FILE, "api_keys": KEYS_FILE}
+OWN_FILES = {
+    "channels": "channels/NAME.toml",
+    "callbacks": CALLBACKS_FILE,
+    "categories": CATEGORIES_FILE,
+    "api_keys": KEYS_FILE,
+}
 """The fields of ``Settings`` that are not read from ``notify.toml``."""
 _Model = TypeVar("_Model", bound=Strict)
+_FILE_KEY = re.compile(r"_file$|_files\.[0-9]+$")
 _VARIABLE = re.compile(r"\$\{([A-Z][A-Z0-9_]*)(?::-([^}]*))?\}")
 
 
@@ -135,6 +145,7 @@ class _Loader:
         if callbacks and (webhook := channels.get("webhook")):
             providers = (*webhook.providers, *(v.provider(k) for k, v in callbacks.items()))
             channels["webhook"] = webhook.model_copy(update={"providers": providers})
+        categories = dict(self._read_categories())
         api_keys = self.read_api_keys() or {}
         self._check_callbacks_of(api_keys, callbacks)
         if settings is None or main in self.problems or folder in self.problems:
@@ -144,7 +155,12 @@ class _Loader:
             for path, found in self.problems.items()
         }
         settings = settings.model_copy(
-            update={"channels": channels, "callbacks": callbacks, "api_keys": api_keys}
+            update={
+                "channels": channels,
+                "callbacks": callbacks,
+                "categories": categories,
+                "api_keys": api_keys,
+            }
         )
         return with_passwords(self.old.noted_in(settings.read_from(self.root, problems)))
 
@@ -184,6 +200,19 @@ class _Loader:
                 self._add_problem(path, f"{name}: channel webhook has a provider callback-{name}")
             elif callback := self._validate(CallbackSettings, values, path, name):
                 yield name, callback
+
+    def _read_categories(self) -> Iterator[tuple[str, Category]]:
+        """Yields the valid tables of ``categories.toml``, which need not exist."""
+        path = self.root / CATEGORIES_FILE
+        if not os.path.lexists(path):
+            return
+        for name, values in (self._read(path) or {}).items():
+            if not isinstance(values, dict):
+                self._add_problem(path, f"{name}: belongs below a name, such as [news]")
+            elif not CATEGORY_NAME.fullmatch(name):
+                self._add_problem(path, f"{name}: a name must be {CATEGORY_NAME_RULE}")
+            elif category := self._validate(Category, values, path, name):
+                yield name, category
 
     def read_api_keys(self) -> dict[str, ApiKey] | None:
         """Returns the valid tables of ``api-keys.toml``, or None if it exists but is unreadable."""
@@ -291,7 +320,7 @@ class _Loader:
             return [self._expand(v, path, f"{key}.{n}") for n, v in enumerate(value)]
         if not isinstance(value, str):
             return value
-        if key.endswith("_file"):
+        if _FILE_KEY.search(key):
             value = find_file(value, self.root, self.environ)
 
         def replace(match: re.Match[str]) -> str:

@@ -7,14 +7,11 @@ notification can forge no receipt for another.
 
 import hmac
 from dataclasses import dataclass, field
-from typing import Annotated, Final, NamedTuple, Self
-from urllib.parse import urlsplit
+from typing import NamedTuple, Self
 
-from pydantic import AfterValidator, SecretStr, model_validator
+from pydantic import SecretStr, model_validator
 
-from notify.config.types import HttpUrl, SecretFile, Strict
-
-_MIN_SECRET: Final = 24
+from notify.config.types import BaseUrl, RandomSecret, Strict
 
 
 class ReceiptScope(NamedTuple):
@@ -43,31 +40,16 @@ class ReceiptAddress:
     url: str | None = field(repr=False)
 
 
-def _check_base(url: str) -> str:
-    if "@" in urlsplit(url).netloc or any(c in "?#" or not "!" <= c <= "~" for c in url):
-        raise ValueError("must be ASCII, without a login, a query, a fragment or spaces")
-    return url.rstrip("/")
-
-
-def _check_secret(secret: SecretStr) -> SecretStr:
-    if len(secret) < _MIN_SECRET:
-        raise ValueError(f'must have at least {_MIN_SECRET} characters: "openssl rand -hex 32"')
-    return secret
-
-
-_Secret = Annotated[SecretFile, AfterValidator(_check_secret)]
-
-
 class ReceiptSettings(Strict):
     """Delivery receipts. Without these keys no provider is asked for any, and none is taken."""
 
-    url: Annotated[HttpUrl, AfterValidator(_check_base)] | None = None
+    url: BaseUrl | None = None
     """The public URL of the path /receipts of "notify api", such as
     https://notify.example.com/receipts. Bounce emails do not need it."""
-    secret_file: _Secret | None = None
+    secret_file: RandomSecret | None = None
     """A random secret, identical on all hosts, from which the secret part of each receipt URL is
     derived."""
-    previous_secret_file: _Secret | None = None
+    previous_secret_file: RandomSecret | None = None
     """The previous secret, during a rotation. Receipt URLs derived from it are still accepted."""
 
     @model_validator(mode="after")

@@ -14,6 +14,7 @@ from pydantic.fields import FieldInfo
 
 from notify.config.api_keys import KEYS_FILE, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
+from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.channels import ChannelSettings
 from notify.config.load import ENVIRONMENT_KEYS, MODELS, OWN_FILES
 from notify.config.settings import Settings
@@ -32,7 +33,7 @@ def reference() -> list[dict[str, str]]:
     """One row for each key; ``of`` lists the files or provider types that have the key."""
     owners: dict[Key, dict[str, None]] = {}
     files: dict[str, type[BaseModel]] = {"notify.toml": Settings, **MODELS}
-    files |= {CALLBACKS_FILE: CallbackSettings, KEYS_FILE: ApiKey}
+    files |= {CALLBACKS_FILE: CallbackSettings, CATEGORIES_FILE: Category, KEYS_FILE: ApiKey}
     for file, model in files.items():
         for owner, key in _keys(model, file):
             owners.setdefault(key, {})[owner] = None

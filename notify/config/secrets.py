@@ -58,7 +58,7 @@ def secret_files(root: Path, environ: Mapping[str, str] | None = None) -> list[P
             if any(password != _DEFAULT_PASSWORD for password in _PASSWORD.findall(text)):
                 found.add(path)
             # Certificates are no secret.
-            if key.endswith("_file") and not key.startswith("ca_"):
+            if key.endswith(("_file", "_files")) and not key.startswith("ca_"):
                 found.add(Path(find_file(text, root, environment)))
             found |= {Path(find_file(x, root, environment)) for x in old_secret_names(key, text)}
     return sorted(found)

@@ -14,6 +14,7 @@ from notify.compat.config.attributes import OldBrokerSettings, OldSettings
 from notify.config.alertmanager import AlertReceiver, ReceiverName
 from notify.config.api_keys import ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
+from notify.config.categories import Category
 from notify.config.channels import (
     AttachmentSettings,
     ChannelSettings,
@@ -23,6 +24,7 @@ from notify.config.channels import (
     TextSettings,
     WebhookSettings,
 )
+from notify.config.links import LinkSettings
 from notify.config.receipts import ReceiptSettings
 from notify.config.types import (
     AmqpUrl,
@@ -282,11 +284,13 @@ class Settings(OldSettings):
     api: ApiSettings = ApiSettings()
     console: ConsoleSettings = ConsoleSettings()
     receipts: ReceiptSettings = ReceiptSettings()
+    links: LinkSettings = LinkSettings()
     alertmanager: dict[ReceiverName, AlertReceiver] = Field(default_factory=dict)
     """A table [alertmanager.NAME] for each receiver of Prometheus's Alertmanager."""
     application: ApplicationSettings = ApplicationSettings()
     channels: dict[ChannelName, ChannelSettings] = Field(default_factory=dict)
     callbacks: dict[str, CallbackSettings] = Field(default_factory=dict)
+    categories: dict[str, Category] = Field(default_factory=dict)
     api_keys: dict[str, ApiKey] = Field(default_factory=dict)
     # Set by the loader; these are not keys of any file.
     _directory: Path = PrivateAttr(default=Path("config"))

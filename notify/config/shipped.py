@@ -13,7 +13,15 @@ MAIN_FILE: Final = "notify.toml"
 DEFAULT_DIRECTORY: Final = Path("config")
 _PACKAGE: Final = Path(__file__).parents[1]
 # In a checkout, the shipped directory may also hold somebody's keys, users and secrets.
-_CONTENTS: Final = (MAIN_FILE, "callbacks.toml", "channels", "providers", "schedules", "templates")
+_CONTENTS: Final = (
+    MAIN_FILE,
+    "callbacks.toml",
+    "categories.toml",
+    "channels",
+    "providers",
+    "schedules",
+    "templates",
+)
 
 
 def shipped_config() -> Path:

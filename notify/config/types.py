@@ -108,8 +108,25 @@ Number = Annotated[float, BeforeValidator(_no_boolean)]
 Duration = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_positive)]
 
 
+# Languages
+
+_LANGUAGE = re.compile(r"[a-z]{2,3}(?:-[a-z0-9]{1,8}){0,7}")
+
+
+def _language_key(value: str) -> str:
+    tag = value.lower().replace("_", "-")
+    if not _LANGUAGE.fullmatch(tag):
+        raise ValueError("must be a language tag such as de or pt-BR")
+    return tag
+
+
+LanguageKey = Annotated[str, AfterValidator(_language_key)]
+"""A language tag as the key of a table, in lower case."""
+
+
 # Files
 
+_MIN_SECRET: Final = 24
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.S)
 
 
@@ -173,7 +190,14 @@ def _certificates(value: Any) -> str:
     return found
 
 
+def _long_enough(secret: SecretStr) -> SecretStr:
+    if len(secret) < _MIN_SECRET:
+        raise ValueError(f'must have at least {_MIN_SECRET} characters: "openssl rand -hex 32"')
+    return secret
+
+
 SecretFile = Annotated[SecretStr, BeforeValidator(_secret)]
+RandomSecret = Annotated[SecretFile, AfterValidator(_long_enough)]
 CertificateFile = Annotated[str, BeforeValidator(_certificates)]
 
 
@@ -241,6 +265,12 @@ def _check_login(value: str) -> str:
     return value
 
 
+def _base_url(url: str) -> str:
+    if "@" in urlsplit(url).netloc or any(c in "?#" or not "!" <= c <= "~" for c in url):
+        raise ValueError("must be ASCII, without a login, a query, a fragment or spaces")
+    return url.rstrip("/")
+
+
 def _http_urls(value: str) -> str:
     urls = (_check_login(url.strip()) for url in value.split(","))
     return ",".join(_check_url(url, "http", "https") for url in urls)
@@ -252,6 +282,7 @@ AmqpUrl = Annotated[str, AfterValidator(lambda url: _check_url(_check_login(url)
 Mailbox = Annotated[str, AfterValidator(_mailbox)]
 HttpUrls = Annotated[str, AfterValidator(_http_urls)]
 HttpUrl = Annotated[str, AfterValidator(lambda url: _check_url(url, "http", "https"))]
+BaseUrl = Annotated[HttpUrl, AfterValidator(_base_url)]
 ProxyUrl = Annotated[
     Annotated[str, AfterValidator(lambda url: _check_url(url, "http"))] | None,
     BeforeValidator(_empty_as_none),

@@ -225,7 +225,10 @@ def _is_label(label: str) -> bool:
 _MAX_URL: Final = 2048
 # A URL in a header is not folded, and a line has at most 998 characters.
 _MAX_HEADER_URL: Final = 900
-_HEADER_URL: Final = re.compile(r"https://[!#-;=?-\[\]_a-z~]+")
+# Plain http is only for the links of a site on this machine, such as that of "notify up".
+_HEADER_URL: Final = re.compile(
+    r"(?:https://|http://(?:127\.0\.0\.1|localhost):[0-9]+/)[!#-;=?-\[\]_a-z~]+"
+)
 
 
 def url_problem(recipient: str) -> str | None:

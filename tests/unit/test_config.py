@@ -36,7 +36,10 @@ def test_the_shipped_configuration_loads_without_any_environment() -> None:
 
 def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
     shipped = load_settings(SHIPPED, {})
-    assert shipped.model_copy(update={"channels": {}}).model_dump() == Settings().model_dump()
+    assert (
+        shipped.model_copy(update={"channels": {}, "categories": {}}).model_dump()
+        == Settings().model_dump()
+    )
     for channel in shipped.channels.values():
         left = type(channel)(providers=channel.providers)
         assert channel.model_dump() == left.model_dump()

@@ -1,0 +1,104 @@
+"""``[links]`` in ``notify.toml``: the URLs that people open without a login, and their tokens.
+
+A token is ``PERSON.SUBJECT.SIGNATURE``. PERSON is the digest of the person's id. SUBJECT is the
+category of an unsubscribe link, "-" for a link without one, or the expiry of an inbox link. The
+signature is an HMAC of both and of the purpose, so a token is checked without a lookup. A
+preference token contains no time: rendering a message again gives the same content, and the links
+in old emails keep working.
+"""
+
+import hmac
+import re
+from dataclasses import dataclass
+from typing import Annotated, Final, Literal, Self
+
+from pydantic import AfterValidator, Field, SecretStr, model_validator
+
+from notify.config.preference_page import PageTexts
+from notify.config.types import BaseUrl, LanguageKey, RandomSecret, Strict
+from notify.core.recipient_syntax import unsubscribe_problem
+
+LINKS_PATH: Final = "/p"
+"""Where ``notify api`` serves the links."""
+LINKS_SECRET: Final = "links-secret"
+"""The file in the folder ``secrets`` that ``notify init`` and the installer create."""
+Purpose = Literal["preferences", "inbox"]
+
+_NO_CATEGORY: Final = "-"
+_TOKEN: Final = re.compile(r"([0-9a-f]{32})\.([a-z0-9_-]{1,40})\.[0-9a-f]{32}")
+_LONGEST_TOKEN: Final = 106
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Link:
+    """What a valid token stands for. ``person`` is the digest of the person's id."""
+
+    person: str
+    category: str | None = None
+    expires_at: float | None = None
+
+
+def _fits_header(url: str) -> str:
+    if unsubscribe_problem(f"{url}/{'0' * _LONGEST_TOKEN}"):
+        raise ValueError("must be an https URL such as https://notify.example.com/p")
+    return url
+
+
+def _token(secret: SecretStr, purpose: Purpose, person: str, subject: str) -> str:
+    signed = f"link\n{purpose}\n{person}\n{subject}".encode()
+    signature = hmac.digest(secret.get_secret_value().encode(), signed, "sha256")[:16]
+    return f"{person}.{subject}.{signature.hex()}"
+
+
+class LinkSettings(Strict):
+    """Links to the preference page and the inbox. Only sites that notify people need them."""
+
+    url: Annotated[BaseUrl, AfterValidator(_fits_header)] | None = None
+    """The public URL of the path /p of "notify api", such as https://notify.example.com/p."""
+    secret_file: RandomSecret | None = None
+    """A random secret, identical on all hosts, that signs the links."""
+    previous_secret_files: tuple[RandomSecret, ...] = ()
+    """Earlier secrets. The links that they signed keep working for as long as they are listed."""
+    page: dict[LanguageKey, PageTexts] = Field(default_factory=dict)
+    """A table [links.page.LANGUAGE] translates the preference page, or changes its texts."""
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if self.secret_file is None and (self.url or self.previous_secret_files):
+            raise ValueError("secret_file: is required to sign the links")
+        if self.secret_file is not None and self.url is None:
+            raise ValueError("url: is required, such as https://notify.example.com/p")
+        return self
+
+    def preferences_url(self, person: str, category: str | None = None) -> str | None:
+        """The URL of a person's preference page, or None if the site has no links.
+
+        With a category, it is also the one-click unsubscribe URL of that category.
+        """
+        return self._url("preferences", person, category or _NO_CATEGORY)
+
+    def inbox_url(self, person: str, expires_at: float) -> str | None:
+        """The URL from which a browser reads a person's inbox, or None without links."""
+        url = self._url("inbox", person, str(int(expires_at)))
+        return url and f"{url}/inbox"
+
+    def read(self, token: str, purpose: Purpose, *, now: float) -> Link | None:
+        """Returns None if the token is forged, has expired, or has another purpose."""
+        found = _TOKEN.fullmatch(token)
+        if found is None:
+            return None
+        person, subject = found.groups()
+        secrets = filter(None, (self.secret_file, *self.previous_secret_files))
+        if not any(
+            hmac.compare_digest(_token(secret, purpose, person, subject), token)
+            for secret in secrets
+        ):
+            return None
+        if purpose == "inbox":
+            return Link(person=person, expires_at=float(subject)) if now < float(subject) else None
+        return Link(person=person, category=None if subject == _NO_CATEGORY else subject)
+
+    def _url(self, purpose: Purpose, person: str, subject: str) -> str | None:
+        if self.secret_file is None:
+            return None
+        return f"{self.url}/{_token(self.secret_file, purpose, person, subject)}"

@@ -1,0 +1,22 @@
+"""The names that preferences use, and the texts that explain a skipped notification."""
+
+import re
+from datetime import UTC, datetime
+from typing import Final, Literal, get_args
+
+PreferenceChannel = Literal["email", "sms", "push", "inbox", "webhook"]
+PREFERENCE_CHANNELS: Final[tuple[str, ...]] = get_args(PreferenceChannel)
+"""The channels that a person can switch on and off, in the order of the preference page."""
+CATEGORY_NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,39}")
+CATEGORY_NAME_RULE: Final = (
+    "1 to 40 lower-case letters, digits, '_' or '-', beginning with a letter"
+)
+ERASED_TEXT: Final = "the person was erased"
+
+
+def opted_out_text(category: str, at: datetime | None) -> str:
+    """Explains a skip. ``at`` is the time of the choice, or None if the default is off."""
+    if at is None:
+        return f"has not opted in to {category}"
+    day = at.astimezone(UTC)
+    return f"opted out of {category} on {day.day} {day:%B %Y}"

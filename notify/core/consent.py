@@ -1,0 +1,80 @@
+"""Changes to people, preferences and suppressions, and the state that they add up to. Pure.
+
+A *subject* is one hash in Redis, named by its key without the prefix. The archive keeps each
+subject's changes, and ``fold`` replays them to restore the hash.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import StrEnum
+from typing import Final
+
+PEOPLE: Final = "person:"
+DEVICES: Final = "device:"
+SUPPRESSIONS: Final = "b:"
+ERASED: Final = "erased"
+"""The action of an erasure, and the recipient of a suppression that has only its digest."""
+
+
+class Mode(StrEnum):
+    """How a change applies to its subject's fields. The values are stored."""
+
+    CHANGE = "change"
+    """Deletes the fields in ``unset``, and writes those in ``set``."""
+    REPLACE = "replace"
+    """The fields become exactly ``set``."""
+    SUPPRESS = "suppress"
+    """Adds the suppression in ``set``, unless there is one with at least that scope."""
+    FORGET = "forget"
+    """Keeps only the fields that start with a text in ``keep``, and writes those in ``set``."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Change:
+    """One write to a subject. ``entry`` is its id in Redis's stream, and ``by`` its author."""
+
+    subject: str
+    entry: str
+    at: datetime
+    action: str
+    by: str
+    mode: Mode = Mode.CHANGE
+    set: Mapping[str, str] = field(default_factory=dict)
+    unset: tuple[str, ...] = ()
+    keep: tuple[str, ...] = ()
+
+
+def person_subject(key: str) -> str:
+    return PEOPLE + key
+
+
+def suppression_subject(channel: str, key: str) -> str:
+    return f"{SUPPRESSIONS}{channel}:{key}"
+
+
+def fold(changes: Iterable[Change]) -> dict[str, str]:
+    """Returns a subject's fields after its changes, which are given oldest first.
+
+    A change may have been made while Redis had lost the earlier ones. It then merges with them.
+    """
+    fields: dict[str, str] = {}
+    for change in changes:
+        fields = _apply(fields, change)
+        if change.subject.startswith(SUPPRESSIONS) and "reason" not in fields:
+            fields = {}  # changing or erasing a suppression that does not exist creates none
+    return fields
+
+
+def _apply(fields: dict[str, str], change: Change) -> dict[str, str]:
+    new = dict(change.set)
+    match change.mode:
+        case Mode.REPLACE:
+            return new
+        case Mode.FORGET:
+            return {name: v for name, v in fields.items() if name.startswith(change.keep)} | new
+        case Mode.SUPPRESS:
+            if not fields or ("scope" in fields and "scope" not in new):
+                return new
+            return fields | {name: new[name] for name in ("locked",) if name in new}
+    return {name: v for name, v in fields.items() if name not in change.unset} | new

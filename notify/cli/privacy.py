@@ -22,7 +22,7 @@ from notify.cli.context import (
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
 from notify.core.times import utc
-from notify.operations.person import Person, parse_person
+from notify.operations.person import DataSubject, parse_person
 from notify.operations.privacy import (
     UNREACHABLE,
     PersonalData,
@@ -50,7 +50,7 @@ _person_arguments = options(
 )
 
 
-def _person(context: Context, recipient: str, channel: str | None) -> Person:
+def _person(context: Context, recipient: str, channel: str | None) -> DataSubject:
     return parse_person(recipient, context.settings.texts.default_region, channel)
 
 

@@ -1,6 +1,6 @@
-"""How times are written for people."""
+"""How times are written for people, and how local times become instants."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 
 
 def utc(time: datetime) -> str:
@@ -33,3 +33,15 @@ def in_words(seconds: float) -> str:
         if (count := int(seconds // length)) > 0:
             return f"{count} {unit}{'s' if count > 1 else ''}"
     return "less than a minute"
+
+
+def both_offsets(local: datetime, tz: tzinfo) -> tuple[datetime, datetime]:
+    """A local time in UTC, by the offset before a clock change and by the offset after it."""
+    early, late = (local.replace(tzinfo=tz, fold=fold).astimezone(UTC) for fold in (0, 1))
+    return early, late
+
+
+def local_instants(local: datetime, tz: tzinfo) -> tuple[datetime, ...]:
+    """The one or two instants of a local time. A skipped time is read with the earlier offset."""
+    early, late = both_offsets(local, tz)
+    return (early, late) if early < late else (early,)

@@ -28,7 +28,7 @@ _WORD: Final = r"[\w.+\-]"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Person:
+class DataSubject:
     """One recipient of one channel.
 
     ``patterns`` find the recipient in a text. ``hint`` is a cheap test that comes first: a text
@@ -66,7 +66,9 @@ class Person:
         return folded
 
 
-def parse_person(recipient: str, region: str | None = None, channel: str | None = None) -> Person:
+def parse_person(
+    recipient: str, region: str | None = None, channel: str | None = None
+) -> DataSubject:
     """Reads a recipient as an operator typed it. ``region`` is assumed for a number without a
     country code. Raises ``InvalidInput``."""
     channel = channel or channel_of(recipient)
@@ -87,7 +89,9 @@ def parse_person(recipient: str, region: str | None = None, channel: str | None 
     else:
         patterns, hint = _literal_patterns(recipient), recipient
     compiled = tuple(re.compile(each, re.IGNORECASE) for each in patterns)
-    return Person(channel=channel, recipient=recipient, patterns=compiled, hint=hint.casefold())
+    return DataSubject(
+        channel=channel, recipient=recipient, patterns=compiled, hint=hint.casefold()
+    )
 
 
 def _number_patterns(number: str) -> Iterator[str]:

@@ -21,7 +21,7 @@ from notify.ledger.stream import BATCH_SIZE
 from notify.ledger.suppressions import Suppression
 from notify.operations.dead_letters import export_facts
 from notify.operations.find import record_facts
-from notify.operations.person import Person
+from notify.operations.person import DataSubject
 from notify.operations.story import copy_status
 from notify.recipients import digest
 from notify.recipients.copies import without_copies
@@ -47,7 +47,7 @@ _JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
 class PersonReport:
     """What is stored about a person."""
 
-    person: Person
+    person: DataSubject
     notifications: Sequence[NotificationRecord]
     """The records of what was addressed to them, in the archive or on the way there."""
     letters: Mapping[str, Counter[str]]
@@ -134,7 +134,7 @@ class PersonalData:
         self._schedules.close()
         self._stores.close()
 
-    def find(self, person: Person) -> PersonReport:
+    def find(self, person: DataSubject) -> PersonReport:
         """Reads the whole archive, and all schedules."""
         # The stream comes first, so that a record that is being moved is not missed.
         waiting, copied = [], []
@@ -290,7 +290,7 @@ class PersonalData:
             )
         return ErasureResult(counts=counts, shredded=shredded, left=left)
 
-    def _remove_schedules(self, person: Person) -> int:
+    def _remove_schedules(self, person: DataSubject) -> int:
         """Removes the schedules that send only to the person. A schedule that is fired or edited
         meanwhile is read again."""
         removed = 0
@@ -301,7 +301,7 @@ class PersonalData:
                 self._ledger.forget_admission(each.name)
         return removed
 
-    def _remove_copies_from_schedules(self, person: Person) -> int:
+    def _remove_copies_from_schedules(self, person: DataSubject) -> int:
         """Returns how many schedules no longer send the person a copy."""
         changed = 0
         while edited := [
@@ -312,7 +312,7 @@ class PersonalData:
             changed += sum(self._schedules.write(edited))
         return changed
 
-    def _erase_addressed(self, person: Person) -> tuple[int, int, int]:
+    def _erase_addressed(self, person: DataSubject) -> tuple[int, int, int]:
         """Returns how many records of the archive, letters and ledger records were erased."""
         notifications = letters = records = 0
         for _ in range(_MAX_ROUNDS):
@@ -330,7 +330,7 @@ class PersonalData:
         return sum(self._ledger.erase(id) for id in set(ids) if id is not None)
 
 
-def schedule_remark(person: Person, entry: Entry) -> str:
+def schedule_remark(person: DataSubject, entry: Entry) -> str:
     """Tells the operator what erasing does with a schedule, or what to do about it."""
     if _is_only_to(person, entry):
         return "has no other recipient: erasing removes it"
@@ -344,7 +344,7 @@ def schedule_remark(person: Person, entry: Entry) -> str:
     return f"names them: notify schedule edit {entry.name}, or remove it"
 
 
-def _without_copy(person: Person, entry: Entry) -> Schedule | None:
+def _without_copy(person: DataSubject, entry: Entry) -> Schedule | None:
     """Returns the schedule without the person's copy, if it has one that erasing may remove."""
     schedule = entry.schedule
     if schedule is None or schedule.origin == "file" or not (schedule.cc or schedule.bcc):
@@ -355,7 +355,7 @@ def _without_copy(person: Person, entry: Entry) -> Schedule | None:
     return None if changes == copies else schedule.evolve(**changes)
 
 
-def _may_name(person: Person, entry: Entry) -> bool:
+def _may_name(person: DataSubject, entry: Entry) -> bool:
     """Whether a stored schedule names the person, or has no text that could be searched."""
     # The text is JSON within JSON, and may be too damaged to parse. Its escapes are undone, or
     # the "n" of a line break would pass for the first letter of an address that follows it.
@@ -364,7 +364,7 @@ def _may_name(person: Person, entry: Entry) -> bool:
     return not text or person.is_in(text) or person.is_in(unescaped)
 
 
-def _is_only_to(person: Person, entry: Entry) -> bool:
+def _is_only_to(person: DataSubject, entry: Entry) -> bool:
     """Whether erasing may remove the schedule. One from a configuration file stays: it belongs to
     the file's author, and the next ``schedule apply`` would bring it back."""
     schedule = entry.schedule

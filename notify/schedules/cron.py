@@ -14,11 +14,13 @@ happens at a clock change depends on the fields:
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import datetime, timedelta, tzinfo
 from functools import lru_cache
 from typing import Final
 
 from cronsim import CronSim, CronSimError
+
+from notify.core.times import both_offsets
 
 WEEKDAYS: Final = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
 NAIVE: Final = datetime(2024, 1, 1)  # noqa: DTZ001
@@ -175,12 +177,6 @@ def _repeated_from(local: datetime, tz: tzinfo) -> datetime | None:
 
 def _to_local(instant: datetime, tz: tzinfo) -> datetime:
     return instant.astimezone(tz).replace(tzinfo=None)
-
-
-def both_offsets(local: datetime, tz: tzinfo) -> tuple[datetime, datetime]:
-    """A local time in UTC, by the offset before a clock change and by the offset after it."""
-    early, late = (local.replace(tzinfo=tz, fold=fold).astimezone(UTC) for fold in (0, 1))
-    return early, late
 
 
 def _clock_change(low: datetime, high: datetime, tz: tzinfo) -> datetime:

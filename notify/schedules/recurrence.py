@@ -3,7 +3,6 @@
 import re
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
-from functools import lru_cache
 from itertools import islice
 from typing import Annotated, Any, Final, Literal, Self
 
@@ -19,6 +18,8 @@ from pydantic import (
 
 from notify.config.types import Strict, Whole, parse_duration
 from notify.config.zonenames import remark, zone
+from notify.core.quiet_hours import TIME_OF_DAY, parse_quiet_hours, quiet_period
+from notify.core.times import local_instants
 from notify.schedules import cron
 
 TICK: Final = timedelta(microseconds=1)
@@ -33,11 +34,7 @@ _MAX_BLACKOUTS: Final = 2000
 _MAX_DATES: Final = 1000
 _MAX_PER_SPAN: Final = 16
 
-_TIME: Final = r"([01]?[0-9]|2[0-4]):([0-5][0-9])"
-_SPAN: Final = re.compile(rf"(?:([A-Z, -]+?) +)?{_TIME} ?[-–] ?{_TIME}")
-_SPAN_FORM: Final = 'must be like "22:00-07:00" or "SAT,SUN 00:00-24:00"'
 _NO_ZONE: Final = "has no UTC offset, so zone must be given: like Europe/Berlin, or UTC"
-_WEEK: Final = 7 * 24 * 60
 
 
 def _check_zone(name: str) -> str:
@@ -62,20 +59,10 @@ def _parse_interval(value: Any) -> int:
 def _parse_time_of_day(value: Any) -> str:
     """Accepts "9:00", "09:00:00" and TOML's local times, and returns "09:00"."""
     text = value.isoformat() if isinstance(value, time) else value
-    match = re.fullmatch(rf"{_TIME}(?::00)?", text.strip()) if isinstance(text, str) else None
+    match = re.fullmatch(rf"{TIME_OF_DAY}(?::00)?", text.strip()) if isinstance(text, str) else None
     if match is None or match[1] == "24":
         raise ValueError('must be a time of day from "00:00" to "23:59"')
     return f"{int(match[1]):02}:{match[2]}"
-
-
-def _parse_quiet_hours(value: Any) -> tuple[str, ...]:
-    texts = [value] if isinstance(value, str) else value
-    if not isinstance(texts, list | tuple) or not all(isinstance(text, str) for text in texts):
-        raise ValueError(f"{_SPAN_FORM}, or a list of these")
-    spans = tuple(" ".join(text.upper().replace("–", "-").split()) for text in texts)
-    if len(quiet_minutes(spans)) == _WEEK:
-        raise ValueError("leaves no time of the week in which anything could be sent")
-    return spans
 
 
 def _parse_dates(value: Any) -> tuple[date, ...]:
@@ -109,7 +96,7 @@ class Recurrence(Strict):
     start: datetime | None = None
     end: datetime | None = None
     exclude: Annotated[tuple[date, ...], BeforeValidator(_parse_dates)] = ()
-    quiet: Annotated[tuple[str, ...], BeforeValidator(_parse_quiet_hours)] = ()
+    quiet: Annotated[tuple[str, ...], BeforeValidator(parse_quiet_hours)] = ()
     quiet_policy: Literal["defer", "skip"] = "defer"
 
     @field_validator("at", "start", "end", mode="before")
@@ -198,19 +185,7 @@ class Recurrence(Strict):
 
     def quiet_hours(self, instant: datetime) -> tuple[datetime, datetime] | None:
         """The start and end of the quiet hours around an instant; None outside quiet hours."""
-        if not self.quiet:
-            return None
-        local = instant.astimezone(self.tz).replace(tzinfo=None, second=0, microsecond=0)
-        minute = 60 * (24 * local.weekday() + local.hour) + local.minute
-        since, until = _quiet_around(self.quiet, minute)
-        if not until:
-            return None
-        ends = _to_utc(local + timedelta(minutes=until), self.tz)
-        starts = _to_utc(local - timedelta(minutes=since), self.tz)
-        return (
-            next((start for start in reversed(starts) if start <= instant), instant),
-            next((end for end in ends if end > instant), ends[-1]),
-        )
+        return quiet_period(self.quiet, self.tz, instant)
 
     def blackout(self, instant: datetime) -> tuple[datetime, datetime] | None:
         """The start and end of the excluded day or skipped quiet hours around an instant, if
@@ -321,46 +296,6 @@ def _next_day(instant: datetime, start: datetime, days: int, at: str, tz: tzinfo
     return planned
 
 
-@lru_cache(maxsize=1024)
-def quiet_minutes(spans: tuple[str, ...]) -> frozenset[int]:
-    """The minutes of the week, from Monday on, that spans cover. Raises ``ValueError``."""
-    minutes: set[int] = set()
-    for text in spans:
-        match = _SPAN.fullmatch(text)
-        if match is None:
-            raise ValueError(_SPAN_FORM)
-        days, *times = match.groups()
-        start, end = (60 * int(hour) + int(minute) for hour, minute in (times[:2], times[2:]))
-        if start >= 1440 or end > 1440 or start == end:
-            raise ValueError(_SPAN_FORM)
-        for day in _parse_weekdays(days or "MON-SUN"):
-            first = 1440 * day + start
-            length = end - start if end > start else end - start + 1440
-            minutes.update(minute % _WEEK for minute in range(first, first + length))
-    return frozenset(minutes)
-
-
-def _parse_weekdays(text: str) -> Iterator[int]:
-    """Parses a list like "MON-WED,SAT" into numbers; Monday is 0."""
-    names = (*cron.WEEKDAYS[1:], cron.WEEKDAYS[0])
-    for part in text.replace(" ", "").split(","):
-        first, _, last = part.partition("-")
-        if first not in names or (last or first) not in names:
-            raise ValueError(f"{_SPAN_FORM}; weekdays are {', '.join(names)}")
-        start, end = names.index(first), names.index(last or first)
-        yield from (day % 7 for day in range(start, end + 1 if end >= start else end + 8))
-
-
-@lru_cache(maxsize=16384)
-def _quiet_around(spans: tuple[str, ...], minute: int) -> tuple[int, int]:
-    """At a minute of the week: the minutes since quiet hours began, and until they end."""
-    covered = quiet_minutes(spans)
-    if minute not in covered:
-        return 0, 0
-    since = next(n for n in range(_WEEK) if (minute - n - 1) % _WEEK not in covered)
-    return since, next(n for n in range(1, _WEEK) if (minute + n) % _WEEK not in covered)
-
-
 def _parse_instant(value: Any, name: str | None, tz: tzinfo) -> datetime:
     """Parses an instant. Refuses a local time that is ambiguous or does not exist."""
     try:
@@ -374,7 +309,7 @@ def _parse_instant(value: Any, name: str | None, tz: tzinfo) -> datetime:
             return given.astimezone(UTC)
         if name is None:
             raise ValueError(_NO_ZONE)
-        instants = _to_utc(given, tz)
+        instants = local_instants(given, tz)
     except OverflowError:
         raise ValueError("must be between the years 1000 and 9000") from None
     if len(instants) == 2:
@@ -397,9 +332,3 @@ def _parse_date(value: Any) -> date | None:
 def _midnight(day: date, tz: tzinfo) -> datetime:
     """The first instant of a day there."""
     return cron.first_instant(datetime.combine(day, time()), tz)
-
-
-def _to_utc(local: datetime, tz: tzinfo) -> tuple[datetime, ...]:
-    """The one or two instants of a local time. A skipped time is read with the earlier offset."""
-    early, late = cron.both_offsets(local, tz)
-    return (early, late) if early < late else (early,)

@@ -1,0 +1,62 @@
+"""Reads a person's fields as somebody wrote them, to store them or for one run's ``to``."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from notify.config.zonenames import zone
+from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.person import ADDRESS_CHANNELS, check_to
+from notify.core.quiet_hours import parse_quiet_hours
+from notify.core.recipient_syntax import trim
+from notify.errors import InvalidNotification
+from notify.recipients import read_recipient
+from notify.templates.languages import read_language
+
+
+def read_to(to: Any, region: str | None, prefix: str = "to.") -> dict[str, Any]:
+    """Normalises and checks the fields, and returns those that are set as plain JSON.
+
+    ``region`` is assumed for a phone number without a country code. Raises ``InvalidNotification``
+    for the field's name behind ``prefix``.
+    """
+    if not isinstance(to, Mapping):
+        return check_to(to, prefix)
+    read = {}
+    for name, value in to.items():
+        try:
+            read[name] = _read_value(name, value, region)
+        except InvalidNotification as error:
+            raise InvalidNotification(prefix + name, error.problem) from None
+        except ValueError as error:
+            raise InvalidNotification(prefix + name, str(error)) from None
+    return check_to(read, prefix)
+
+
+def _read_value(name: str, value: Any, region: str | None) -> Any:
+    """A value of the wrong type, or of an unknown field, is left for ``check_to`` to refuse."""
+    if name == "quiet" and value:
+        return parse_quiet_hours(value)
+    if name == "push" and isinstance(value, list | tuple):
+        return [_read_text(name, each, region) for each in value]
+    return _read_text(name, value, region)
+
+
+def _read_text(name: str, value: Any, region: str | None) -> Any:
+    if not isinstance(value, str):
+        return value
+    if not (text := trim(value)):
+        return ""
+    if name == "language":
+        return read_language(text)
+    if name == "zone":
+        return zone(text).key
+    if name not in (*ADDRESS_CHANNELS, "push"):
+        return text
+    recipient = read_recipient(name, text, region)
+    if (
+        name == "push"
+        and name in RECIPIENT_CHECKS
+        and (problem := RECIPIENT_CHECKS[name](recipient))
+    ):
+        raise ValueError(problem)
+    return recipient

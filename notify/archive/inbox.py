@@ -1,0 +1,168 @@
+"""The SQL of the in-app inbox.
+
+Every query for a person reads one range of one index, so its cost does not depend on the size of
+the table. Unread items are counted by such a query too: there is no counter that could drift.
+"""
+
+import json
+import re
+from collections.abc import Callable, Collection, Iterable, Sequence
+from datetime import datetime
+from typing import Any, Final, Literal, TypeAlias
+
+from sqlalchemy import ColumnElement, Row, Select, delete, func, select, tuple_, update
+from sqlalchemy.dialects import sqlite
+
+from notify.archive.columns import clean, instant, micros
+from notify.archive.database import Database, among, postgresql_inserts
+from notify.archive.schema import INBOX_ITEMS
+from notify.core.inbox import InboxItem, InboxPage, NewItem
+from notify.core.notification import ID_PATTERN
+from notify.errors import InvalidInput
+
+View: TypeAlias = Literal["current", "unread", "archived"]
+
+_ITEMS: Final = INBOX_ITEMS.c
+# Each condition is that of a partial index, which is named after it.
+_VIEWS: Final[dict[View, ColumnElement[bool]]] = {
+    "current": _ITEMS.archived_at.is_(None),
+    "unread": _ITEMS.read_at.is_(None),
+    "archived": _ITEMS.archived_at.is_not(None),
+}
+# The time and the id of the last item of a page.
+_CURSOR: Final = re.compile(rf"([0-9]{{1,18}})\.({ID_PATTERN.pattern})")
+_PURGED_AT_ONCE: Final = 2000
+
+
+class InboxStore(Database):
+    """Stores inbox items. ``key`` is always the digest of a person's id."""
+
+    def add(self, items: Sequence[NewItem]) -> int:
+        """Store the items that their inboxes do not have yet, and return their number."""
+        # In one order, so that two archivers with copies of the same items cannot deadlock.
+        rows = sorted(map(_to_row, items), key=lambda row: (row["person_key"], row["id"]))
+        with self.writing() as connection:
+            if self.dialect == "sqlite":
+                insert = sqlite.insert(INBOX_ITEMS).on_conflict_do_nothing()
+                return connection.execute(insert, rows).rowcount if rows else 0
+            return sum(
+                len(connection.execute(each.on_conflict_do_nothing().returning(_ITEMS.at)).all())
+                for each in postgresql_inserts(INBOX_ITEMS, rows)
+            )
+
+    def page(self, key: str, view: View, *, limit: int, cursor: str | None = None) -> InboxPage:
+        """Return up to ``limit`` items, newest first. Raises ``InvalidInput`` for a bad cursor."""
+        query = _newest_first(select(INBOX_ITEMS), key, view).limit(limit + 1)
+        if cursor is not None:
+            if not (position := _CURSOR.fullmatch(cursor)):
+                raise InvalidInput("cursor: must be the value of next from the previous page")
+            query = query.where(tuple_(_ITEMS.at, _ITEMS.id) < (int(position[1]), position[2]))
+        with self.reading() as connection:
+            rows = connection.execute(query).all() if limit else []
+            count = _in_view(select(func.count()).select_from(INBOX_ITEMS), key, "unread")
+            unread = connection.execute(count).scalar_one()
+        following = f"{rows[limit - 1].at}.{rows[limit - 1].id}" if len(rows) > limit else None
+        return InboxPage(items=tuple(map(_from_row, rows[:limit])), unread=unread, next=following)
+
+    def get(self, key: str, id: str) -> InboxItem | None:
+        query = select(INBOX_ITEMS).where(_ITEMS.person_key == key, _ITEMS.id == id)
+        with self.reading() as connection:
+            row = connection.execute(query).first()
+        return None if row is None else _from_row(row)
+
+    def all_items(self, key: str) -> list[InboxItem]:
+        """Return all that is stored for a person, archived items too, newest first."""
+        query = select(INBOX_ITEMS).where(_ITEMS.person_key == key)
+        with self.reading() as connection:
+            rows = connection.execute(query.order_by(_ITEMS.at.desc(), _ITEMS.id.desc()))
+            return [*map(_from_row, rows)]
+
+    def unread(self, key: str, limit: int) -> dict[str, str | None]:
+        """Return the ids of the newest unread items, each with its run."""
+        query = _newest_first(select(_ITEMS.id, _ITEMS.run), key, "unread").limit(limit)
+        with self.reading() as connection:
+            return {row.id: row.run for row in connection.execute(query)}
+
+    def runs_of(self, key: str, ids: Collection[str]) -> dict[str, str | None]:
+        """Return those of the ids that the inbox has, each with its run if it is still unread."""
+        with self.reading() as connection:
+            query = select(_ITEMS.id, _ITEMS.run, _ITEMS.read_at).where(
+                _ITEMS.person_key == key, among(connection, _ITEMS.id, ids)
+            )
+            rows = connection.execute(query)
+            return {row.id: row.run if row.read_at is None else None for row in rows}
+
+    def mark(self, key: str, ids: Collection[str], at: datetime, *, archive: bool = False) -> int:
+        """Mark items as read, and perhaps as archived. Return how many have changed.
+
+        An item keeps the time at which it was first marked.
+        """
+        mark = _ITEMS.archived_at if archive else _ITEMS.read_at
+        values = {"read_at": func.coalesce(_ITEMS.read_at, micros(at)), mark.name: micros(at)}
+        with self.writing() as connection:
+            chosen = (_ITEMS.person_key == key, among(connection, _ITEMS.id, ids), mark.is_(None))
+            return connection.execute(update(INBOX_ITEMS).where(*chosen).values(values)).rowcount
+
+    def erase(self, key: str) -> int:
+        """Delete all items of a person, and return their number."""
+        with self.writing() as connection:
+            return connection.execute(delete(INBOX_ITEMS).where(_ITEMS.person_key == key)).rowcount
+
+    def remove(self, items: Iterable[NewItem]) -> None:
+        """Delete these items."""
+        with self.writing() as connection:
+            for each in items:
+                own = (_ITEMS.person_key == each.person_key, _ITEMS.id == each.item.id)
+                connection.execute(delete(INBOX_ITEMS).where(*own))
+
+    def purge(self, before: datetime, stop: Callable[[], bool] = lambda: False) -> int:
+        """Delete the items sent before that time, and return their number.
+
+        It works in short transactions, and asks ``stop`` between them.
+        """
+        identity = (_ITEMS.person_key, _ITEMS.id)
+        old = select(*identity).where(_ITEMS.at < micros(before)).order_by(_ITEMS.at)
+        some = delete(INBOX_ITEMS).where(tuple_(*identity).in_(old.limit(_PURGED_AT_ONCE)))
+        total = 0
+        while True:
+            with self.writing() as connection:
+                deleted = connection.execute(some).rowcount
+            total += deleted
+            if deleted < _PURGED_AT_ONCE or stop():
+                return total
+
+
+def _in_view(query: Select[Any], key: str, view: View) -> Select[Any]:
+    # Without statistics, SQLite may prefer the primary key, and read all of the person's items.
+    hinted = query.with_hint(INBOX_ITEMS, f"INDEXED BY inbox_items_{view}", "sqlite")
+    return hinted.where(_ITEMS.person_key == key, _VIEWS[view])
+
+
+def _newest_first(query: Select[Any], key: str, view: View) -> Select[Any]:
+    return _in_view(query, key, view).order_by(_ITEMS.at.desc(), _ITEMS.id.desc())
+
+
+def _to_row(new: NewItem) -> dict[str, Any]:
+    item = new.item
+    texts = ("id", "title", "body", "link", "category", "run")
+    return {
+        "person_key": new.person_key,
+        "at": micros(item.at),
+        "data": None if item.data is None else json.dumps(item.data),
+        **{name: clean(getattr(item, name)) for name in texts},
+    }
+
+
+def _from_row(row: Row[Any]) -> InboxItem:
+    return InboxItem(
+        id=row.id,
+        at=instant(row.at),
+        title=row.title,
+        body=row.body,
+        link=row.link,
+        data=None if row.data is None else json.loads(row.data),
+        category=row.category,
+        run=row.run,
+        read_at=instant(row.read_at),
+        archived_at=instant(row.archived_at),
+    )

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from notify.core.channels import CHANNEL_NAME
+from notify.core.inbox import INBOX_CHANNEL
 from notify.core.message import EXCHANGE as EXCHANGE
 from notify.core.message import Message
 from notify.core.notification import PRIORITIES
@@ -17,8 +18,9 @@ from notify.core.notification import PRIORITIES
 RETURN_EXCHANGE: Final = "notify.return"
 DEAD: Final = "notify.dead"
 RECEIPTS: Final = "notify.receipts"
-ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS)
-"""What the archiver consumes. Each queue is fed by an exchange of the same name."""
+INBOX: Final = "notify.inbox"
+ARCHIVER_QUEUES: Final = (DEAD, RECEIPTS, INBOX)
+"""What the archiver may consume. Each queue is fed by an exchange of the same name."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -82,22 +84,33 @@ class Topology:
             pattern=r"^notify\.(dead|receipts)$",
             definition={"delivery-limit": -1},
         )
-        return (work, dead) if version >= (4, 0) else (work,)
+        if version < (4, 0):
+            return (work,)
+        if all(queue.name != INBOX for queue in self.queues):
+            return (work, dead)
+        return (work, dead, replace(dead, name="notify-inbox", pattern=r"^notify\.inbox$"))
+
+
+def archiver_queues(pairs: Sequence[tuple[str, str]]) -> tuple[str, ...]:
+    """The archiver's queues on a site with these (channel, priority) pairs."""
+    has_inbox = any(channel == INBOX_CHANNEL for channel, _ in pairs)
+    return tuple(name for name in ARCHIVER_QUEUES if name != INBOX or has_inbox)
 
 
 def build(
     pairs: Sequence[tuple[str, str]], retry_delays: Sequence[int], delivery_limit: int
 ) -> Topology:
     """The topology with a work queue for each (channel, priority), and the delay queues."""
+    archived = archiver_queues(pairs)
     exchanges = [
-        *(Exchange(name=name) for name in ARCHIVER_QUEUES),
+        *(Exchange(name=name) for name in archived),
         Exchange(name=EXCHANGE),
         # A returning message whose queue is gone is archived. Otherwise it would stay at the
         # head of its delay queue, and 32 such messages would stop that queue.
         Exchange(name=RETURN_EXCHANGE, arguments={"alternate-exchange": DEAD}),
     ]
-    queues = [Queue(name=name, arguments={"x-queue-type": "quorum"}) for name in ARCHIVER_QUEUES]
-    bindings = [Binding(exchange=name, queue=name, routing_key="#") for name in ARCHIVER_QUEUES]
+    queues = [Queue(name=name, arguments={"x-queue-type": "quorum"}) for name in archived]
+    bindings = [Binding(exchange=name, queue=name, routing_key="#") for name in archived]
 
     queues += [Queue(name=work_queue(*pair), arguments=_lossless(DEAD)) for pair in pairs]
     bindings += [

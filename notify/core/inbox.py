@@ -11,6 +11,7 @@ from notify.core.notification import ID_PATTERN
 from notify.core.untrusted_json import read_json
 from notify.errors import MessageError
 
+INBOX_CHANNEL: Final = "inbox"
 VERSION: Final = 1
 DEFAULT_PAGE_SIZE: Final = 20
 MAX_PAGE_SIZE: Final = 100
@@ -43,7 +44,7 @@ class InboxItem:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class InboxPage:
-    """Items, newest first. ``unread`` counts the whole inbox; ``next`` is the next page's cursor."""
+    """Items, newest first. ``unread`` counts the whole inbox, and ``next`` is a cursor."""
 
     items: tuple[InboxItem, ...] = ()
     unread: int = 0

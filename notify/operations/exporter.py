@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from notify.broker.management import Management
-from notify.broker.topology import DEAD, RECEIPTS, delay_queue, work_queue
+from notify.broker.topology import archiver_queues, delay_queue, work_queue
 from notify.config import Settings
 from notify.core.notification import PRIORITIES
 from notify.errors import LedgerUnavailable, ManagementUnavailable
@@ -88,7 +88,10 @@ class Sampler:
             for seconds in settings.broker.retry_delays
         ]
         # Name, role, channel and priority of each queue.
-        archiver = [(DEAD, "dead", "", ""), (RECEIPTS, "receipts", "", "")]
+        archiver = [
+            (name, name.removeprefix("notify."), "", "")
+            for name in archiver_queues(settings.queues())
+        ]
         self._labels = {each[0]: each for each in [*archiver, *work, *delays]}
         self._down_since: dict[str, datetime] = {}
         self._dropped = 0

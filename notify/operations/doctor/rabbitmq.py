@@ -11,7 +11,7 @@ from urllib.parse import quote, unquote, urlsplit
 from notify.broker import reach
 from notify.broker.management import Management
 from notify.broker.queues import consumers
-from notify.broker.topology import ARCHIVER_QUEUES, Topology, work_queue
+from notify.broker.topology import ARCHIVER_QUEUES, Topology, archiver_queues, work_queue
 from notify.config import BrokerSettings, Settings
 from notify.config.types import is_loopback
 from notify.delivery.stopping import GRACE
@@ -88,7 +88,7 @@ def gather(settings: Settings) -> RabbitFacts:
     with suppress(LedgerUnavailable), Stores(settings) as stores:
         paused = paused_queues(settings, stores.ledger)
     consumed = {
-        *ARCHIVER_QUEUES,
+        *archiver_queues(settings.queues()),
         *(work_queue(channel, each) for channel, each in settings.queues()),
     }
     with closing(Management(settings.broker)) as api:

@@ -12,8 +12,10 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from notify.core.consent import person_subject
 from notify.core.person import (
     ADDRESS_CHANNELS,
+    ALL_CHANNELS,
     DEVICE_LIFETIME,
     MAX_DEVICES,
     Person,
@@ -21,7 +23,9 @@ from notify.core.person import (
     RegisteredDevice,
     person_key,
 )
+from notify.core.preferences import PREFERENCE_CHANNELS
 from notify.ledger import person_scripts as scripts
+from notify.ledger.changes import log_key
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.recipients import digest
 
@@ -40,11 +44,12 @@ class PersonUpdate:
 
     ``fields`` are among ``PERSON_FIELDS``; None removes one. ``register`` and ``unregister`` are
     addresses of devices. ``known_devices`` and ``known_preferences`` come from an export: they keep
-    their times, and never replace something newer.
+    their times, and never replace something newer. ``action`` names the change in the history.
     """
 
     key: str
     id: str | None = None
+    action: str = "set"
     fields: Mapping[str, str | Sequence[str] | None] = field(default_factory=dict, repr=False)
     choices: Choices = field(default_factory=dict)
     register: Sequence[str] = field(default=(), repr=False)
@@ -123,7 +128,9 @@ class PersonStore:
     ) -> Person:
         """Stores preferences, also for a person who is not stored. A choice that is stored already
         keeps its time and author."""
-        return self.update(PersonUpdate(key=key, id=id, choices=choices), by=by)
+        return self.update(
+            PersonUpdate(key=key, id=id, action="preference", choices=choices), by=by
+        )
 
     def mark_erased(self, key: str, *, by: str) -> Person:
         """Records the time of an erasure, so that workers drop everything older. Returns the
@@ -144,18 +151,20 @@ class PersonStore:
         return Command("HGETALL", hash_key(self._prefix, key), parse=parse, read_only=True)
 
     def _update_command(self, update: PersonUpdate, by: str) -> Command[int]:
-        return self._command(scripts.UPDATE, update.key, by, MAX_DEVICES, _encode(update))
+        limits = DEVICE_LIFETIME // _MICROSECOND, MAX_DEVICES
+        return self._command(
+            scripts.UPDATE, update.key, by, update.action, *limits, _encode(update)
+        )
 
     def _command(self, script: Script, key: str, by: str, *args: Any) -> Command[Any]:
         now = "" if self._clock is None else int(self._clock() * 1e6)
-        lifetime = DEVICE_LIFETIME // _MICROSECOND
-        common = now, self._prefix, key, by, lifetime
-        return script.command([hash_key(self._prefix, key)], (*common, *args))
+        keys = hash_key(self._prefix, key), log_key(self._prefix)
+        return script.command(keys, (now, self._prefix, key, by, *args))
 
 
 def hash_key(prefix: str, key: str) -> str:
     """The Redis key of the person with this digest."""
-    return f"{prefix}:person:{key}"
+    return f"{prefix}:{person_subject(key)}"
 
 
 def preference_field(category: str, channel: str) -> str:
@@ -201,26 +210,36 @@ def _encode(update: PersonUpdate) -> str:
         for name, value in update.fields.items()
     }
     chosen = [
-        (category, channel, "" if enabled is None else str(int(enabled)))
+        (preference_field(category, channel), "" if enabled is None else str(int(enabled)))
         for category, channels in update.choices.items()
-        for channel, enabled in channels.items()
+        for channel, enabled in _with_replaced(channels).items()
     ]
     known = [
-        (each.category, each.channel, str(int(each.enabled)), _micros(each.at), each.by)
-        for each in update.known_preferences
+        (preference_field(p.category, p.channel), str(int(p.enabled)), _micros(p.at), p.by)
+        for p in update.known_preferences
     ]
-    devices: list[tuple[str, ...]] = [(digest("push", each), each) for each in update.register]
+    devices: list[tuple[str, ...]] = [(_device_field(each), each) for each in update.register]
     devices += [
-        (digest("push", each.address), each.address, _micros(each.renewed_at))
+        (_device_field(each.address), each.address, _micros(each.renewed_at))
         for each in update.known_devices
     ]
     parts = {
         "fields": fields | ({"id": update.id} if update.id else {}),
         "preferences": [*known, *chosen],
         "register": devices,
-        "unregister": [digest("push", each) for each in update.unregister],
+        "unregister": [*map(_device_field, update.unregister)],
     }
     return json.dumps({name: part for name, part in parts.items() if part}, ensure_ascii=False)
+
+
+def _with_replaced(channels: Mapping[str, bool | None]) -> Mapping[str, bool | None]:
+    """A choice for a whole category removes the earlier choices for its channels."""
+    replaced = PREFERENCE_CHANNELS if ALL_CHANNELS in channels else ()
+    return {**dict.fromkeys(replaced), **channels}
+
+
+def _device_field(address: str) -> str:
+    return f"d:{digest('push', address)}"
 
 
 def _instant(micros: str) -> datetime:

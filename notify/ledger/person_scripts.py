@@ -8,92 +8,90 @@ Times are epoch microseconds. The hash ``PREFIX:person:DIGEST`` has these fields
     p:CATEGORY:CHANNEL                         a preference: "1" or "0", its time and its author
     d:DIGEST                                   a device: when it was renewed, and its address
 
-``PREFIX:device:DIGEST`` holds the digest of the device's owner, and expires with the device.
+The hash ``PREFIX:device:DIGEST`` has the digest of the device's ``owner``. Both are written through
+the change log, so the archive can restore them.
 
-Each script takes the hash as its key. ARGV begins with the time (empty for the server's clock), the
-prefix, the person's digest, the author and a device's lifetime.
+KEYS are the person's hash and the log. ARGV begins with the time (empty for the server's clock),
+the prefix, the person's digest and the author.
 """
 
 from typing import Final
 
+from notify.ledger.changes import CHANGE_FUNCTIONS
 from notify.ledger.connection import Script
 
-_PRELUDE: Final = """
-local hash, prefix, person, by, lifetime = KEYS[1], ARGV[2], ARGV[3], ARGV[4], tonumber(ARGV[5])
+_PRELUDE: Final = (
+    CHANGE_FUNCTIONS
+    + """
+local hash, log, prefix, person, by = KEYS[1], KEYS[2], ARGV[2], ARGV[3], ARGV[4]
 local function exact(number) return string.format('%.0f', number) end
 local now = tonumber(ARGV[1])
 if not now then
   local t = redis.call('TIME')
   now = t[1] * 1000000 + t[2]
 end
-
-local stored, set, deleted = {}, {}, {}
-local flat = redis.call('HGETALL', hash)
-for n = 1, #flat, 2 do stored[flat[n]] = flat[n + 1] end
-
--- Sets a field, or deletes it if the value is nil.
-local function write(name, value)
-  if stored[name] == value then return end
-  if value then redis.call('HSET', hash, name, value) else redis.call('HDEL', hash, name) end
-  stored[name], set[name], deleted[name] = value, value, not value or nil
-end
-
+local stored = read_hash(hash)
 local function is_device(name) return string.sub(name, 1, 2) == 'd:' end
-local function renewed(value) return tonumber(string.match(value, '^%d+')) end
-local function owner_key(name) return prefix .. ':device:' .. string.sub(name, 3) end
-local function drop_device(name)
-  write(name, nil)
-  if redis.call('GET', owner_key(name)) == person then redis.call('DEL', owner_key(name)) end
-end
-
--- Returns 1 if anything was written.
-local function changed(action, subject, set, deleted)
-  if not next(set) and not next(deleted) then return 0 end
-  return 1
-end
+local function device_hash(name) return prefix .. ':device:' .. string.sub(name, 3) end
+local function owner_of(name) return redis.call('HGET', device_hash(name), 'owner') end
 """
+)
 
-# Further arguments: the most devices that a person may have, and the change as JSON.
+# Further arguments: the action for the log, a device's lifetime, the most devices that a person
+# may have, and the change as JSON. Returns 1 if the person has changed.
 UPDATE: Final = Script(
     _PRELUDE
     + """
-local max_devices, update = tonumber(ARGV[6]), cjson.decode(ARGV[7])
+local action, lifetime, max_devices = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
+local update, set, unset = cjson.decode(ARGV[8]), {}, {}
 
-for name, value in pairs(update.fields or {}) do write(name, value ~= '' and value or nil) end
+-- Sets a field, or deletes it if the value is empty.
+local function write(name, value)
+  if value == '' then
+    stored[name], set[name], unset[#unset + 1] = nil, nil, name
+  elseif stored[name] ~= value then
+    stored[name], set[name] = value, value
+  end
+end
+for name, value in pairs(update.fields or {}) do write(name, value) end
 
-local function prefer(category, channel, choice, at, author)
-  local start = 'p:' .. category .. ':'
-  local old_choice, old_at = string.match(stored[start .. channel] or '', '^(%d) (%d+)')
-  if at and old_at and tonumber(old_at) >= tonumber(at) then return end
-  if channel == '*' and not at then
-    for name in pairs(stored) do
-      if name ~= start .. '*' and string.sub(name, 1, #start) == start then write(name, nil) end
-    end
+local function prefer(name, choice, known_at, known_by)
+  local old_choice, old_at = string.match(stored[name] or '', '^(%d) (%d+)')
+  local at = math.min(tonumber(known_at) or now, now)
+  if known_at then
+    -- A newer choice for the whole category counts, too.
+    local whole = string.match(stored[string.match(name, '^.*:') .. '*'] or '', '^%d (%d+)')
+    if old_at and tonumber(old_at) >= at or whole and tonumber(whole) > at then return end
   end
   if choice == '' then
-    write(start .. channel, nil)
+    write(name, '')
   elseif choice ~= old_choice then
-    write(start .. channel, choice .. ' ' .. (at or exact(now)) .. ' ' .. (author or by))
+    write(name, choice .. ' ' .. exact(at) .. ' ' .. (known_by or by))
   end
 end
 for _, each in ipairs(update.preferences or {}) do prefer(unpack(each)) end
 
-local function register(device, address, known_at)
-  local name, at = 'd:' .. device, math.min(tonumber(known_at) or now, now)
-  if at + lifetime <= now then return end
-  local owner = redis.call('GET', owner_key(name)) or person
+local function renewed(value) return tonumber(string.match(value, '^%d+')) end
+local function register(name, address, known_at)
+  local at, owner = math.min(tonumber(known_at) or now, now), owner_of(name) or person
   local owners_hash = prefix .. ':person:' .. owner
   local old = redis.call('HGET', owners_hash, name)
-  if known_at and old and renewed(old) >= at then return end
-  if owner ~= person and old then
-    redis.call('HDEL', owners_hash, name)
-    changed('update', owner, {}, {[name] = true})
+  if at + lifetime <= now or known_at and old and renewed(old) >= at then return end
+  if owner ~= person then
+    change(log, owners_hash, 'device moved', by, {}, {name})
+  elseif old and at - renewed(old) < 86400e6 and string.match(old, ' (.*)') == address then
+    -- Applications register at every start. One renewal a day is enough for the history.
+    return
   end
   write(name, exact(at) .. ' ' .. address)
-  redis.call('SET', owner_key(name), person, 'PX', exact(math.ceil((at + lifetime - now) / 1000)))
+  change(log, device_hash(name), action, by, {owner = person})
+end
+local function unregister(name)
+  write(name, '')
+  if owner_of(name) == person then change(log, device_hash(name), action, by, {}, {'owner'}) end
 end
 for _, each in ipairs(update.register or {}) do register(unpack(each)) end
-for _, device in ipairs(update.unregister or {}) do drop_device('d:' .. device) end
+for _, name in ipairs(update.unregister or {}) do unregister(name) end
 
 local devices = {}
 for name, value in pairs(stored) do
@@ -101,18 +99,17 @@ for name, value in pairs(stored) do
 end
 table.sort(devices, function(a, b) return a.at > b.at or a.at == b.at and a.name < b.name end)
 for n, device in ipairs(devices) do
-  if n > max_devices or device.at + lifetime <= now then drop_device(device.name) end
+  if n > max_devices or device.at + lifetime <= now then unregister(device.name) end
 end
 
-return changed('update', person, set, deleted)
+return change(log, hash, action, by, set, unset) and 1 or 0
 """
 )
 
 MARK_ERASED: Final = Script(
     _PRELUDE
     + """
-write('erased', exact(math.max(now, tonumber(stored.erased) or 0)))
-return changed('update', person, set, deleted)
+change(log, hash, 'erasing', by, {erased = exact(math.max(now, tonumber(stored.erased) or 0))})
 """
 )
 
@@ -120,14 +117,11 @@ return changed('update', person, set, deleted)
 ERASE: Final = Script(
     _PRELUDE
     + """
+local opt_outs = {}
 for name, value in pairs(stored) do
-  local opt_out = string.sub(name, 1, 2) == 'p:' and string.match(value, '^0 %d+ ')
-  if is_device(name) then
-    drop_device(name)
-  elseif name ~= 'erased' then
-    write(name, opt_out or nil)
-  end
+  if string.sub(name, 1, 2) == 'p:' then opt_outs[name] = string.match(value, '^0 %d+ ') end
+  if is_device(name) and owner_of(name) == person then forget(log, device_hash(name), by) end
 end
-return changed('erase', person, set, deleted)
+forget(log, hash, by, opt_outs, {'erased'})
 """
 )

@@ -7,8 +7,10 @@ from uuid import uuid4
 
 import pytest
 
+from notify.core.consent import fold
 from notify.core.person import MAX_DEVICES, Person, Preference, RegisteredDevice, person_key
 from notify.ledger import SharedRedis
+from notify.ledger.changes import ChangeLog
 from notify.ledger.people import PersonStore, PersonUpdate
 from notify.recipients import digest
 
@@ -45,6 +47,15 @@ def prefix():
 def store(redis_url, prefix, clock):
     with closing(SharedRedis(redis_url, 30.0)) as redis:
         yield PersonStore(redis, prefix=prefix, clock=clock)
+        assert_the_log_adds_up_to_the_hashes(redis, prefix)
+
+
+def assert_the_log_adds_up_to_the_hashes(redis, prefix):
+    """After every test: what the archive would restore is what Redis has."""
+    changes = [*ChangeLog(redis, prefix=prefix)]
+    for subject in {*(each.subject for each in changes), f"person:{ADA}"}:
+        restored = fold(each for each in changes if each.subject == subject)
+        assert restored == redis.client.hgetall(f"{prefix}:{subject}")
 
 
 def update(store, id="ada", by="shop", **change):
@@ -84,6 +95,17 @@ def test_a_repeated_preference_keeps_its_time_and_author(store, clock):
     assert (person.id, person.exists) == (None, True)
     person = store.set_preferences(ADA, {"news": {"email": None}}, by="shop")
     assert person.preference("news", "email") is None
+
+
+def test_a_choice_for_a_whole_category_replaces_those_for_its_channels(store, clock):
+    [old] = store.set_preferences(ADA, {"news": {"email": True}}, by="shop").preferences
+    clock.seconds += 1
+    store.set_preferences(ADA, {"news": {"sms": True, "*": False}}, by="the page")
+
+    person = update(store, known_preferences=[old])
+
+    found = [person.preference("news", channel).enabled for channel in ("email", "sms", "push")]
+    assert found == [False, True, False]
 
 
 def test_an_exported_preference_does_not_replace_a_newer_one(store, clock):
@@ -128,6 +150,14 @@ def test_a_device_is_dropped_270_days_after_its_last_renewal(store, clock, raw, 
     assert store.get("ada").recipients("push") == (PHONE,)
     update(store)
     assert TABLET not in str(raw.hgetall(f"{prefix}:person:{ADA}"))
+
+
+def test_a_device_is_renewed_at_most_once_a_day(store, clock):
+    first = update(store, register=[PHONE]).devices
+    clock.seconds += DAY - 1
+    assert update(store, register=[PHONE]).devices == first
+    clock.seconds += 1
+    assert update(store, register=[PHONE]).devices[0].renewed_at == clock.now
 
 
 def test_one_device_too_many_drops_the_oldest(store, clock):

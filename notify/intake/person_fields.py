@@ -4,12 +4,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from notify.config.zonenames import zone
+from notify.core.callbacks import callback_host
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.person import ADDRESS_CHANNELS, check_to
 from notify.core.quiet_hours import parse_quiet_hours
 from notify.core.recipient_syntax import trim
 from notify.errors import InvalidNotification
-from notify.recipients import read_recipient
+from notify.recipients import canonical, read_recipient
 from notify.templates.languages import read_language
 
 
@@ -52,6 +53,8 @@ def _read_text(name: str, value: Any, region: str | None) -> Any:
         return zone(text).key
     if name not in (*ADDRESS_CHANNELS, "push"):
         return text
+    if "***" in text:
+        raise ValueError("is masked; give it in full")
     recipient = read_recipient(name, text, region)
     if (
         name == "push"
@@ -59,4 +62,7 @@ def _read_text(name: str, value: Any, region: str | None) -> Any:
         and (problem := RECIPIENT_CHECKS[name](recipient))
     ):
         raise ValueError(problem)
+    # Otherwise one application could get the callbacks of another suppressed.
+    if name == "webhook" and callback_host("") in canonical(name, recipient):
+        raise ValueError("is reserved for callbacks")
     return recipient

@@ -56,12 +56,18 @@ end
 for name, value in pairs(update.fields or {}) do write(name, value) end
 
 local function prefer(name, choice, known_at, known_by)
-  local old_choice, old_at = string.match(stored[name] or '', '^(%d) (%d+)')
+  local old_choice = string.sub(stored[name] or '', 1, 1)
   local at = math.min(tonumber(known_at) or now, now)
   if known_at then
-    -- A newer choice for the whole category counts, too.
-    local whole = string.match(stored[string.match(name, '^.*:') .. '*'] or '', '^%d (%d+)')
-    if old_at and tonumber(old_at) >= at or whole and tonumber(whole) > at then return end
+    -- Of the choices for a whole category and for one of its channels, the newer one applies.
+    local category = string.match(name, '^.*:')
+    local function time_of(field) return tonumber(string.match(stored[field] or '', ' (%d+)')) end
+    if (time_of(name) or -1) >= at or (time_of(category .. '*') or -1) > at then return end
+    for other in pairs(name == category .. '*' and stored or {}) do
+      if other ~= name and string.sub(other, 1, #category) == category and time_of(other) < at then
+        write(other, '')
+      end
+    end
   end
   if choice == '' then
     write(name, '')

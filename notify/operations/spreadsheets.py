@@ -8,6 +8,8 @@ from notify.telemetry.logs import legible
 # The characters that start a formula, full-width forms included, wherever a cell may begin: at the
 # start, and after anything that some program takes for a separator.
 _FORMULA: Final = re.compile('(^|[;|\t\r\n])([ "]*)(?=[=+\\-@\uff1d\uff0b\uff0d\uff20])')
+_QUOTED: Final = re.compile("(^|[;|])([ \"]*)(?='+[=+\\-@\uff1d\uff0b\uff0d\uff20])")
+_ESCAPE: Final = re.compile("(^|[;|])([ \"]*)'(?='*[=+\\-@\uff1d\uff0b\uff0d\uff20])")
 _NUMBER: Final = re.compile(r"\+[0-9*]+")
 
 
@@ -19,3 +21,16 @@ def csv_cell(value: Any) -> str:
     """
     text = "" if value is None else legible(str(value).replace("\r\n", "\n"))
     return text if _NUMBER.fullmatch(text) else _FORMULA.sub(r"\1\2'", text)
+
+
+def reversible_cell(text: str) -> str:
+    """Like ``csv_cell``, for one line of visible text that ``original_text`` must get back.
+
+    An apostrophe that would look like an escape gets one more.
+    """
+    return csv_cell(_QUOTED.sub(r"\1\2'", text))
+
+
+def original_text(cell: str) -> str:
+    """Undoes ``reversible_cell``."""
+    return _ESCAPE.sub(r"\1\2", cell)

@@ -103,7 +103,7 @@ class Grid:
             if line.problem:
                 return self._error(line.number, line.problem)
             if any(name_of(_heading(cell)) for cell in line.cells):
-                remedy = "give this name to the column with the numbers or addresses"
+                remedy = f"give this name to the column with {self._columns.key_holds}"
                 return self._error(line.number, f"column {key!r} is missing; {remedy}")
         return InvalidInput(
             f"{self._name}: has no header; one of the first {LAST_HEADER_LINE} lines must name the"

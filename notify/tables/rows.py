@@ -27,6 +27,8 @@ class Columns:
     """Returns the column that a heading or a JSON key stands for, or None if it is unknown."""
     key: str
     """The column by which the header is recognised."""
+    key_holds: str = "the numbers or addresses"
+    """What that column contains, for error messages."""
     known: str
     """The list of columns, for error messages."""
     required: Mapping[str, str] = field(default_factory=dict)

@@ -108,6 +108,13 @@ def test_a_choice_for_a_whole_category_replaces_those_for_its_channels(store, cl
     assert found == [False, True, False]
 
 
+def test_an_exported_opt_out_of_a_category_replaces_older_choices(store, clock):
+    store.set_preferences(ADA, {"news": {"email": True}}, by="shop")
+    clock.seconds += 1
+    opt_out = Preference(category="news", channel="*", enabled=False, at=clock.now, by="the page")
+    assert update(store, known_preferences=[opt_out]).preferences == (opt_out,)
+
+
 def test_an_exported_preference_does_not_replace_a_newer_one(store, clock):
     yesterday = clock.now - timedelta(days=1)
     old = [

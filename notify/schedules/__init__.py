@@ -1,6 +1,6 @@
 """Notifications at set times: stored in Redis under RedBeat's keys, and fired by ``notify beat``.
 
-- ``schedule``: the value; ``recurrence`` and ``cron`` compute its planned instants
+- ``schedule``: the value; ``recurrence`` computes its planned instants
 - ``store``: the schedules in Redis; ``files``: those in the configuration, and the exported copy
 - ``beat``: the process; ``planning`` decides what is due, and ``firing`` publishes it
 - ``audience``: schedules with many recipients, whose firings are batches

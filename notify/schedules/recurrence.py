@@ -16,11 +16,11 @@ from pydantic import (
     model_validator,
 )
 
+from notify.config import cron
 from notify.config.types import Strict, Whole, parse_duration
 from notify.config.zonenames import remark, zone
 from notify.core.quiet_hours import TIME_OF_DAY, parse_quiet_hours, quiet_period
 from notify.core.times import local_instants
-from notify.schedules import cron
 
 TICK: Final = timedelta(microseconds=1)
 RULES: Final = ("cron", "every", "every_days", "at")

@@ -52,7 +52,7 @@ OWNERS = {
     "celery": {"delivery", "schedules"},
     "certifi": {"providers"},
     "click": {"cli"},
-    "cronsim": {"schedules"},
+    "cronsim": {"config", "schedules"},
     "cryptography": {"providers"},
     "css_inline": {"templates"},
     "dkim": {"config", "providers"},

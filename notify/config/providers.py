@@ -616,7 +616,16 @@ class PythonProvider(AnyProvider):
         return frozenset(("attachments", "unsubscribe") if declared is None else declared)
 
 
-Provider = Annotated[ProfileProvider | SmtpProvider | PythonProvider, Field(discriminator="type")]
+class BuiltInProvider(AnyProvider):
+    """Notify itself, as the only provider of a channel that needs no other service."""
+
+    type: Literal["built-in"]
+    """"built-in". Such a provider needs a table only if you want to give it limits."""
+
+
+Provider = Annotated[
+    ProfileProvider | SmtpProvider | PythonProvider | BuiltInProvider, Field(discriminator="type")
+]
 
 
 _Settings = TypeVar("_Settings", bound=AnyProvider)

@@ -5,10 +5,10 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import pairwise
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, Self
+from typing import Annotated, Final, Literal, Self
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, BeforeValidator, Field, PrivateAttr, model_validator
+from pydantic import AfterValidator, Field, PrivateAttr, model_validator
 
 from notify.compat.config.attributes import OldBrokerSettings, OldSettings
 from notify.config.alertmanager import AlertReceiver, ReceiverName
@@ -24,9 +24,12 @@ from notify.config.channels import (
     TextSettings,
     WebhookSettings,
 )
+from notify.config.inbox import InboxChannel, InboxSettings
 from notify.config.links import LinkSettings
 from notify.config.receipts import ReceiptSettings
 from notify.config.types import (
+    Age,
+    AgeOrZero,
     AmqpUrl,
     CertificateFile,
     Duration,
@@ -35,7 +38,6 @@ from notify.config.types import (
     SecretFile,
     Strict,
     Whole,
-    parse_duration,
     read_sentinel_url,
 )
 from notify.config.web import ApiSettings, ConsoleSettings
@@ -162,19 +164,7 @@ def _check_database_url(url: str) -> str:
     return url
 
 
-def _check_age(value: float) -> float:
-    if not _DAY <= value <= 20 * 366 * _DAY:
-        raise ValueError("must be at least a day and at most 20 years")
-    return value
-
-
-def _read_age_or_zero(value: Any) -> float:
-    seconds = parse_duration(0 if value == "0" else value)
-    return seconds and _check_age(seconds)
-
-
 ArchiveUrl = Annotated[str, AfterValidator(_check_database_url)]
-Age = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_check_age)]
 
 
 class KeepLess(Strict):
@@ -210,7 +200,7 @@ class ArchiveSettings(Strict):
     keep_less: tuple[KeepLess, ...] = ()
     keep_open: Age = 30 * _DAY
     """Open dead letters are kept at least this long, regardless of keep and keep_most."""
-    keep_sent: Annotated[float, BeforeValidator(_read_age_or_zero)] = 7 * _DAY
+    keep_sent: AgeOrZero = 7 * _DAY
     """How long the record of a sent notification is kept. With 0, workers write no such records:
     only dead letters can be found by recipient, and receipts cannot be used."""
     max_backlog: Whole = Field(default=200_000, ge=1000, le=10**9)
@@ -360,6 +350,12 @@ class Settings(OldSettings):
         """When endpoints are given up; the defaults without such a channel."""
         webhook = self.channels.get("webhook")
         return webhook.endpoints if isinstance(webhook, WebhookSettings) else EndpointSettings()
+
+    @property
+    def inbox(self) -> InboxSettings:
+        """Retention and browser access of the inbox; the defaults without such a channel."""
+        channel = self.channels.get("inbox")
+        return channel.inbox if isinstance(channel, InboxChannel) else InboxSettings()
 
     def queues(self) -> list[tuple[str, str]]:
         """Every (channel, priority) in a fixed order, of channels whose file is wrong too."""

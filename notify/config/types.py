@@ -97,6 +97,17 @@ def _positive(value: float) -> float:
     return value
 
 
+def _check_age(value: float) -> float:
+    if not 1 <= value / _UNITS["d"] <= 20 * 366:
+        raise ValueError("must be at least a day and at most 20 years")
+    return value
+
+
+def _read_age_or_zero(value: Any) -> float:
+    seconds = parse_duration(0 if value == "0" else value)
+    return seconds and _check_age(seconds)
+
+
 def _no_boolean(value: Any) -> Any:
     if isinstance(value, bool):
         raise ValueError("must be a number")
@@ -106,6 +117,9 @@ def _no_boolean(value: Any) -> Any:
 Whole = Annotated[int, BeforeValidator(_no_boolean)]
 Number = Annotated[float, BeforeValidator(_no_boolean)]
 Duration = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_positive)]
+Age = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_check_age)]
+"""How long something is kept."""
+AgeOrZero = Annotated[float, BeforeValidator(_read_age_or_zero)]
 
 
 # Languages

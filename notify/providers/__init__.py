@@ -17,6 +17,7 @@ from typing import Any, Protocol, cast
 from notify.config import AttachmentSettings
 from notify.config.providers import (
     AnyProvider,
+    BuiltInProvider,
     ProfileProvider,
     PythonProvider,
     SmtpProvider,
@@ -25,7 +26,7 @@ from notify.config.providers import (
 from notify.config.receipts import ReceiptAddress
 from notify.core.notification import Notification
 from notify.core.outcomes import Receipt
-from notify.errors import ConfigError
+from notify.errors import ConfigError, InvalidInput
 
 __all__ = ["Provider", "ReportingProvider", "build_provider"]
 
@@ -65,6 +66,8 @@ def build_provider(
 
     ``attachments`` names the folders from which mails take their files.
     """
+    if isinstance(settings, BuiltInProvider):  # a worker makes these, with its own connections
+        raise InvalidInput(f'{settings.name} is built into the workers; test it with "notify send"')
     # The imports are lazy, so that a worker loads libcurl or the mail modules only if it uses them.
     if isinstance(settings, SmtpProvider):
         from notify.providers.smtp import MailProvider

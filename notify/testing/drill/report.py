@@ -16,6 +16,7 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
 from rich.table import Table
 from rich.text import Text
 
+from notify.errors import NotifyError
 from notify.telemetry.logs import legible
 from notify.testing.drill.account import (
     Arrival,
@@ -29,7 +30,7 @@ from notify.testing.drill.plan import RECOVERY_LIMITS, DrillPlan, Fault
 from notify.testing.drill.replay import ReplayReport
 from notify.testing.drill.traffic import TIMED_PRIORITIES, TrafficItem
 
-_MAX_IDS: Final = 50
+MAX_IDS: Final = 50
 _BARS = ("published", "sent", "archived")
 
 
@@ -103,20 +104,11 @@ class DrillResult:
                 }
                 for each in host_recoveries(self.evidence)
             ],
-            "faults": [
-                {
-                    "kind": fault.kind,
-                    "queue": fault.queue,
-                    "at": round(fault.at - self.begun, 2),
-                    "lasted": round(fault.until - fault.at, 2),
-                    "recovered after": None if recovered is None else round(recovered, 2),
-                }
-                for fault, recovered in zip(self.evidence.faults, times, strict=True)
-            ],
+            "faults": fault_list(self.evidence.faults, times, self.begun),
             "publishes repeated": self.repeats,
             "ended by themselves": list(self.ended_by_themselves),
             "wrong ids": wrong_ids(self.account)
-            | {what: sorted(ids)[:_MAX_IDS] for what, ids in self.records.wrong.items()},
+            | {what: sorted(ids)[:MAX_IDS] for what, ids in self.records.wrong.items()},
             "count": len(self.evidence.queues) if plan.drill.three_hosts else plan.count,
             "every": plan.every,
             "rate": plan.rate,
@@ -125,6 +117,17 @@ class DrillResult:
             "rabbitmq": self.broker,
             "seconds": round(self.seconds, 1),
         }
+
+
+def save_account(facts: Mapping[str, Any], directory: Path) -> Path:
+    """Writes a drill's result below ``directory``, and returns the path. Raises ``NotifyError``."""
+    path = directory / "accounts" / f"{facts['drill']}-{facts['run']}.json"
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(json.dumps(facts, ensure_ascii=False, indent=2) + "\n", encoding="utf-8")
+    except OSError as error:
+        raise NotifyError(f"{path}: cannot be written: {error.strerror}") from error
+    return path
 
 
 def account_dict(account: DrillAccount) -> dict[str, Any]:
@@ -149,7 +152,23 @@ def wrong_ids(account: DrillAccount) -> dict[str, list[str]]:
         "wrongly archived": account.wrongly_archived,
         "needlessly archived": account.needlessly_archived,
     }
-    return {name: sorted(ids)[:_MAX_IDS] for name, ids in wrong.items() if ids}
+    return {name: sorted(ids)[:MAX_IDS] for name, ids in wrong.items() if ids}
+
+
+def fault_list(
+    faults: Sequence[Fault], recovered: Sequence[float | None], begun: float
+) -> list[dict[str, Any]]:
+    """Describes each fault, with its time in seconds since ``begun``."""
+    return [
+        {
+            "kind": fault.kind,
+            "queue": fault.queue,
+            "at": round(fault.at - begun, 2),
+            "lasted": round(fault.until - fault.at, 2),
+            "recovered after": None if seconds is None else round(seconds, 2),
+        }
+        for fault, seconds in zip(faults, recovered, strict=True)
+    ]
 
 
 def recovery_dict(

@@ -1,20 +1,18 @@
 """Runs a drill: publish while things break, wait until the queues are empty, count."""
 
-import json
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from notify.archive import Filter, Store
-from notify.archive.records import RecordFilter, RecordStore
+from notify.archive.records import RecordStore
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.errors import ManagementUnavailable, NotifyError
 from notify.stores import Stores
 from notify.testing.application import CALLBACK_PATH, SampleApplication, callback_events
 from notify.testing.drill.account import (
@@ -30,7 +28,19 @@ from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import DrillPlan, Fault
 from notify.testing.drill.receipts import take_receipt_account
 from notify.testing.drill.replay import ReplayReport, replay
-from notify.testing.drill.report import DrillResult, DrillScreen, latencies, latencies_of_others
+from notify.testing.drill.report import (
+    DrillResult,
+    DrillScreen,
+    latencies,
+    latencies_of_others,
+    save_account,
+)
+from notify.testing.drill.settling import (
+    POLL_SECONDS,
+    DrillProgress,
+    changed_records,
+    wait_until_settled,
+)
 from notify.testing.drill.site import RECORD, SPARE_RECORD, DrillSite, start_site, start_three_hosts
 from notify.testing.drill.traffic import (
     LONGEST_DELAY,
@@ -44,21 +54,10 @@ from notify.testing.drill.traffic import (
 from notify.testing.processes import wait_until_consumed
 from notify.testing.sandbox import read_record
 
-_POLL_SECONDS: Final = 0.5
 _OPEN: Final = Filter(state="open", limit=None)
 _UNKNOWN: Final = replace(_OPEN, reason=Reason.UNKNOWN_OUTCOME)
 # On three hosts, one notification in so many is scheduled.
 _SCHEDULED_EVERY: Final = 7
-_RECORDS_PER_PAGE: Final = 2000
-# Faults go on until this share of the notifications is sent or archived.
-_FAULTS_UNTIL: Final = 0.9
-# Seconds without any change after which a drill ends. Even a complete one waits, because the
-# management API reports a message some seconds late.
-_QUIET_IF_COMPLETE: Final = 6.0
-_QUIET_IF_EMPTY: Final = 20.0
-# A retry can fall due while RabbitMQ starts, before the node has recovered its exchanges. RabbitMQ
-# keeps such a message and forwards it 180 seconds later: it is late, not lost.
-_QUIET_IF_STUCK: Final = 200.0
 
 
 def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
@@ -82,62 +81,9 @@ def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
             site.processes.stop()
             result = run.result(time.monotonic() - started)
 
-        facts, path = result.to_dict(), directory / "accounts" / f"{plan.name}-{plan.run}.json"
-        try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(
-                json.dumps(facts, ensure_ascii=False, indent=2) + "\n", encoding="utf-8"
-            )
-        except OSError as error:
-            raise NotifyError(f"{path}: cannot be written: {error.strerror}") from error
-        screen.finish(facts, path)
+        facts = result.to_dict()
+        screen.finish(facts, save_account(facts, directory))
     return result.passed
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class DrillProgress:
-    """How far the drill is; ``left`` counts the messages in all queues, None if unknown."""
-
-    count: int
-    published: int = 0
-    sent: int = 0
-    archived: int = 0
-    arrivals: int = 0
-    receipts: int = 0
-    unrecorded: int = 0
-    """How many were sent, and have no record of that yet."""
-    left: int | None = None
-
-    @property
-    def settled(self) -> int:
-        """How many are sent or archived; approximate, since one can be both."""
-        return min(self.count, self.sent + self.archived)
-
-    @property
-    def enough_faults(self) -> bool:
-        """Whether too little is left for further faults to disturb."""
-        return self.published == self.count and self.settled >= _FAULTS_UNTIL * self.count
-
-
-@dataclass(kw_only=True)
-class QuietTimer:
-    """Measures how long the progress has not changed."""
-
-    clock: Callable[[], float]
-    _last: DrillProgress | None = None
-    _since: float = field(default=0.0, init=False)
-
-    def over(self, progress: DrillProgress) -> bool:
-        """Whether all queues are empty and everything is somewhere, or nothing moves any more."""
-        now = self.clock()
-        if progress != self._last:
-            self._last, self._since = progress, now
-        quiet = now - self._since
-        if progress.left != 0:
-            return quiet >= _QUIET_IF_STUCK
-        complete = progress.published == progress.count == progress.settled
-        complete &= not progress.unrecorded
-        return quiet >= (_QUIET_IF_COMPLETE if complete else _QUIET_IF_EMPTY)
 
 
 class _DrillRun:
@@ -226,7 +172,7 @@ class _DrillRun:
                 (self._poll().enough_faults or hosts)
                 and plan.drill.kinds <= {fault.kind for fault in self._faults()}
             ):
-                time.sleep(_POLL_SECONDS)
+                time.sleep(POLL_SECONDS)
             for publisher in self._publishers:
                 publisher.finish()
         self._screen.announce("faults: enough; waiting until all is settled")
@@ -236,24 +182,7 @@ class _DrillRun:
 
     def wait_until_settled(self) -> None:
         """Wait until nothing changes any more; ``settled`` says whether the queues are empty."""
-        timer = QuietTimer(clock=time.monotonic)
-        while True:
-            progress, occupied = self._poll(), []
-            with suppress(ManagementUnavailable):
-                queues = self._api.queues().values()
-                occupied = [q for q in queues if q.ready or q.unacknowledged or q.held_back]
-                left = sum(q.ready + q.unacknowledged + q.held_back for q in occupied)
-                progress = replace(progress, left=left)
-            if timer.over(progress):
-                break
-            time.sleep(_POLL_SECONDS)
-        self.settled = progress.left == 0
-        # The queues are deleted with the site, so this is the only trace of where messages stuck.
-        for queue in occupied:
-            self._screen.announce(
-                f"{queue.name}: {queue.ready} ready, {queue.unacknowledged} unacknowledged, "
-                f"{queue.held_back} cannot leave this queue"
-            )
+        self.settled = wait_until_settled(self._api, self._poll, self._screen.announce)
 
     def replay_dead_letters(self) -> None:
         """Bring the provider back, and replay what died while urgent texts flow."""
@@ -360,14 +289,8 @@ class _DrillRun:
 
     def _changes(self, after: str) -> tuple[list[tuple[str, State]], str]:
         """Return id and state of the records that changed after a cursor, and the next cursor."""
-        wanted = RecordFilter(application=self._plan.application, limit=_RECORDS_PER_PAGE)
-        found: list[tuple[str, State]] = []
-        while True:
-            page = self._records.find(replace(wanted, changed_after=after))
-            found += [(each.id, each.state) for each in page.records]
-            after = page.next or after
-            if len(page.records) < _RECORDS_PER_PAGE:
-                return found, after
+        records, after = changed_records(self._records, self._plan.application, after)
+        return [(each.id, each.state) for each in records], after
 
     def _poll(self) -> DrillProgress:
         """Show and return the progress; raise the error of a thread that failed."""

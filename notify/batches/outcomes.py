@@ -28,6 +28,8 @@ WAITING: Final = "waiting"
 SENDING: Final = "sending"
 DEAD: Final = "dead"
 CANCELLED: Final = "cancelled"
+ROUTED: Final = "routed"
+SKIPPED: Final = "skipped"
 UNKNOWN: Final = "unknown"
 """Nobody knows whether it arrived."""
 FORGOTTEN: Final = "forgotten"
@@ -44,6 +46,8 @@ OUTCOMES: Final[Mapping[State | None, str]] = {
     State.FAILED: DEAD,
     State.UNKNOWN: UNKNOWN,
     State.CANCELLED: CANCELLED,
+    State.ROUTED: ROUTED,
+    State.SKIPPED: SKIPPED,
 }
 """The name under which each state is counted. Receipts are counted separately."""
 _PAGE: Final = 500

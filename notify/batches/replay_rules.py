@@ -20,7 +20,7 @@ from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.receipts import AppliedReceipt
-from notify.core.status import Progress, Recorded, StatusEvidence, may_have_arrived
+from notify.core.status import CLOSED_STATES, Progress, Recorded, StatusEvidence, may_have_arrived
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
@@ -30,6 +30,7 @@ from notify.recipients import mask, read_recipient
 
 OWN: Final = "own"
 """In place of a priority: each letter keeps the one that it had."""
+_FINAL_STATES: Final = ("sent", *CLOSED_STATES)
 _MAX_EXPIRES_IN: Final = 366 * 86_400.0
 _CLOCK_TOLERANCE: Final = timedelta(seconds=5)
 # These fields of a filter select a page, not letters.
@@ -442,7 +443,7 @@ def _reason_to_leave_out(
         return LeftOutReason.CONFLICT
     if later is not None and later.result is None:
         return LeftOutReason.TAKEN
-    if facts.row.state == DELIVERED or (known is not None and known.state == "sent"):
+    if facts.row.state == DELIVERED or (known is not None and known.state in _FINAL_STATES):
         return LeftOutReason.DELIVERED
     if facts.on_its_way:
         return LeftOutReason.ON_ITS_WAY

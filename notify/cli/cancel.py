@@ -35,6 +35,8 @@ _REACHED: Final = {
 }
 _TOO_LATE: Final = {
     "sent": "sent",
+    "routed": "runs that have finished; their unsent messages are stopped",
+    "skipped": "skipped",
     "sending": "being sent right now; not retried if that fails",
     "unknown": "may have arrived: the provider did not answer",
     "dead": "not sent, and given up",

@@ -12,7 +12,9 @@ from notify.core.channels import CHANNELS, ChannelName
 
 CALLBACKS_FILE: Final = "callbacks.toml"
 SigningSecret = Annotated[SecretStr, BeforeValidator(read_signing_secret)]
-EventName = Literal["sent", "delivered", "undelivered", "failed", "unknown", "cancelled"]
+EventName = Literal[
+    "sent", "delivered", "undelivered", "failed", "unknown", "cancelled", "routed", "skipped"
+]
 
 
 def _literal(url: str) -> str:
@@ -32,8 +34,8 @@ class CallbackSettings(Strict):
     previous_file: SigningSecret | None = None
     """The previous signing key, during a rotation."""
     events: tuple[EventName, ...] = ("delivered", "undelivered", "failed", "unknown")
-    """The statuses to report. You can also add "cancelled" and "sent"; "sent" costs one webhook per
-    notification."""
+    """The statuses to report. You can also add "cancelled", "skipped", "routed" and "sent"; the
+    last two cost one webhook per notification."""
     channels: tuple[ChannelName, ...] = CHANNELS
     """The channels whose notifications are reported."""
     proxy: ProxyUrl = Field(default=None, repr=False)

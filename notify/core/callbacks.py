@@ -18,6 +18,8 @@ _RANKS: Final = {
     State.SENT: 4,
     State.DELIVERED: 5,
     State.UNDELIVERED: 6,
+    State.SKIPPED: 7,
+    State.ROUTED: 8,
 }
 
 

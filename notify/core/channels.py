@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from notify.core.email_fields import EMAIL_FIELDS
+from notify.core.person import person_id_problem
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.recipient_syntax import (
     address_problem,
@@ -53,6 +54,9 @@ URL: Final = RecipientKind(
     example="https://example.com/hook",
     nobody="https://notify.invalid/heartbeat",
 )
+PERSON_ID: Final = RecipientKind(
+    problem=person_id_problem, example="u42", nobody="heartbeat.notify.invalid"
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -77,7 +81,8 @@ class ChannelSpec:
 
     @cached_property
     def unused_content(self) -> tuple[str, ...]:
-        return tuple(name for name in _CONTENT_FIELDS if name not in self.content)
+        used = (*self.content, *self.extras)
+        return tuple(name for name in _CONTENT_FIELDS if name not in used)
 
     def minimal_content(self, text: str) -> dict[str, str]:
         """Fills only the required content fields with the text, preferring ``body``."""
@@ -106,6 +111,15 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("data", "body"),),
         metrics_port=9,
         raw_payload=True,
+    ),
+    # A run. Its template is a workflow, and ``data`` has the variables, which the worker renders.
+    "person": ChannelSpec(
+        recipient=PERSON_ID,
+        content={},
+        required=(),
+        metrics_port=16,
+        provider_types=(),
+        extras=("data", "to"),
     ),
 }
 

@@ -18,8 +18,10 @@ from typing import Any, Final, Self
 from notify.core.attachments import Attachment, check_attachments, read_attachments
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
+from notify.core.person import check_to
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.recipient_syntax import unsubscribe_problem
+from notify.core.runs import MESSAGE_LABELS, PERSON
 from notify.errors import InvalidNotification
 
 VERSION: Final = 1
@@ -76,6 +78,10 @@ class Notification:
     An SMS may name a ``provider_template``, which is stored at the provider, with its
     ``provider_variables`` (by name, or as a list) and ``provider_language``. Its ``body`` is then
     optional, and is sent by providers that lack the template.
+
+    On the channel ``person``, ``recipient`` is a person's id, ``template`` names a workflow, and
+    ``data`` has its variables. ``to`` may give addresses, language, zone and quiet hours, which
+    replace the person's stored ones for this notification only.
     """
 
     channel: str
@@ -97,6 +103,7 @@ class Notification:
     provider_template: str | None = None
     provider_variables: Mapping[str, str] = field(default_factory=dict)
     provider_language: str | None = None
+    to: Mapping[str, Any] = field(default_factory=dict)
     template: str | None = None
     template_version: str | None = None
     expires_at: datetime | None = None
@@ -136,6 +143,8 @@ class Notification:
             check_attachments(self.channel, self.attachments, self.html)
         if _email_values(self) != _NO_EMAIL_VALUES:
             self._read_email_fields()
+        if self.to != {}:
+            self._set_extras({"to": check_to(self.to)})
         if self.labels != {}:
             _check_labels(self.labels)
         if self.callback is not None and not CALLBACK_NAME.fullmatch(self.callback):
@@ -166,6 +175,8 @@ class Notification:
     @property
     def _set_fields(self) -> tuple[str, ...]:
         """The names of those ``_OPTIONAL_FIELDS`` that have a value."""
+        if self.to:
+            return ("to",)
         if self.provider_template is None:
             return self._email_fields
         named = (name for name in PROVIDER_TEMPLATE_FIELDS if getattr(self, name))
@@ -186,6 +197,8 @@ class Notification:
         if self._digest:
             return self._digest
         content = [self.channel, self.recipient, self.subject, self.body, self.html, self.data]
+        if self.channel == PERSON:  # a run is not rendered yet, so its workflow is its content
+            content.append(self.template)
         # Newer fields are hashed only when set, so digests stored by earlier releases still match.
         files = [each.summary() for each in self.attachments]
         if files or self.unsubscribe or self._set_fields:
@@ -278,7 +291,7 @@ class Notification:
 
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 # These are hashed and encoded only if they have a value.
-_OPTIONAL_FIELDS: Final = (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS)
+_OPTIONAL_FIELDS: Final = (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, "to")
 _COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in _OPTIONAL_FIELDS)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
 # One comparison tells that a notification has none of the email fields.
@@ -398,7 +411,8 @@ def _check_data(data: Any) -> int:
 
 
 def _check_labels(labels: Any) -> None:
-    if not isinstance(labels, Mapping) or len(labels) > MAX_LABELS:
+    # A message has the labels of its run, to which a batch or a replay may have added some.
+    if not isinstance(labels, Mapping) or len(labels.keys() - MESSAGE_LABELS) > MAX_LABELS:
         raise InvalidNotification("labels", f"must be at most {MAX_LABELS} names with texts")
     for name, value in labels.items():
         if not isinstance(name, str) or not _LABEL.fullmatch(name):

@@ -57,6 +57,10 @@ class Reason(StrEnum):
     UNROUTABLE = "unroutable"
     DELIVERY_LIMIT = "delivery_limit"
     POISON = "poison"
+    UNREACHABLE = "unreachable"
+    # Why a notification to a person was skipped.
+    OPTED_OUT = "opted_out"
+    ERASED = "erased"
 
 
 # After these failures another provider may succeed, and many of them open the breaker. All other
@@ -176,6 +180,12 @@ class CannotSend(PermanentFailure):
     """
 
 
+class Skipped(PermanentFailure):
+    """The notification must not be sent, and nobody needs to act. It leaves no dead letter."""
+
+    kind = "skipped"
+
+
 class UnknownOutcome(DeliveryFailure):
     """The request may have reached the provider, but no answer came back."""
 
@@ -183,6 +193,22 @@ class UnknownOutcome(DeliveryFailure):
 
 
 Outcome = Receipt | DeliveryFailure
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """A run has nothing to do before ``until``. Waiting does not use up a retry.
+
+    If the run watches messages, it is evaluated again within ``check_after`` seconds.
+    """
+
+    until: datetime
+    check_after: float = math.inf
+
+
+@dataclass(frozen=True, slots=True)
+class Routed:
+    """A run has finished."""
 
 
 def no_provider_can_send(causes: Mapping[str, str]) -> CannotSend:
@@ -350,6 +376,11 @@ def _retry_after(policy: RetryPolicy, failure: DeliveryFailure) -> float:
     """The wait that the provider asked for, at most the policy's cap; 0 without one."""
     wanted = failure.retry_after or 0.0
     return max(0.0, min(wanted, policy.cap)) if math.isfinite(wanted) else 0.0
+
+
+def delay_within(seconds: float, retry_delays: Sequence[int]) -> int:
+    """The longest delay queue that waits at most ``seconds``, or else the shortest one."""
+    return max((delay for delay in retry_delays if delay <= seconds), default=retry_delays[0])
 
 
 def delay_for(seconds: float, retry_delays: Sequence[int]) -> int:

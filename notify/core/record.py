@@ -19,7 +19,7 @@ class State(StrEnum):
     SENDING = "sending"
     """A worker has claimed it and is sending it."""
     WAITING = "waiting"
-    """An attempt has failed, and it will be retried."""
+    """An attempt has failed, and it will be retried. A run also waits between its steps."""
     SENT = "sent"
     """A provider accepted it. It keeps this status until a receipt arrives, with no timeout."""
     DELIVERED = "delivered"
@@ -32,6 +32,10 @@ class State(StrEnum):
     """It is a dead letter, but may have arrived, because an attempt got no response."""
     CANCELLED = "cancelled"
     """It was cancelled before a provider accepted it."""
+    ROUTED = "routed"
+    """It is a run that has finished. Each of its messages has a status of its own."""
+    SKIPPED = "skipped"
+    """It was not sent, on purpose: the person opted out or was erased, or its step had ended."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

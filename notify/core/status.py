@@ -17,6 +17,8 @@ from notify.core.record import State
 DEAD_STATES: Final = (State.CANCELLED, State.FAILED, State.UNKNOWN)
 """The final states of a notification that no provider is known to have accepted."""
 SENT_STATES: Final = (State.SENT, State.DELIVERED, State.UNDELIVERED)
+CLOSED_STATES: Final = (State.ROUTED, State.SKIPPED)
+"""The final states of a notification that was neither sent nor became a dead letter."""
 PENDING_STATES: Final = (State.SCHEDULED, State.QUEUED, State.WAITING)
 """The states in which a cancellation still stops a notification."""
 INTENDED_REASONS: Final = (Reason.CANCELLED, Reason.SUPPRESSED, Reason.ENDPOINT_DISABLED)
@@ -33,7 +35,8 @@ class Progress:
     """How far the ledger says that the workers have got."""
 
     state: State
-    """``QUEUED`` after a replay, ``SENDING``, ``WAITING``, ``SENT``, or ``FAILED`` for any end."""
+    """``QUEUED`` after a replay, ``SENDING``, ``WAITING``, ``SENT``, one of the
+    ``CLOSED_STATES``, or ``FAILED`` for any other end."""
     generation: int
     first_queued: datetime | None = None
     reason: str = ""
@@ -148,6 +151,8 @@ def _stored_state(evidence: StatusEvidence) -> State | None:
         return _ended(letter.reason) if letter else None
 
     if record and record.generation == ledger.generation and record.state is not State.WAITING:
+        if ledger.state in CLOSED_STATES:
+            return ledger.state
         if ledger.state is State.SENT:
             # A copy that was dead-lettered says nothing against the one that was sent.
             return State.SENT if record.state in DEAD_STATES else record.state

@@ -33,11 +33,14 @@ from notify.core.outcomes import (
     PermanentFailure,
     Reason,
     Receipt,
+    Skipped,
     UnknownOutcome,
     decide,
     delay_for,
     overall_outcome,
 )
+from notify.core.record import State
+from notify.core.runs import UNTIL_LABEL
 from notify.delivery.copies import Copies
 from notify.delivery.outbox import Outbox
 from notify.delivery.providers import NoProvider, Providers
@@ -159,7 +162,9 @@ class Pipeline:
             self._fail_over(envelope, claim, attempts[-1], another)  # renews the lease
             attempts.append(self._send(envelope, another, copies))
 
-        step = self._decide(envelope, attempts)  # None if sent, else a retry or a dead letter
+        step = self._decide(envelope, attempts)  # None if sent or skipped
+        if step and _expires_with_its_step(envelope, attempts[-1], step):
+            attempts[-1], step = _as_skipped(attempts[-1]), None
         result = self._log_attempt(envelope, attempts[-1], step)
         history = self._record(envelope, claim, attempts[-1], step)  # one atomic write
         if step is not None:
@@ -380,6 +385,8 @@ class Pipeline:
     def _decide(self, envelope: Envelope, attempts: list[Attempt]) -> NextStep | None:
         last = attempts[-1]
         outcome = self._overall_outcome(envelope, attempts)
+        if isinstance(outcome, Skipped):
+            return None
         policy = self._policies[envelope.notification.priority]
         if self.terms.resend_only is not None and last.provider not in self.terms.resend_only:
             policy = replace(policy, resend_unknown=False)
@@ -425,7 +432,10 @@ class Pipeline:
         """Writes the outcome with its next step. Returns the history if a dead letter needs it."""
         notification = envelope.notification
         ledger, id, retention = self.ledger, notification.id, self.terms.retention
-        if step is None:
+        if isinstance(attempt.outcome, Skipped):
+            entries = [_history_entry(claim, attempt)]
+            write = partial(ledger.record_closed, state=State.SKIPPED, history=entries)
+        elif step is None:
             assert isinstance(attempt.outcome, Receipt)
             write = partial(ledger.record_sent, digest=notification.digest, receipt=attempt.outcome)
         else:
@@ -469,6 +479,8 @@ class Pipeline:
             name, kind, reason = "delivered", "sent", ""
             waited = (self.now() - envelope.first_queued).total_seconds()
             metrics.delivery_seconds.labels(*queue).observe(max(0.0, waited))
+        elif isinstance(outcome, Skipped):
+            name, kind, reason = "closed", outcome.kind, outcome.reason
         else:
             name = {"delay": "retry", "dead": "dead"}[step.do] if step else "next provider"
             kind, reason = outcome.kind, outcome.reason
@@ -501,6 +513,24 @@ class Pipeline:
             **fields,
         )
         log.info(name, extra=extra)
+
+
+def _expires_with_its_step(envelope: Envelope, attempt: Attempt, step: NextStep) -> bool:
+    """Whether a run's message has expired because its step is over, and certainly was not sent.
+
+    The run's next step takes its place, so it needs no dead letter.
+    """
+    watched = step.reason == Reason.EXPIRED and UNTIL_LABEL in envelope.notification.labels
+    return watched and not envelope.provider and not isinstance(attempt.outcome, UnknownOutcome)
+
+
+def _as_skipped(attempt: Attempt) -> Attempt:
+    failure = attempt.outcome
+    assert isinstance(failure, DeliveryFailure)
+    last = "" if failure is EXPIRED else f"; last: {failure.reason}"
+    detail = f"not sent before its step ended{last}"
+    skipped = Skipped(Reason.EXPIRED, detail, code=failure.code, answer=failure.answer)
+    return attempt._replace(outcome=skipped)
 
 
 def _history_entry(claim: Claimed, attempt: Attempt) -> AttemptRecord:

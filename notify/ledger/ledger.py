@@ -19,6 +19,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Receipt
 from notify.core.record import NotificationRecord, State
+from notify.core.runs import PERSON, ROUTER, RUN_LABEL
 from notify.core.status import Progress
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
@@ -315,12 +316,33 @@ class Ledger:
         outcome = ("sent", "", "", _ms(retention), text, *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
 
+    def record_closed(
+        self,
+        id: str,
+        claim: Claimed,
+        *,
+        state: State,
+        history: Sequence[AttemptRecord],
+        retention: float,
+        envelope: Envelope,
+        commands: Sequence[Command[Any]] = (),
+    ) -> bool:
+        """Like ``record_sent``, for a notification that ends as ``routed`` or ``skipped``."""
+        notification = envelope.notification
+        parts = claim.generation, claim.attempt, notification.digest, "%.0f", scripts.CLOSED + state
+        text = f"v1|{'|'.join(map(str, parts))}|"
+        provider = ROUTER if notification.channel == PERSON else ""
+        entry = self._stream_entry(envelope, state, provider, "")
+        outcome = ("sent", _lines(history), "", _ms(retention), text, *entry)
+        return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
+
     def record_next_step(
         self,
         id: str,
         claim: Claimed,
         *,
-        attempt: AttemptRecord,
+        attempt: AttemptRecord | None,
+        events: Sequence[AttemptRecord] = (),
         step: NextStep,
         retention: float,
         envelope: Envelope | None = None,
@@ -330,9 +352,13 @@ class Ledger:
 
         Returns False if the claim is no longer the caller's. With its ``envelope``, the archiver
         learns of a generation's first retry, so that what is stuck can be found by its recipient.
+        A run adds its ``events`` to the history, and has no failed ``attempt`` if it only waits.
         """
-        entry = self._stream_entry(envelope, step.state, attempt.provider, "")
-        outcome = (step.state, attempt.to_json(), step.to_json(), _ms(retention), "", *entry)
+        entry = self._stream_entry(
+            envelope, step.state, attempt.provider if attempt else ROUTER, ""
+        )
+        history = _lines([*events, attempt] if attempt else events)
+        outcome = (step.state, history, step.to_json(), _ms(retention), "", *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
 
     def _stream_entry(
@@ -711,6 +737,9 @@ class Ledger:
 def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[str]:
     """Returns everything by which a notification can be cancelled, such as "label team=sales"."""
     found = [f"{ID} {id}"]
+    if RUN_LABEL in labels:  # cancelling a run cancels its messages
+        id = labels[RUN_LABEL]
+        found.append(f"{ID} {id}")
     batch, _, row = id.rpartition(":")
     if batch and row.isdecimal():
         found.append(f"{BATCH} {batch}")
@@ -743,6 +772,10 @@ def _details(envelope: Envelope) -> str:
     notification = envelope.notification
     recipient, labels = mask(notification.recipient), dict(notification.labels)
     return _encode({"recipient": recipient, "template": notification.template, "labels": labels})
+
+
+def _lines(history: Sequence[AttemptRecord]) -> str:
+    return "\n".join(each.to_json() for each in history)
 
 
 def _provider_parts(provider: str, provider_id: str) -> str:

@@ -11,7 +11,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import Progress
 from notify.ledger.connection import online_replicas
-from notify.ledger.scripts import MarkerField, RecordField
+from notify.ledger.scripts import CLOSED, MarkerField, RecordField
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -47,7 +47,7 @@ class NextStep:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AttemptRecord:
-    """A failed attempt in the history of a notification; ``ms`` is how long it took."""
+    """A failed attempt in a notification's history, or an event of a run. ``ms`` is a duration."""
 
     generation: int
     attempt: int
@@ -116,6 +116,11 @@ def read_attempt(stored: dict[str, Any]) -> dict[str, Any]:
     return stored
 
 
+def _final_state(provider: str) -> str:
+    """The state of a record that has shrunk to a string, given the provider's part of it."""
+    return provider.removeprefix(CLOSED) if provider.startswith(CLOSED) else "sent"
+
+
 def read_record(id: str, reply: Sequence[str]) -> Record | None:
     """Reads the reply of the script ``READ``."""
     form, *values = reply
@@ -123,14 +128,15 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
         return None
     if form == "string":
         _, generation, attempt, digest, ms, provider, provider_id = values[0].split("|")[:7]
+        state = _final_state(provider)
         return Record(
             id=id,
-            state="sent",
+            state=state,
             generation=int(generation),
             attempt=int(attempt),
             digest=digest,
             changed_at=_instant(ms),
-            provider=provider,
+            provider=provider if state == "sent" else "",
             provider_id=provider_id,
         )
 
@@ -178,7 +184,8 @@ def read_summary(reply: Sequence[Any]) -> RecordSummary:
     if reply[0] == "sent":
         parts = reply[1].split("|")
         generation, attempt, digest = parts[1:4]
-        state, lease_until, earlier = "sent", 0, parts[7] if len(parts) > 7 else ""
+        state, lease_until = _final_state(parts[5]), 0
+        earlier = parts[7] if len(parts) > 7 else ""
     else:
         state, generation, attempt, digest, lease_until, earlier = reply
     return RecordSummary(

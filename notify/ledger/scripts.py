@@ -9,6 +9,9 @@ it shrinks to one string, from which empty trailing parts may be omitted:
 
     v1|generation|attempt|digest|time|provider|provider's id|earlier digests|tags
 
+A notification that ends as routed or skipped shrinks to the same string, with "=routed" or
+"=skipped" in place of the provider. The scripts treat it as sent: no copy or replay follows it.
+
 The marker is a hash that detects lost keys, as after a flush or a failover to a replica that
 lagged. Every step increments its counter. Each process passes in the highest count that it has
 seen, so a lower count in Redis means that steps were lost.
@@ -25,6 +28,8 @@ from notify.ledger.connection import Script
 
 STREAM: Final = "records"
 """The key, without the prefix, of the stream that the archiver reads."""
+CLOSED: Final = "="
+"""Marks a state in the place of a sent record's provider."""
 
 
 class RecordField(StrEnum):
@@ -116,6 +121,7 @@ end
 local function add_to_history(json)
   local length = math.min((get($history_length) or 0) + 1, 100)
   redis.call('HSET', key, $history_length, length, $history .. length, json)
+  return length
 end
 local function count_step(steps_seen)
   local steps, seen = redis.call('HINCRBY', marker, $steps, 1), tonumber(steps_seen)
@@ -245,7 +251,7 @@ return {steps, unpack(claim())}
 # Writes the outcome together with its next step. Repeating it after a lost reply is safe.
 # KEYS[3]: the stream to the archiver, see ``stream``
 RECORD: Final = _script("""
-local owner, generation, attempt, new_state, attempt_json, next_step, retention, sent_format,
+local owner, generation, attempt, new_state, new_history, next_step, retention, sent_format,
   entry, max_backlog, steps_seen = unpack(ARGV)
 local now = now_ms()
 local steps = count_step(steps_seen)
@@ -279,15 +285,16 @@ local function add_to_stream(attempts)
   if dropped > 0 then redis.call('HINCRBY', marker, $dropped, dropped) end
 end
 
+-- One entry on each line. An evaluation of a run may add several, or none.
+for json in string.gmatch(new_history, '[^\\n]+') do history_length = add_to_history(json) end
 if new_state == 'sent' then
   add_to_stream(history_length)
   local suffix = string.gsub('|' .. (earlier_digests or '') .. '|' .. (tags or ''), '|+$$', '')
   redis.call('SET', key, string.format(sent_format, now) .. suffix, 'PX', retention)
 else
-  add_to_history(attempt_json)
   if new_state == 'waiting' and entry ~= '' and get($reported) ~= generation then
     redis.call('HSET', key, $reported, generation)
-    add_to_stream(get($history_length))
+    add_to_stream(history_length)
   end
   redis.call('HSET', key, $state, new_state, $unpublished, '1', $next_step, next_step,
     $changed_at, now)

@@ -18,6 +18,8 @@ from typing import Any, Final
 from notify.core.copies import decode_copies
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
+from notify.core.runs import EVENT
+from notify.core.status import CLOSED_STATES
 from notify.ledger.connection import SharedRedis, translated
 from notify.ledger.records import read_attempt
 from notify.ledger.scripts import STREAM, MarkerField
@@ -83,8 +85,10 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
         if fields["h"]:
             history = map(read_attempt, json.loads(f"[{fields['h']}]"))
             attempts = tuple(each for each in history if each["generation"] == generation)
-        failure = attempts[-1] if attempts and state == State.WAITING else {}
-        if state not in (State.SENT, State.WAITING, State.CANCELLED):
+        has_reason = state in (State.WAITING, State.SKIPPED)
+        last = attempts[-1] if attempts and has_reason else {}
+        failure = {} if last.get("outcome") == EVENT else last
+        if state not in (State.SENT, State.WAITING, State.CANCELLED, *CLOSED_STATES):
             return None
         return NotificationRecord(
             id=id,

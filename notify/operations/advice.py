@@ -9,7 +9,7 @@ from notify.archive import ArchivedLetter
 from notify.archive.letters import DELIVERED, DISMISSED, ERASED, REPLAYED
 from notify.core.outcomes import Reason
 from notify.core.record import State
-from notify.core.status import DEAD_STATES, SENT_STATES
+from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES
 from notify.operations.story import Story
 from notify.operations.timeline import next_attempt_at
 from notify.providers.explanations import explain
@@ -64,7 +64,7 @@ def advise(story: Story, now: datetime) -> Advice:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
     if state is State.UNDELIVERED:
         return Advice(f"check the recipient with the person. {_NO_CONTENT}", runbook=runbook)
-    if state in SENT_STATES and story.details.channel == "webhook":
+    if state in CLOSED_STATES or (state in SENT_STATES and story.details.channel == "webhook"):
         return Advice("nothing")
     if state in SENT_STATES:
         missing = "nothing, unless it is missing: then ask the provider, and quote its id"

@@ -39,6 +39,8 @@ _HEADLINES: Final = {
     State.FAILED: "not delivered",
     State.UNKNOWN: "nobody knows whether it arrived",
     State.CANCELLED: "cancelled",
+    State.ROUTED: "routed: its workflow has finished",
+    State.SKIPPED: "skipped: not sent, on purpose",
 }
 _SCHEDULED_HEADLINES: Final = {
     "scheduled": "scheduled, and not sent yet",

@@ -1,6 +1,6 @@
 """Reads a recipient as a person wrote it, in a program, a command, a file or a form."""
 
-from notify.core.channels import PHONE_NUMBER, RECIPIENT_CHECKS, recipient_kind
+from notify.core.channels import CHANNEL_SPECS, PERSON_ID, PHONE_NUMBER, recipient_kind
 from notify.core.recipient_syntax import trim
 from notify.recipients.phones import normalise_phone
 
@@ -23,4 +23,9 @@ def channel_of(recipient: str) -> str:
         return "webhook"
     if "@" in recipient:
         return "email"
-    return next((name for name, check in RECIPIENT_CHECKS.items() if not check(recipient)), "sms")
+    # Almost any word is a valid id of a person, so that is never guessed.
+    kinds = ((name, spec.recipient) for name, spec in CHANNEL_SPECS.items())
+    fitting = (
+        name for name, kind in kinds if kind is not PERSON_ID and not kind.problem(recipient)
+    )
+    return next(fitting, "sms")

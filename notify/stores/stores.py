@@ -10,6 +10,7 @@ from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
 from notify.ledger.people import PersonStore
+from notify.ledger.runs import Runs
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
 from notify.ledger.suppressions import SuppressionList
@@ -110,6 +111,11 @@ class Stores:
     def people(self) -> PersonStore:
         redis = self.settings.redis
         return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def runs(self) -> Runs:
+        redis = self.settings.redis
+        return Runs(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def admissions(self) -> Admissions:

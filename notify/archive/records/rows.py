@@ -20,13 +20,13 @@ from notify.core.copies import CopyRecord, decode_copies, encode_copies
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.status import DEAD_STATES, Ending, dead_state
+from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES, Ending, dead_state
 from notify.recipients import digest, mask
 from notify.recipients.copies import stored_copies
 
 # The states that a record can have. It only ever moves to the right: a mail can bounce after it was
 # delivered, and a copy that died says nothing against the one that was sent.
-STATES: Final = (State.WAITING, *DEAD_STATES, State.SENT, State.DELIVERED, State.UNDELIVERED)
+STATES: Final = (State.WAITING, *DEAD_STATES, *CLOSED_STATES, *SENT_STATES)
 _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
     *("provider", "provider_id", "reason", "code"),

@@ -1,0 +1,61 @@
+"""Runs: a run is one workflow sent to one person, as a notification on the channel ``person``.
+
+A run produces messages, which are ordinary notifications. Their ids and labels tie them to the run.
+"""
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from typing import Any, Final
+
+PERSON: Final = "person"
+"""The channel of runs."""
+ROUTER: Final = "router"
+"""The provider's name in a run's record."""
+
+RUN_LABEL: Final = "notify.run"
+"""The id of a message's run."""
+PERSON_LABEL: Final = "notify.person"
+"""The digest of the person's id."""
+CATEGORY_LABEL: Final = "notify.category"
+UNTIL_LABEL: Final = "notify.until"
+"""What the router waits for. Only the messages of a step that has a next step have this label."""
+MESSAGE_LABELS: Final = (RUN_LABEL, PERSON_LABEL, CATEGORY_LABEL, UNTIL_LABEL)
+
+# A message's id and labels extend those of its run, within the limits of any notification.
+MAX_RUN_ID: Final = 110
+MAX_RUN_LABELS: Final = 16
+
+EVENT: Final = "event"
+"""The ``outcome`` of an entry in a run's history that is not a failed attempt."""
+
+
+class EventKind(StrEnum):
+    """The ``reason`` of an event in a run's history. Its ``detail`` is a sentence for people."""
+
+    STARTED = "started"
+    """The first messages were rendered. ``code`` is the person's language."""
+    MESSAGE = "message"
+    """A message was published. ``code`` is its id, and ``detail`` its channel."""
+    HELD = "held"
+    """The run waits for the end of quiet hours, which is in ``code``."""
+    PASSED = "passed"
+    """The channel in ``code`` could not be used."""
+    FALLBACK = "fallback"
+    """A step did not reach the person. ``code`` has the ids of its messages."""
+    REACHED = "reached"
+    """A step reached the person. ``code`` has the ids of its messages."""
+    DIGEST = "digest"
+    """``code`` is the id of a digest."""
+    NOTE = "note"
+
+
+def message_id(run_id: str, channel: str, recipient_key: str = "") -> str:
+    """The id of a run's message. A person has several devices, so a push needs the device's key."""
+    return f"{run_id}:push-{recipient_key[:8]}" if channel == "push" else f"{run_id}:{channel}"
+
+
+def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
+    """The ids of the messages that a run's history names, oldest first."""
+    events = (each for each in history if each.get("outcome") == EVENT)
+    found = (str(each.get("code")) for each in events if each.get("reason") == EventKind.MESSAGE)
+    return list(dict.fromkeys(found))

@@ -1,0 +1,178 @@
+"""The progress of runs: the steps that are fixed, and what is known of their messages.
+
+A run has one hash, which is deleted when the run ends as routed or skipped, and expires otherwise:
+
+    always       the messages outside the steps, as JSON
+    s0, s1, …    the steps in the order in which they were fixed, as JSON
+    r:MESSAGE    "1" if a receipt says that this message was delivered, "0" if it was not
+    read         "1" if the person has read the run's inbox item
+
+A step is fixed before its messages are published, and never changes. An evaluation that is repeated
+after a crash therefore publishes the same messages. If Redis loses a step, it is worked out again.
+"""
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from typing import Any, Final, Self
+
+from notify.ledger.connection import Command, Replication, Script, SharedRedis
+
+_ALWAYS: Final = "always"
+_READ: Final = "read"
+_RECEIPT: Final = "r:"
+_encode: Final = json.JSONEncoder(separators=(",", ":")).encode
+
+# Fixes steps, unless the step before them has reached the person. Returns the whole hash.
+# ARGV: seconds to keep it; the number of marks; the marks that mean "reached"; fields and values
+_FIX: Final = Script("""
+local key, marks = KEYS[1], tonumber(ARGV[2])
+for i = 3, 2 + marks do
+  if redis.call('HGET', key, ARGV[i]) == '1' then return redis.call('HGETALL', key) end
+end
+for i = 3 + marks, #ARGV, 2 do redis.call('HSETNX', key, ARGV[i], ARGV[i + 1]) end
+redis.call('EXPIRE', key, ARGV[1])
+return redis.call('HGETALL', key)
+""")
+
+# Writes one mark to each run that is in progress. ARGV: a field and a value for each key
+_MARK: Final = Script("""
+for i, key in ipairs(KEYS) do
+  if redis.call('EXISTS', key) == 1 then redis.call('HSET', key, ARGV[2 * i - 1], ARGV[2 * i]) end
+end
+""")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FixedStep:
+    """Everything that determines the messages of a step. Times are epoch seconds.
+
+    ``messages`` has the channel and the recipient of each message, by its id. A step has ``until``
+    and ``ends_at`` if another one follows it. With ``expires``, its messages expire when it ends.
+    """
+
+    number: int
+    messages: Mapping[str, Sequence[str]] = field(repr=False)
+    started_at: float
+    until: str | None = None
+    ends_at: float | None = None
+    expires: bool = False
+    language: str | None = None
+    zone: str | None = None
+
+    def to_json(self) -> str:
+        return _encode({name: getattr(self, name) for name in _STEP_FIELDS})
+
+    @classmethod
+    def from_json(cls, text: str) -> Self:
+        """Ignores fields that only another version of Notify knows."""
+        return cls(**{k: v for k, v in json.loads(text).items() if k in _STEP_FIELDS})
+
+
+_STEP_FIELDS: Final = tuple(each.name for each in fields(FixedStep))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RunState:
+    """A run's hash. ``receipts`` says for a message's id whether it was delivered."""
+
+    always: FixedStep | None = None
+    steps: tuple[FixedStep, ...] = ()
+    receipts: Mapping[str, bool] = field(default_factory=dict)
+    read: bool = False
+
+    @property
+    def current(self) -> FixedStep | None:
+        return self.steps[-1] if self.steps else None
+
+
+class Runs:
+    """Thread-safe. Every method raises ``LedgerUnavailable``. Writes wait for the replicas."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str, replicas: int | None = None) -> None:
+        self._redis = redis
+        self._replication = Replication(redis, replicas)
+        self._prefix = prefix
+
+    def get(self, run_id: str) -> RunState:
+        command = self.get_command(run_id)
+        self._redis.execute(command)
+        return command.reply
+
+    def get_command(self, run_id: str) -> Command[RunState]:
+        """Like ``get``, as a command that shares the round trip of another step."""
+        return Command("HGETALL", self._key(run_id), parse=_read_state, read_only=True)
+
+    def fix(
+        self,
+        run_id: str,
+        seen: RunState,
+        *,
+        always: FixedStep | None = None,
+        step: FixedStep | None = None,
+        keep: float,
+    ) -> RunState:
+        """Stores ``always``, and ``step`` after the steps in ``seen``. Returns what Redis then has.
+
+        What is stored already stays. Nothing is stored if a receipt or a read has meanwhile shown
+        that the current step of ``seen`` reached the person. ``keep`` is in seconds.
+        """
+        new = {_ALWAYS: always, f"s{len(seen.steps)}": step}
+        values = [part for name, each in new.items() if each for part in (name, each.to_json())]
+        marks = _marks_of_success(seen.current) if seen.current else []
+        arguments = int(keep), len(marks), *marks, *values
+        command = _FIX.command([self._key(run_id)], arguments, _read_state)
+        self._replication.confirm(self._prefix, command)
+        return command.reply
+
+    def note_receipts(self, receipts: Iterable[tuple[str, str, bool]]) -> None:
+        """Notes for each run id and message id whether that message was delivered."""
+        self._mark([(run, _RECEIPT + id, int(delivered)) for run, id, delivered in receipts])
+
+    def mark_read(self, run_ids: Iterable[str]) -> None:
+        """Notes that the inbox items of these runs were read. A run that has ended is ignored."""
+        self._mark([(run, _READ, 1) for run in run_ids])
+
+    def delete_command(self, run_id: str) -> Command[int]:
+        """The command that deletes a run's hash, for the round trip that ends the run."""
+        return Command("DEL", self._key(run_id))
+
+    def erase(self, run_ids: Iterable[str]) -> int:
+        """Deletes the steps of these runs, which hold addresses. Returns how many runs had any."""
+        commands = [self.delete_command(each) for each in run_ids]
+        if commands:
+            self._replication.confirm(self._prefix, *commands)
+        return sum(each.reply for each in commands)
+
+    def _mark(self, marks: Sequence[tuple[str, str, int]]) -> None:
+        if marks:
+            keys = [self._key(run) for run, _, _ in marks]
+            arguments = [part for _, name, value in marks for part in (name, value)]
+            self._replication.confirm(self._prefix, _MARK.command(keys, arguments))
+
+    def _key(self, run_id: str) -> str:
+        return f"{self._prefix}:run:{run_id}"
+
+
+def _marks_of_success(step: FixedStep) -> list[str]:
+    if step.until == "delivered":
+        return [_RECEIPT + id for id in step.messages]
+    return [_READ] if step.until == "read" else []
+
+
+def _read_state(reply: Any) -> RunState:
+    """Reads the hash, which a script returns as a flat list."""
+    stored = reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+    steps: list[FixedStep] = []
+    while text := stored.get(f"s{len(steps)}"):
+        steps.append(FixedStep.from_json(text))
+    return RunState(
+        always=FixedStep.from_json(stored[_ALWAYS]) if _ALWAYS in stored else None,
+        steps=tuple(steps),
+        receipts={
+            name.removeprefix(_RECEIPT): value == "1"
+            for name, value in stored.items()
+            if name.startswith(_RECEIPT)
+        },
+        read=_READ in stored,
+    )

@@ -18,6 +18,7 @@ from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
 from notify.config.inbox import InboxChannel
+from notify.config.person import PersonSettings
 from notify.config.profiles import MailProfile, Profile, shipped_names
 from notify.config.providers import ProfileProvider, SmtpProvider
 from notify.config.secrets import find_file, with_passwords
@@ -58,6 +59,7 @@ MODELS: Mapping[str, type[ChannelSettings]] = {
     "sms": SmsSettings,
     "email": EmailSettings,
     "webhook": WebhookSettings,
+    "person": PersonSettings,
     "inbox": InboxChannel,
 }
 OWN_FILES = {

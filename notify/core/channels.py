@@ -70,8 +70,8 @@ class ChannelSpec:
     """Groups of content fields. A notification or template needs one field of each group."""
     metrics_port: int
     """The distance from ``metrics.first_port`` to the port of the channel's own urgent worker; its
-    normal worker has the next port. Sites scrape these ports, so they never change. 0 to 11 are
-    taken, and the limit is 19."""
+    normal worker has the next port. Sites scrape these ports, so they never change. The other
+    processes have 0 to 4 and 11, and the limit is 19."""
     provider_types: tuple[str, ...] = ("profile", "python")
     extras: tuple[str, ...] = ()
     """The optional fields that it uses, such as ``attachments`` and ``unsubscribe``."""
@@ -117,7 +117,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         recipient=PERSON_ID,
         content={},
         required=(),
-        metrics_port=16,
+        metrics_port=12,
         provider_types=(),
         extras=("data", "to"),
     ),

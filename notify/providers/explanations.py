@@ -236,21 +236,6 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "when the endpoint works again, remove its suppression and then replay it",
         _NOT_DELIVERED,
     ),
-    Reason.UNREACHABLE: Explanation(
-        "the person has no usable address for the remaining steps of the workflow",
-        "store an address for the person with notify person set, then replay it",
-        _NOT_DELIVERED,
-    ),
-    Reason.OPTED_OUT: Explanation(
-        "the person has switched this category off, so nothing was sent",
-        "nothing",
-        _NOT_DELIVERED,
-    ),
-    Reason.ERASED: Explanation(
-        "the person was erased, so nothing was sent",
-        "nothing",
-        _NOT_DELIVERED,
-    ),
     Reason.INVALID: Explanation(
         "it is not a valid notification; the detail names the field",
         "fix the program that published it, and send it again from there",
@@ -275,6 +260,21 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "workers crashed more than once while handling it",
         "report it with the worker's log, and do not replay it until the cause is fixed",
         _UNEXPECTED,
+    ),
+    Reason.UNREACHABLE: Explanation(
+        "the person has no usable address for the remaining steps of the workflow",
+        "store an address for the person with notify person set, then replay it",
+        _NOT_DELIVERED,
+    ),
+    Reason.OPTED_OUT: Explanation(
+        "the person has switched this category off, so nothing was sent",
+        "nothing",
+        _NOT_DELIVERED,
+    ),
+    Reason.ERASED: Explanation(
+        "the person was erased, so nothing was sent",
+        "nothing",
+        _NOT_DELIVERED,
     ),
 }
 

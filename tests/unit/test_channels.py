@@ -8,7 +8,7 @@ import pytest
 from notify.broker.topology import work_queue
 from notify.config import PROCESSES
 from notify.config.settings import MetricsSettings
-from notify.core.channels import CHANNEL_NAME, CHANNEL_SPECS
+from notify.core.channels import CHANNEL_NAME, CHANNEL_SPECS, PERSON_ID
 from notify.core.notification import PRIORITIES, Notification
 from notify.recipients import channel_of
 from tests.unit.test_architecture import ROOT
@@ -45,7 +45,8 @@ def test_a_channel_accepts_its_own_examples(channel: str) -> None:
     for recipient in (spec.recipient.example, spec.recipient.nobody):
         made = Notification(channel=channel, recipient=recipient, **spec.minimal_content("Hello"))
         assert made.recipient == recipient
-        assert CHANNEL_SPECS[channel_of(recipient)].recipient is spec.recipient
+        if spec.recipient is not PERSON_ID:  # which is never guessed
+            assert CHANNEL_SPECS[channel_of(recipient)].recipient is spec.recipient
 
 
 @pytest.mark.parametrize("channel", CHANNEL_SPECS)

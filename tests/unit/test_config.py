@@ -14,6 +14,7 @@ from notify.config import (
 )
 from notify.config.reference import reference
 from notify.config.types import SentinelUrl, parse_duration, read_sentinel_url
+from notify.core.channels import CHANNELS
 from notify.core.notification import Notification
 from notify.errors import ConfigError
 from notify.intake import prepare
@@ -43,13 +44,13 @@ def test_the_shipped_files_say_what_holds_without_them_in_few_lines() -> None:
     for channel in shipped.channels.values():
         left = type(channel)(providers=channel.providers)
         assert channel.model_dump() == left.model_dump()
-    for path in (SHIPPED / "notify.toml", *(SHIPPED / "channels").iterdir()):
+    for path in (SHIPPED / "notify.toml", *(SHIPPED / "channels").rglob("*.toml")):
         assert len(path.read_text("utf-8").splitlines()) <= 40
 
 
 def test_the_reference_has_every_key_with_meaning_and_default() -> None:
     rows = {(row["key"], row["of"]): row for row in reference()}
-    everywhere = "sms, email, webhook"
+    everywhere = ", ".join(CHANNELS)
     assert rows["redis.timeout", "notify.toml"]["default"] == '"2s"'
     assert rows["send.deadline", "sms"]["default"] == '"10s"'
     assert rows["send.deadline", "email"]["default"] == '"30s"'

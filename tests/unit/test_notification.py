@@ -19,6 +19,7 @@ from tests.unit.values import ADDRESS, BODY, CREATED, PHONE, URL, make, notifica
 NAIVE = datetime(2027, 3, 1, 9, 0)  # noqa: DTZ001
 
 BAD_RECIPIENTS = {
+    "person": ["", "u 42", "u/42", "-u42", "u" * 129, "üser"],
     "sms": [
         "",
         "0170123456",

@@ -18,6 +18,7 @@ VALID: Final[dict[str, dict[str, Any]]] = {
     "sms": {"channel": "sms", "recipient": PHONE, "body": BODY},
     "email": {"channel": "email", "recipient": ADDRESS, "subject": "Code", "body": BODY},
     "webhook": {"channel": "webhook", "recipient": URL, "data": {"code": 314159}},
+    "person": {"channel": "person", "recipient": "u42", "template": "login", "data": {"code": "1"}},
 }
 
 

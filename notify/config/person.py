@@ -1,0 +1,18 @@
+"""``channels/person.toml``: the channel of runs, whose only provider is the router."""
+
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+from notify.config.channels import ChannelSettings
+
+
+class PersonSettings(ChannelSettings):
+    """The channel person. Its ``retry.give_up_after`` is the longest time that a run may take."""
+
+    DEFAULTS: ClassVar[Mapping[str, Any]] = {
+        # An evaluation mostly waits for Redis and RabbitMQ, and is safe to repeat after a crash.
+        "queues": {"urgent": {"concurrency": 64}, "normal": {"concurrency": 64, "nice": 10}},
+        "send": {"deadline": "5s", "unknown": "resend"},
+        # Long enough for a daily digest, followed by a weekend of quiet hours.
+        "retry": {"give_up_after": {"urgent": "1d", "normal": "5d"}},
+    }

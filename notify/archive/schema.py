@@ -291,6 +291,23 @@ INBOX_ITEMS: Final = Table(
     _inbox_index("archived", column("archived_at").is_not(None)),
 )
 
+# Every change to a person, a preference or a suppression; ``core.consent`` explains the columns.
+# ``seq`` comes from the row "consent" of ``meta``, so it follows the order of the commits.
+CONSENT_CHANGES: Final = Table(
+    "consent_changes",
+    METADATA,
+    Column("seq", BigInteger, primary_key=True, autoincrement=False),
+    Column("subject", _indexed_text(), nullable=False),
+    Column("entry", _indexed_text(), nullable=False),
+    Column("at", BigInteger, nullable=False),
+    Column("action", Text, nullable=False),
+    Column("actor", Text, nullable=False),
+    Column("mode", String(16), nullable=False),
+    Column("fields", Text, nullable=False),
+    Column("unset", Text, nullable=False),
+    Index("consent_changes_subject", "subject", "entry", unique=True),
+)
+
 # Who looked at personal data.
 REVEALS: Final = Table(
     "reveals",

@@ -3,7 +3,11 @@
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from pydantic import Field
+
 from notify.config.channels import ChannelSettings
+from notify.config.providers import BuiltInProvider, Provider
+from notify.core.runs import ROUTER
 
 
 class PersonSettings(ChannelSettings):
@@ -16,3 +20,7 @@ class PersonSettings(ChannelSettings):
         # Long enough for a daily digest, followed by a weekend of quiet hours.
         "retry": {"give_up_after": {"urgent": "1d", "normal": "5d"}},
     }
+
+    providers: tuple[Provider, ...] = Field(
+        default=(BuiltInProvider(name=ROUTER, type="built-in"),), min_length=1, max_length=1
+    )

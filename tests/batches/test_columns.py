@@ -8,6 +8,7 @@ import pytest
 from notify.batches.columns import COLUMNS, file_columns
 from notify.batches.recipient_file import FileFormat, open_recipient_file
 from notify.config import load_settings
+from notify.core.channels import CHANNELS
 from notify.intake.request import FIELDS, TIMING
 from notify.templates import Templates
 from tests.batches.bills import PHONE, configure
@@ -215,4 +216,4 @@ def test_a_providers_template_has_a_column_for_each_variable(read):
 
 def test_a_misspelt_channel_is_named_and_not_quoted(read):
     row = read(f"channel,recipient\n{PHONE},sms\n", defaults={"template": "bill"})
-    assert (row.column, row.problem) == ("channel", "must be one of sms, email, webhook")
+    assert (row.column, row.problem) == ("channel", f"must be one of {', '.join(CHANNELS)}")

@@ -18,6 +18,7 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
 from notify.ledger.suppressions import SuppressionList
@@ -48,6 +49,7 @@ def stores(driver, redis_url):
             admissions=Admissions(redis, prefix=prefix),
             limits=Limits(redis, prefix=prefix),
             suppressions=SuppressionList(redis, prefix=prefix),
+            runs=Runs(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
         )
@@ -87,6 +89,9 @@ def fill_every_family(stores, driver):
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)
+    stores.runs.fix(
+        OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
+    )
     schedule(stores, OWNER)
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
@@ -130,6 +135,8 @@ def use_everywhere(text, stores, driver):
         schedule(stores, text)
     with suppress(NotFound):
         stores.schedules.remove(text)
+    stores.runs.mark_read([text])
+    stores.runs.erase([text])
     stores.sessions.end(text)
     stores.sessions.forget_guesses(text)
 

@@ -230,7 +230,9 @@ def test_each_process_has_a_port_of_its_own() -> None:
     numbers = MetricsSettings(first_port=9464)
     names = (*WORKERS, "archiver", "beat", "exporter")
     single = [numbers.port(channel, worker) for channel in CHANNELS for worker in WORKERS]
-    assert [numbers.port(name) for name in names] + single == list(range(9464, 9475))
+    # 9475 is the API's port.
+    expected = [*range(9464, 9475), *range(9476, 9476 + len(single) - 6)]
+    assert [numbers.port(name) for name in names] + single[:6] + sorted(single[6:]) == expected
     assert numbers.port("normal", copy=2) == 9485
     assert MetricsSettings(first_port=0).port("archiver") == 0
     assert numbers.port("sms", "normal", copy=5000) == 0

@@ -108,7 +108,7 @@ def test_what_waits_for_a_person_are_the_two_exit_codes_of_a_person(
 
 def test_stopping_takes_less_than_systemd_waits() -> None:
     settings = load_settings(ROOT / "config", {})
-    assert [stop_problem(settings, name) for name in CHANNELS] == [""] * len(CHANNELS)
+    assert {stop_problem(settings, name) for name in settings.channels} == {""}
     for path in (SYSTEMD / "notify-worker@.service", SYSTEMD / "drop-ins/long-deadlines.conf"):
         (seconds,) = values(path, "TimeoutStopSec")
         assert f"NOTIFY_STOP_TIMEOUT={seconds}" in values(path, "Environment")

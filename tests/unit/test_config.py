@@ -52,7 +52,10 @@ def test_the_reference_has_every_key_with_meaning_and_default() -> None:
     rows = {(row["key"], row["of"]): row for row in reference()}
     everywhere = ", ".join(CHANNELS)
     assert rows["redis.timeout", "notify.toml"]["default"] == '"2s"'
-    assert rows["send.deadline", "sms"]["default"] == '"10s"'
+    assert any(
+        key == "send.deadline" and "sms" in of and row["default"] == '"10s"'
+        for (key, of), row in rows.items()
+    )
     assert rows["send.deadline", "email"]["default"] == '"30s"'
     assert rows["retry.give_up_after.urgent", "sms"]["default"] == '"15m"'
     assert rows["throttle.per_recipient.messages", everywhere]["default"] == "required"

@@ -59,7 +59,7 @@ def test_the_topology_is_exactly_as_designed() -> None:
 
 def test_every_queue_is_quorum_and_every_exchange_topic_or_fanout() -> None:
     plan = topology.build(ALL_PAIRS, Settings().broker.retry_delays, 10)
-    assert len(plan.queues) == 2 + 9 + 3 * 11
+    assert len(plan.queues) == 2 + len(ALL_PAIRS) + 3 * 11
     assert {queue.arguments["x-queue-type"] for queue in plan.queues} == {"quorum"}
     assert {exchange.type for exchange in plan.exchanges} == {"topic", "fanout"}
     names = [exchange.name for exchange in plan.exchanges]
@@ -79,7 +79,7 @@ def test_whatever_is_bound_is_declared_first() -> None:
 def test_no_routing_key_ends_in_another() -> None:
     """Celery binds ``#.<key>`` where its delays are on: such a queue would get both."""
     keys = {".".join(pair) for pair in ALL_PAIRS}
-    assert len(keys) == 9
+    assert len(keys) == len(ALL_PAIRS)
     assert not [(a, b) for a, b in permutations(keys, 2) if a.endswith(f".{b}")]
 
 

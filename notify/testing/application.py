@@ -14,6 +14,7 @@ from notify.client import Sent
 from notify.config.api_keys import KEYS_FILE, token_hash
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.folders import private_file
+from notify.config.links import LINKS_PATH
 from notify.core.notification import PRIORITIES, Notification
 from notify.errors import NotifyError, Unavailable
 from notify.operations.api_keys import create_key
@@ -32,12 +33,20 @@ class SampleApplication:
     """Adds its key to ``config``, a directory of our own, and sends to the API at ``address``.
 
     With ``callbacks_to``, that sandbox is told what becomes of its notifications. With
-    ``receipts``, gateways are asked for them. Notify's processes need ``environ`` for all this.
+    ``receipts``, gateways are asked for them. With ``links``, people's links lead to the API.
+    Notify's processes need ``environ`` for all this.
     A key and secrets from an earlier run stay valid.
     """
 
     def __init__(
-        self, name: str, config: Path, address: str, *, callbacks_to: Sandbox | None, receipts: bool
+        self,
+        name: str,
+        config: Path,
+        address: str,
+        *,
+        callbacks_to: Sandbox | None,
+        receipts: bool,
+        links: bool = True,
     ) -> None:
         self.url = f"http://{address}"
         self._address = address
@@ -46,6 +55,9 @@ class SampleApplication:
         if receipts:
             self.environ["NOTIFY_RECEIPTS_URL"] = f"{self.url}/receipts"
             self.environ["NOTIFY_RECEIPTS_SECRET_FILE"] = _secret_file(config / ".receipts-secret")
+        if links:
+            self.environ["NOTIFY_LINKS_URL"] = self.url + LINKS_PATH
+            self.environ["NOTIFY_LINKS_SECRET_FILE"] = _secret_file(config / ".links-secret")
         if callbacks_to is not None:
             secret = json.dumps(_secret_file(config / ".callback-secret"), ensure_ascii=False)
             url = callbacks_to.http_url + CALLBACK_PATH

@@ -88,6 +88,7 @@ def run_up(
             _reserve_address(settings.api.listen, stack),
             callbacks_to=sandbox if needs_callback else None,
             receipts=_needs_local_receipts(settings, sandbox),
+            links=settings.links.url is None,
         )
         environ |= application.environ
         console = settings.console.listen or _CONSOLE

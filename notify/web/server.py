@@ -34,7 +34,9 @@ from notify.web.sockets import address_of, open_sockets
 log = logging.getLogger(__name__)
 
 _APPLICATIONS: Final = {"api": build_api, "console": build_console}
-_NEED_RESTART: Final = ("broker", "redis", "archive", "metrics")
+# A unit has only the secrets that were named when it started, and a link that was signed with
+# another secret would never work.
+_NEED_RESTART: Final = ("broker", "redis", "archive", "metrics", "links")
 # The seconds in which a client must have sent its whole request.
 REQUEST_TIMEOUT: Final = 60.0
 _MAX_HEADER_BYTES: Final = 65_536
@@ -103,6 +105,7 @@ def _adoptable(old: Settings, new: Settings) -> Settings:
     if new.problems:
         kept["channels"] = old.channels | new.channels
         kept["callbacks"] = {**old.callbacks, **new.callbacks}
+        kept["categories"] = old.categories | new.categories
     return new.model_copy(update=kept)
 
 

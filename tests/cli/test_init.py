@@ -5,8 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from notify.config import shipped
+from notify.config import load_settings, shipped
 from tests.deployment import ROOT
+
+LINKS_SECRET = Path("secrets/links-secret")
 
 
 @pytest.fixture
@@ -26,6 +28,7 @@ def test_it_writes_a_valid_configuration_and_never_overwrites(notify):
     assert notify("init").code == 0
     assert "templates are valid" in notify("config", "check").out
     written = files(Path("config"))
+    del written[LINKS_SECRET]
     assert written == {name: (ROOT / "config" / name).read_bytes() for name in written}
 
     Path("config/notify.toml").write_text("# Mine\n")
@@ -39,6 +42,19 @@ def test_it_writes_a_valid_configuration_and_never_overwrites(notify):
     assert not Path("config/channels/missing").exists()
 
 
+def test_it_creates_a_private_random_secret_for_the_commented_links(notify):
+    notify("init")
+    notify("init", "other")
+    path, main = "config" / LINKS_SECRET, Path("config/notify.toml")
+    secret = path.read_text()
+    assert secret != ("other" / LINKS_SECRET).read_text()
+    assert path.stat().st_mode & 0o777 == 0o600
+    before, links = main.read_text().split("# [links]")
+    main.write_text(before + "[links]" + links.replace("\n# ", "\n", 2))
+    notify("init")
+    assert load_settings("config", {}).links.secret_file.get_secret_value() == secret.strip()
+
+
 def test_it_copies_everything_but_keys_users_and_secrets(notify, tmp_path, monkeypatch):
     source = shutil.copytree(ROOT / "config", tmp_path / "checkout")
     private = {Path("api-keys.toml"), Path("console-users.toml"), Path("secrets/token")}
@@ -47,7 +63,7 @@ def test_it_copies_everything_but_keys_users_and_secrets(notify, tmp_path, monke
         (source / name).write_text("private")
     monkeypatch.setattr(shipped, "shipped_config", lambda: source)
     notify("init")
-    assert files(Path("config")).keys() == files(source).keys() - private
+    assert files(Path("config")).keys() == files(source).keys() - private | {LINKS_SECRET}
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ source ops/install
 root=$1 rabbitmq=$2 yes=yes
 source=$PWD
 configure
+make_links_secret
 """
 
 
@@ -89,6 +90,14 @@ def test_what_this_version_does_not_have_goes_unless_it_was_edited(
     assert said == "remove /etc/notify/channels/once.toml, which this version does not have\n"
     assert not mine.with_name("once.toml").exists()
     assert mine.read_text() == "# mine\n"
+
+
+def test_the_secret_for_links_is_created_once(configure, tmp_path):
+    assert "create /etc/notify/secrets/links-secret" in configure()
+    path = tmp_path / "etc/notify/secrets/links-secret"
+    secret = path.read_text()
+    configure()
+    assert path.read_text() == secret and len(secret) > 40
 
 
 def test_nobody_else_may_read_it(configure: Callable[..., str], tmp_path: Path) -> None:

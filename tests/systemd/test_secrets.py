@@ -91,6 +91,10 @@ url = "postgresql://notify@127.0.0.1/notify"
 password_file = "archive-password"
 [receipts]
 secret_file = "receipts-secret"
+[links]
+url = "https://notify.example.com/p"
+secret_file = "links-secret"
+previous_secret_files = ["links-of-last-year"]
 [alertmanager.oncall]
 to = [{ channel = "webhook", recipient_file = "chat-url" }]
 """
@@ -114,6 +118,8 @@ SECRETS = {
     "redis-password": "one",
     "archive-password": "two",
     "hook-key": "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+    "links-secret": "1" * 32,
+    "links-of-last-year": "2" * 32,
     "mail-password": "three",
     "mail-key": "nWGxne/9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A=",
     "publisher-password": "four",
@@ -123,6 +129,7 @@ SECRETS = {
     "chat-url": "https://chat.example/nine",
 }
 WORKER = {"redis-password", "receipts-secret"}
+LINKS = {"links-secret", "links-of-last-year"}
 
 
 @pytest.mark.parametrize(
@@ -134,9 +141,10 @@ WORKER = {"redis-password", "receipts-secret"}
         ("sms-urgent", {*WORKER, "twilio-token"}),
         (
             "normal.2",
-            {*WORKER, "hook-key", "shop-key", "twilio-token", "mail-password", "mail-key"},
+            {*WORKER, *LINKS, "hook-key", "shop-key", "twilio-token", "mail-password", "mail-key"},
         ),
-        ("api", {*WORKER, "archive-password", "twilio-token", "chat-url"}),
+        ("person-normal", WORKER | LINKS),
+        ("api", {*WORKER, *LINKS, "archive-password", "twilio-token", "chat-url"}),
         ("archiver", {"redis-password", "archive-password"}),
     ],
 )

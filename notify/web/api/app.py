@@ -18,6 +18,7 @@ from notify.web.api.grouping import GroupCommit
 from notify.web.api.health import health_router
 from notify.web.api.openapi import complete_openapi
 from notify.web.api.problems import answer_with_problems
+from notify.web.preferences import routes as preferences
 from notify.web.services import Services
 
 _DESCRIPTION: Final = """Sends SMS, email and webhooks, and reports their delivery status.
@@ -54,6 +55,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(suppressions.router)
     app.include_router(health_router())
     app.include_router(receipts.router)
+    app.include_router(preferences.router)
     app.include_router(docs.router)
     app.webhooks.include_router(callback_schema.router)
     answer_with_problems(app)

@@ -13,6 +13,7 @@ from benching.values import Broken
 from notify import Client, load_settings
 from notify.testing.drill.site import to_toml
 
+CHANNELS: Final = ("sms", "email", "webhook")
 READY: Final = '"event":"ready"'
 # Everything on, and nothing limited by it: the limiter is asked about each message.
 LIMITS: Final[Mapping[str, Any]] = {"rate": "100000/s", "concurrency": 1000}
@@ -25,7 +26,7 @@ class Ours:
         self._folder = folder
         config = folder / "config"
         shutil.copytree(ROOT / "config", config)
-        for channel in ("sms", "email", "webhook"):
+        for channel in CHANNELS:
             path = config / "channels" / f"{channel}.toml"
             values = tomllib.loads(path.read_text(encoding="utf-8"))
             values["queues"] = {p: {"concurrency": concurrency} for p in ("urgent", "normal")}

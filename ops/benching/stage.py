@@ -17,11 +17,10 @@ from benching.brokers import purge
 from benching.gateway import Gateway
 from benching.mailsink import MailSink
 from benching.meters import family
-from benching.ours import Ours
+from benching.ours import CHANNELS, Ours
 from benching.saying import say
 from benching.sizes import Sizes
 from benching.waiting import until
-from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
 from notify.ledger.connection import online_replicas
 from notify.testing.local import PrivateServers, Servers

@@ -7,8 +7,6 @@ from enum import StrEnum
 from itertools import count, cycle
 from typing import Final
 
-from notify.core.channels import CHANNELS
-
 
 class FaultKind(StrEnum):
     """What is broken on purpose."""
@@ -30,6 +28,8 @@ class FaultKind(StrEnum):
     HOST_CUT = "host-cut"
 
 
+CHANNELS: Final = ("sms", "email", "webhook")
+"""The channels of a drill that does not need others."""
 _JITTER: Final = 0.2
 # The share of the time between two recurring faults for which one lasts.
 _LASTING_SHARE: Final = 0.4
@@ -124,7 +124,7 @@ class Drill:
     def channels(self) -> tuple[str, ...]:
         if self.receipts:
             return ("sms", "webhook")
-        return ("webhook",) if self.noisy else ("sms",) if self.replayed else tuple(CHANNELS)
+        return ("webhook",) if self.noisy else ("sms",) if self.replayed else CHANNELS
 
     @property
     def kinds(self) -> set[FaultKind]:

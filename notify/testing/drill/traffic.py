@@ -14,14 +14,13 @@ from typing import Any, Final, Literal, NamedTuple
 
 from notify.client import Client, Sent
 from notify.config import WORKERS, Settings
-from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.record import State
 from notify.errors import Unavailable
 from notify.schedules.schedule import Schedule, read_schedule
 from notify.schedules.store import Schedules
 from notify.testing.application import SampleApplication
-from notify.testing.drill.plan import DrillPlan
+from notify.testing.drill.plan import CHANNELS, DrillPlan
 from notify.testing.sandbox import Answer
 
 Fate = Literal["accepted", "refused", "fails first", "too late", "cut"]

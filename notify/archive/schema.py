@@ -21,6 +21,7 @@ from sqlalchemy import (
     Text,
     and_,
     column,
+    false,
 )
 
 METADATA: Final = MetaData()
@@ -234,6 +235,7 @@ RECEIPTS: Final = Table(
     Column("recipient_key", Text, nullable=False, server_default=""),
     Column("part", Text, nullable=False, server_default=""),
     Column("parts", Integer),
+    Column("unsubscribe", Boolean, nullable=False, server_default=false()),
     Index("receipts_id", "id"),
     _receipts_index("unmatched", "provider_id"),
     _receipts_index("unmatched", "stray", "received_at"),

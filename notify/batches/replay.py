@@ -298,8 +298,7 @@ class Replays:
         receipts = self.records.receipts(ids)
         facts = [read_letter(row, request, settings, now) for row in rows]
         readable = [each.notification for each in facts if each.notification is not None]
-        recipients = [(each.channel, each.recipient) for each in readable]
-        suppressions = iter(self.suppression_list.get_many(recipients))
+        suppressions = iter(self.suppression_list.stopping_many(readable))
         down = self._providers_down(readable) if request.breaker_closed else {}
         intact_since = self.ledger.health().intact_since if taken else None
         verdicts = []

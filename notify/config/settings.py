@@ -219,6 +219,14 @@ class ArchiveSettings(Strict):
         return self.keep is not None or self.keep_most is not None or bool(self.keep_less)
 
 
+class SuppressionSettings(Strict):
+    """Opt-outs."""
+
+    unsubscribe_scope: Literal["optional", "all"] = "optional"
+    """What a vendor's unsubscribe event stops. With "optional", the address still gets urgent email
+    and that of required categories. With "all" it gets nothing, also after earlier events."""
+
+
 class LogSettings(Strict):
     """Logs: one line per event."""
 
@@ -274,6 +282,7 @@ class Settings(OldSettings):
     api: ApiSettings = ApiSettings()
     console: ConsoleSettings = ConsoleSettings()
     receipts: ReceiptSettings = ReceiptSettings()
+    suppressions: SuppressionSettings = SuppressionSettings()
     links: LinkSettings = LinkSettings()
     alertmanager: dict[ReceiverName, AlertReceiver] = Field(default_factory=dict)
     """A table [alertmanager.NAME] for each receiver of Prometheus's Alertmanager."""

@@ -4,17 +4,29 @@ A *subject* is one hash in Redis, named by its key without the prefix. The archi
 subject's changes, and ``fold`` replays them to restore the hash.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
-from typing import Final
+from typing import Final, Literal
 
 PEOPLE: Final = "person:"
 DEVICES: Final = "device:"
 SUPPRESSIONS: Final = "b:"
 ERASED: Final = "erased"
 """The action of an erasure, and the recipient of a suppression that has only its digest."""
+OPTED_OUT: Final = "opted_out"
+"""The reason of a suppression after a STOP, a complaint or an unsubscribe event."""
+
+Scope = Literal["all", "optional"]
+"""What a suppression stops. "optional" spares urgent email, and that of required categories."""
+
+_STOP_OR_COMPLAINT: Final = re.compile(r"(?<![a-z])stop|complain|spam|abuse", re.IGNORECASE)
+# A provider's refusal has the reason recipient_refused, and its profile's words as the comment.
+_REFUSED_BY_RECIPIENT: Final = re.compile(
+    r"opted.out|complain|unsubscrib|recipient has barred|\bSTOP\b", re.IGNORECASE
+)
 
 
 class Mode(StrEnum):
@@ -51,6 +63,14 @@ def person_subject(key: str) -> str:
 
 def suppression_subject(channel: str, key: str) -> str:
     return f"{SUPPRESSIONS}{channel}:{key}"
+
+
+def is_opt_out(reason: str, source: str, comment: str) -> bool:
+    """Whether a suppression that stops everything stands for a recipient's STOP or complaint."""
+    if reason == OPTED_OUT or _STOP_OR_COMPLAINT.search(reason):
+        return True
+    # For these two sources, the comment is the name of an API key or of a user.
+    return source not in ("api", "operator") and bool(_REFUSED_BY_RECIPIENT.search(comment))
 
 
 def fold(changes: Iterable[Change]) -> dict[str, str]:

@@ -13,7 +13,7 @@ from notify.errors import MessageError
 
 VERSION: Final = 1
 # These fields are published, and identify a receipt, only when they are set.
-OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts")
+OPTIONAL_FIELDS: Final = ("recipient_key", "part", "parts", "unsubscribe")
 
 
 class ReceiptState(StrEnum):
@@ -39,6 +39,7 @@ class DeliveryReceipt:
 
     ``recipient_key`` is the digest of the email address that the event names. ``part`` identifies
     the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
+    ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less.
     """
 
     channel: str
@@ -56,6 +57,7 @@ class DeliveryReceipt:
     recipient_key: str = ""
     part: str = ""
     parts: int | None = None
+    unsubscribe: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -2,15 +2,21 @@
 
 import os
 import socket
+import threading
 from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
 
 from notify.config import Settings
 from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.providers import Providers
+from notify.errors import LedgerUnavailable
 from notify.providers import Provider, build_provider
 from notify.stores import Stores
 from notify.telemetry.metrics import WorkerMetrics
+
+_WATCH_EVERY: Final = 1.0
 
 
 class PipelineFactory:
@@ -31,6 +37,8 @@ class PipelineFactory:
         self._pipelines: list[Pipeline] = []
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
+        self._closed = threading.Event()
+        threading.Thread(target=self._watch_consent, name="consent", daemon=True).start()
 
     def pipeline(self, name: str, concurrency: int = 1) -> Pipeline:
         """Makes the pipeline for one queue of a channel, for so many deliveries at once.
@@ -72,7 +80,15 @@ class PipelineFactory:
         self._pipelines.append(pipeline)
         return pipeline
 
+    def _watch_consent(self) -> None:
+        """Keeps an idle worker informed, so that it can tell a loss from a new site."""
+        while not self._closed.is_set():
+            with suppress(LedgerUnavailable):
+                self.ledger.consent.check()
+            self._closed.wait(_WATCH_EVERY)
+
     def close(self) -> None:
+        self._closed.set()
         for pipeline in self._pipelines:
             pipeline.providers.close()
         self._stores.close()

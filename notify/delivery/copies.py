@@ -24,7 +24,7 @@ class Copies:
         self._suppressions = suppressions
         self._copies = copies_of(notification)
         self.lookups = [
-            suppressions.get_command(notification.channel, mailbox.address)
+            suppressions.get_command(notification.channel, mailbox.address, notification)
             for _, mailbox in self._copies
         ]
 

@@ -48,7 +48,16 @@ from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
 from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, Unavailable
 from notify.ledger import AttemptRecord, Command, NextStep
-from notify.ledger.ledger import Busy, Claim, Claimed, ClaimTerms, Conflict, Ledger, Unpublished
+from notify.ledger.ledger import (
+    AwaitingConsent,
+    Busy,
+    Claim,
+    Claimed,
+    ClaimTerms,
+    Conflict,
+    Ledger,
+    Unpublished,
+)
 from notify.ledger.suppressions import Suppression, SuppressionList
 from notify.loop import caller_id, in_thread
 from notify.recipients import mask
@@ -66,6 +75,10 @@ _NO_PROVIDER_DELAY: Final = 30.0
 _DURABLE_TIMEOUT: Final = 1200.0
 _DURABLE_TIMEOUT_WHEN_STOPPING: Final = 5.0
 _LONGEST_PAUSE: Final = 15.0
+# While consent is being restored, a delivery holds its message so long before it postpones it. A
+# backlog then stays in its queue, instead of circling through the delay queue.
+_CONSENT_HOLD: Final = 5.0
+_CONSENT_POLL: Final = 0.25
 
 
 class Requeue(Exception):
@@ -144,6 +157,7 @@ class Pipeline:
         if problem := self._problem(notification):
             return self.archive(envelope, Reason.INVALID, problem)
         copies = Copies(notification, self._suppressions) if notification.has_copies else None
+        self._hold_for_consent(notification)
 
         try:
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
@@ -207,6 +221,13 @@ class Pipeline:
             return f"sender: {problem}"
         return self.providers.problem(notification)
 
+    def _hold_for_consent(self, notification: Notification) -> None:
+        """Waits for a short while if the claim is known to end in ``AwaitingConsent``."""
+        if self.ledger.consent.waiting and notification.priority != "urgent":
+            for _ in range(round(_CONSENT_HOLD / _CONSENT_POLL)):
+                if self.pause(_CONSENT_POLL) or not self.ledger.consent.waiting:
+                    return
+
     def _reserve(
         self, envelope: Envelope, on_trial: bool
     ) -> Reservation | PermanentFailure | Postponed:
@@ -234,7 +255,7 @@ class Pipeline:
                         return PermanentFailure(Reason.RETRIES_EXHAUSTED, f"last: {busy}")
                     return Postponed(busy.seconds, str(busy))
                 except (Suppressed, NoProvider) as error:
-                    found = self._suppressions.get(notification.channel, notification.recipient)
+                    found = self._suppressions.stopping(notification)
                     if found is not None:
                         self._report(notification, found)
                         return found.failure
@@ -268,7 +289,9 @@ class Pipeline:
         """Claims the right to send. A cancellation or suppression replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
         # The recipient may have been suppressed during a long reservation, so check with the claim.
-        lookup = self._suppressions.get_command(notification.channel, notification.recipient)
+        lookup = self._suppressions.get_command(
+            notification.channel, notification.recipient, notification
+        )
         try:
             claim = self.ledger.claim(
                 envelope,
@@ -277,6 +300,7 @@ class Pipeline:
                 redelivered=redelivered,
                 provider=reserved.name if isinstance(reserved, Reservation) else "",
                 commands=[lookup, *copies.lookups] if copies else [lookup],
+                may_wait=notification.priority != "urgent",
             )
         except LedgerUnavailable:
             self._release(reserved)
@@ -303,6 +327,8 @@ class Pipeline:
 
     def _without_sending(self, envelope: Envelope, claim: Claim) -> str:
         """Handles a message whose claim the ledger has refused."""
+        if isinstance(claim, AwaitingConsent):
+            return self.postpone(envelope, Postponed(_CONSENT_HOLD, "awaiting consent"))
         self.metrics.claims_refused.labels(*envelope.queue, type(claim).__name__.lower()).inc()
         if isinstance(claim, Unpublished):
             envelope, step = _as_claimed(envelope, claim), claim.step

@@ -25,6 +25,11 @@ def log_key(prefix: str) -> str:
     return f"{prefix}:consent:log"
 
 
+def state_key(prefix: str) -> str:
+    """Returns the key of the hash that ``consent_watch`` describes."""
+    return f"{prefix}:consent"
+
+
 CHANGE_FUNCTIONS: Final = """
 local function log_change(log, key, action, by, mode, set, names)
   local subject = string.sub(key, #log - #'consent:log' + 1)

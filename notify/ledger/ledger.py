@@ -44,6 +44,7 @@ from notify.ledger.connection import (
     eviction_policy,
     translated,
 )
+from notify.ledger.consent_watch import ConsentWatch
 from notify.ledger.holds import ThrottleHolds
 from notify.ledger.records import (
     AttemptRecord,
@@ -137,7 +138,12 @@ class Unpublished:
     step: NextStep
 
 
-Claim = Claimed | Duplicate | Stale | Conflict | Busy | Unpublished
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AwaitingConsent:
+    """Redis has lost people, preferences or suppressions, and they are not restored yet."""
+
+
+Claim = Claimed | Duplicate | Stale | Conflict | Busy | Unpublished | AwaitingConsent
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -185,6 +191,7 @@ class Ledger:
         replicas: int | None = None,
         max_backlog: int = 0,
     ) -> None:
+        self.consent = ConsentWatch(redis, prefix=prefix)
         self.holds = ThrottleHolds(redis, prefix=prefix)
         self._redis = redis
         self._replication = Replication(redis, replicas)
@@ -208,11 +215,13 @@ class Ledger:
         redelivered: bool = False,
         provider: str = "",
         commands: Sequence[Command[Any]] = (),
+        may_wait: bool = False,
     ) -> Claim:
         """Takes the right to send through ``provider``, or returns why the caller must not send.
 
         ``owner`` is a token for this one claim; repeating the claim with it after a lost reply is
-        safe. ``redelivered`` says that the broker has handed the message out before.
+        safe. ``redelivered`` says that the broker has handed the message out before. With
+        ``may_wait``, nothing is granted while consent has to be restored.
         """
         id, notification = envelope.notification.id, envelope.notification
         own = selectors(id, notification.template, notification.labels)
@@ -234,14 +243,18 @@ class Ledger:
             _tags(own),
             notification.request_hash,
             _details(envelope),
+            self.consent.seen,
+            int(may_wait),
         )
-        keys = self._key(id), self._marker, *admission_keys(self._prefix, id)
+        keys = self._key(id), self._marker, *admission_keys(self._prefix, id), self.consent.key
         script: Command[list[Any]] = scripts.CLAIM.command(keys, arguments)
         cancellations: Command[list[Any]] = Command("HMGET", self._cancelled, *own, read_only=True)
         self._unanswered.pop((id, owner), None)
         try:
             lacking = self._replication.execute(script, cancellations, *commands)
-            claim = _read_claim(owner, self._note_steps(script.reply))
+            position, waiting, *answer = self._note_steps(script.reply)
+            self.consent.note(position, waiting)
+            claim = _read_claim(owner, answer)
             if lacking and isinstance(claim, Claimed):
                 self.release(id, claim)
                 raise _not_replicated(lacking)
@@ -800,6 +813,8 @@ def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:
             return Stale(state=state)
         case ["conflict"]:
             return Conflict()
+        case ["awaiting consent"]:
+            return AwaitingConsent()
     return Duplicate()
 
 

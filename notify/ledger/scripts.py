@@ -25,6 +25,7 @@ from string import Template
 from typing import Final
 
 from notify.ledger.connection import Script
+from notify.ledger.consent_watch import WATCH_FUNCTIONS
 
 STREAM: Final = "records"
 """The key, without the prefix, of the stream that the archiver reads."""
@@ -140,16 +141,21 @@ def _script(body: str) -> Script:
 
 
 # Grants the exclusive right to send for the duration of a lease, or says why it is refused.
-# KEYS[3] and KEYS[4]: the API's note
-CLAIM: Final = _script("""
+# KEYS[3] and KEYS[4]: the API's note; KEYS[5]: the hash of ``consent_watch``
+CLAIM: Final = _script(
+    WATCH_FUNCTIONS
+    + """
 local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
   steps_seen, redelivered, first_queued_ms, provider, first_delay, tags,
-  request_hash, details = unpack(ARGV)
+  request_hash, details, consent_seen, may_wait = unpack(ARGV)
 generation, attempt, lease = tonumber(generation), tonumber(attempt), tonumber(lease)
 local now = now_ms()
 local steps = count_step(steps_seen)
+local consent_position, consent_lost = watch_consent(KEYS[5], consent_seen)
+local must_wait = consent_lost == 1 and may_wait == '1'
 
 local function grant(its_generation, its_attempt, is_new)
+  if must_wait then return {'awaiting consent'} end
   redis.call('HSET', key, $state, 'sending', $generation, its_generation, $attempt, its_attempt,
     $digest, digest, $owner, owner, $lease_until, now + lease, $queue, queue,
     $first_queued, first_queued, $provider, provider, $details, details, $changed_at, now,
@@ -194,10 +200,14 @@ end
 local function claim()
   local form = type_of(key)
   if form == 'none' then
+    local predates_loss = tonumber(first_queued_ms)
+      < tonumber(redis.call('HGET', marker, $intact_since))
+    -- Waiting publishes the message again, which would hide that it was delivered before.
+    if must_wait and not (predates_loss and redelivered == '1') then return {'awaiting consent'} end
     -- The record takes the place of the HTTP API's note.
     delete_note(KEYS[3], KEYS[4])
     if request_hash ~= '' then redis.call('HSET', key, $earlier_digests, request_hash .. ',') end
-    if tonumber(first_queued_ms) < tonumber(redis.call('HGET', marker, $intact_since)) then
+    if predates_loss then
       -- The message is older than the last loss of keys: its record may have been among them.
       if redelivered == '1' then
         return record_unknown(generation, attempt, '', 'ledger_lost',
@@ -245,8 +255,9 @@ local function claim()
   if unpublished then return {'unpublished', its_generation, its_attempt, next_step} end
   return {'stale', state}
 end
-return {steps, unpack(claim())}
-""")
+return {steps, consent_position, consent_lost, unpack(claim())}
+"""
+)
 
 # Writes the outcome together with its next step. Repeating it after a lost reply is safe.
 # KEYS[3]: the stream to the archiver, see ``stream``

@@ -2,35 +2,43 @@
 
 A worker checks the list before each send, and adds to it from the outcome. A recipient who opted
 out, an address that does not exist and an endpoint that is gone are suppressed at once; an endpoint
-that only fails, after some days. Notifications for them are archived.
+that only fails, after some days. Notifications for them are archived. After a vendor's unsubscribe
+event, the address still gets urgent email and that of required categories.
+
+Every change goes through the change log (``changes``).
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import partial
 from itertools import islice
-from typing import Any, Final, cast
+from typing import Any, Final, Literal, cast
 
 from notify.config import EndpointSettings
 from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.consent import ERASED, OPTED_OUT, Scope, is_opt_out
 from notify.core.copies import LeftOut
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, PermanentFailure, Reason
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord
-from notify.errors import InvalidInput
+from notify.core.replies import Reply
+from notify.core.runs import CATEGORY_LABEL
+from notify.errors import InvalidInput, LedgerUnavailable
+from notify.ledger import suppression_scripts as scripts
+from notify.ledger.changes import log_key, state_key
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.recipients import digest, mask
 
 # The reason for an endpoint that was given up after nothing but failures.
 ENDPOINT_FAILING: Final = "endpoint_failing"
-ERASED: Final = "erased"
-"""Stands for the recipient of an entry that has only its digest."""
 _PAGE: Final = 500
 # Longer than providers repeat their receipts.
 _ONCE_SECONDS: Final = 7 * 86400
 _WEBHOOK: Final = "webhook"
+# Only suppressions of this channel can have the scope "optional".
+_EMAIL: Final = "email"
+_RESTORING: Final = "Redis has lost suppressions, and the archiver has not restored them yet"
 # These failures are not the endpoint's fault, and do not count against it.
 _OUR_FAULTS: Final = frozenset(
     {
@@ -51,7 +59,8 @@ class Suppression:
 
     ``source`` is a provider's name, "operator" or "notify"; ``by`` is a comment for people.
     ``digest`` stands for the recipient where that must not be shown. ``unreported`` is set until
-    the report about it has been published.
+    the report about it has been published. ``opted_out_at`` is the time of the recipient's latest
+    STOP or complaint, where that is known; it may have followed a suppression for another reason.
     """
 
     channel: str
@@ -62,6 +71,18 @@ class Suppression:
     by: str
     since: datetime
     unreported: bool = False
+    scope: Scope = "all"
+    opted_out_at: datetime | None = None
+
+    def stops(self, priority: str, *, required: bool = False) -> bool:
+        """Whether it stops a notification. ``required`` says that its category is required."""
+        return self.scope == "all" or not (required or priority == "urgent")
+
+    @property
+    def protected(self) -> bool:
+        """Whether it is a STOP or a complaint, which only an operator or the recipient removes."""
+        own = self.scope == "all" and is_opt_out(self.reason, self.source, self.by)
+        return own or self.opted_out_at is not None
 
     @property
     def failure(self) -> PermanentFailure:
@@ -83,6 +104,7 @@ class ImportedSuppression:
     reason: str
     source: str
     by: str
+    scope: Scope = "all"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -102,6 +124,9 @@ class SuppressionList:
 
     Every change is one atomic step. A recipient is found under any of its spellings. ``clock``
     (epoch seconds) replaces the Redis server's clock, so that tests can let days pass.
+
+    ``required`` names the required categories. With ``unsubscribe_scope`` "all", every suppression
+    is read as stopping everything.
     """
 
     def __init__(
@@ -112,8 +137,12 @@ class SuppressionList:
         prefix: str = "notify",
         replicas: int | None = None,
         clock: Callable[[], float] | None = None,
+        required: Collection[str] = (),
+        unsubscribe_scope: Scope = "optional",
     ) -> None:
         self._redis = redis
+        self._required = required
+        self._unsubscribe_scope = unsubscribe_scope
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
         self._endpoints = endpoints or EndpointSettings()
@@ -136,17 +165,47 @@ class SuppressionList:
         """Like ``get``, for a recipient of whom only the digest is known."""
         with translated(self._redis.client):
             values = self._redis.client.hgetall(self._keys(channel, key)[0])
-        return _read(channel, key, cast("dict[str, str]", values))
+        return self._read(channel, key, cast("dict[str, str]", values))
 
-    def get_command(self, channel: str, recipient: str) -> Command[Suppression | None]:
-        """Like ``get``, as a command that shares the round trip of a claim."""
+    def get_command(
+        self, channel: str, recipient: str, stopping: Notification | None = None
+    ) -> Command[Suppression | None]:
+        """Like ``get``, as a command that shares the round trip of a claim.
+
+        With ``stopping``, the reply is None unless the suppression stops that notification.
+        """
         name = digest(channel, recipient)
-        key, parse = f"{self._suppressions}:{channel}:{name}", partial(_read, channel, name)
+
+        def parse(values: Mapping[str, str]) -> Suppression | None:
+            found = self._read(channel, name, values)
+            return None if found and stopping and not self.stops(found, stopping) else found
+
+        key = f"{self._suppressions}:{channel}:{name}"
         return Command("HGETALL", key, parse=parse, read_only=True)
 
+    def stopping(self, notification: Notification) -> Suppression | None:
+        """Returns the suppression of the recipient, if it stops this notification."""
+        return self.stopping_many([notification])[0]
+
+    def stopping_many(self, notifications: Sequence[Notification]) -> list[Suppression | None]:
+        """Like ``stopping``, in one round trip."""
+        commands = [self.get_command(each.channel, each.recipient, each) for each in notifications]
+        self._redis.execute(*commands)
+        return [command.reply for command in commands]
+
+    def stops(self, suppression: Suppression, notification: Notification) -> bool:
+        """Whether the notification is within the suppression's scope."""
+        return suppression.stops(notification.priority, required=self._is_required(notification))
+
     def key(self, notification: Notification) -> str:
-        """Returns the Redis key that exists exactly while the recipient is suppressed."""
+        """Returns a Redis key that exists only while a suppression stops the notification.
+
+        If that depends on the suppression's scope, the key never exists, and the claim decides.
+        """
         channel = notification.channel
+        essential = notification.priority == "urgent" or self._is_required(notification)
+        if channel == _EMAIL and essential and self._unsubscribe_scope != "all":
+            return f"{self._suppressions}:{channel}:"
         return f"{self._suppressions}:{channel}:{digest(channel, notification.recipient)}"
 
     # After a send.
@@ -155,12 +214,12 @@ class SuppressionList:
         """Returns the commands that end an endpoint's streak of failures, if it can have one."""
         if notification.channel != _WEBHOOK:
             return ()
-        return (self._command(_END_STREAK, notification.channel, notification.recipient),)
+        return (self._command(scripts.END_STREAK, notification.channel, notification.recipient),)
 
     def left_out_command(self, channel: str, copy: LeftOut, provider: str) -> Command[Any]:
         """Returns the command that suppresses a copy's address, which a provider has refused."""
         entry = str(copy.reason)[:32], provider[:32], copy.code[:64]
-        return self._command(_ADD, channel, copy.address, copy.address, *entry, 0)
+        return self._command(scripts.ADD, channel, copy.address, copy.address, *entry)
 
     def record_failure(
         self, notification: Notification, failure: DeliveryFailure, provider: str
@@ -186,8 +245,8 @@ class SuppressionList:
             return None
         threshold = int(settings.give_up_after * 1e6), settings.minimum_failures
         entry = ENDPOINT_FAILING, "notify", int(unreported)
-        reply = self._run(_COUNT_FAILURE, channel, recipient, recipient, *threshold, *entry)
-        return _read_added(channel, recipient, reply)
+        reply = self._run(scripts.COUNT_FAILURE, channel, recipient, recipient, *threshold, *entry)
+        return self._read_added(channel, recipient, reply)
 
     def report(self, suppression: Suppression) -> Notification | None:
         """Returns the notification that reports a disabled endpoint, or None if none is due.
@@ -217,7 +276,7 @@ class SuppressionList:
 
     def mark_reported(self, channel: str, recipient: str) -> None:
         """Records that the broker has confirmed the report about this recipient."""
-        self._run(_MARK_REPORTED, channel, recipient)
+        self._run(scripts.MARK_REPORTED, channel, recipient)
 
     def add_for(self, record: NotificationRecord, receipt: DeliveryReceipt) -> bool:
         """Suppresses a record's recipient, who is known only masked; returns whether that is new.
@@ -229,13 +288,50 @@ class SuppressionList:
         reason = receipt.state.value if opted_out else receipt.reason or Reason.RECIPIENT_REFUSED
         comment = "".join(filter(str.isprintable, receipt.detail or receipt.code))[:64]
         done = f"{self._prefix}:receipt:{name}:{record.created_at.timestamp()}:{receipt.state}"
-        entry = record.recipient, reason[:32], receipt.provider[:32], comment
+        if receipt.unsubscribe and record.channel == _EMAIL:
+            done, scope, opted_out_at = f"{done}:unsubscribe", "optional", ""
+        else:
+            scope, opted_out_at = "all", _micros(receipt.at) if opted_out else ""
+        entry = (
+            record.recipient,
+            reason[:32],
+            receipt.provider[:32],
+            comment,
+            0,
+            scope,
+            opted_out_at,
+        )
         keys = (*self._keys(record.channel, name), done)
-        added: Command[list[str]] = _ADD_ONCE.command(keys, ("", name, _ONCE_SECONDS, *entry))
+        added: Command[list[str]] = scripts.ADD_ONCE.command(
+            keys, ("", name, _ONCE_SECONDS, *entry)
+        )
         self._replication.confirm(self._prefix, added)
         return bool(added.reply)
 
-    # What operators do.
+    def apply_reply(self, reply: Reply) -> bool:
+        """Carries out a STOP or a START, and returns whether it has changed anything.
+
+        Replies may be repeated and out of order: each works once, and the latest one decides. A
+        START raises ``LedgerUnavailable`` while the STOP may exist only in the archive.
+        """
+        name = digest(reply.channel, reply.sender)
+        done, started = (f"{self._prefix}:reply:{name}:{end}" for end in (reply.identity, "start"))
+        keys = (*self._keys(reply.channel, name), done, started)
+        common = "", name, _ONCE_SECONDS, _micros(reply.at)
+        command: Command[int]
+        if reply.stop:
+            entry = reply.sender, OPTED_OUT, reply.provider[:32], f"replied {reply.keyword}"[:64]
+            command = scripts.STOP.command(keys, (*common, *entry))
+        else:
+            found = self.get_by_key(reply.channel, name)
+            own = found and is_opt_out(found.reason, found.source, found.by)
+            command = scripts.START.command(keys, (*common, _since(found), int(bool(own))))
+        self._replication.confirm(self._prefix, command)
+        if command.reply == scripts.CHANGED_MEANWHILE:
+            return self.apply_reply(reply)
+        return _changed(command.reply)
+
+    # What operators and applications do.
 
     def add(
         self,
@@ -246,8 +342,9 @@ class SuppressionList:
         source: str,
         by: str = "",
         unreported: bool = False,
+        scope: Scope = "all",
     ) -> Suppression | None:
-        """Suppresses a recipient. Returns None, and changes nothing, if it is suppressed already.
+        """Suppresses a recipient. Returns None if a suppression already stops at least as much.
 
         Raises ``InvalidInput`` for an invalid recipient, and for a ``reason``, ``source`` or ``by``
         that cannot be shown.
@@ -259,20 +356,23 @@ class SuppressionList:
         for name, text, most in (("reason", reason, 32), ("source", source, 32), ("by", by, 64)):
             if not text.isprintable() or len(text) > most:
                 raise InvalidInput(f"{name}: must be printable, and at most {most} characters")
-        added = self._command(
-            _ADD, channel, recipient, recipient, reason, source, by, int(unreported)
-        )
+        check_scope(channel, scope)
+        entry = recipient, reason, source, by, int(unreported), *_scope(scope, reason, source, by)
+        added = self._command(scripts.ADD, channel, recipient, *entry)
         self._replication.confirm(self._prefix, added)
-        return _read_added(channel, recipient, added.reply)
+        return self._read_added(channel, recipient, added.reply)
 
     def add_many(self, entries: Iterable[ImportedSuppression]) -> int:
         """Adds the entries, hundreds in each round trip, and returns how many were new."""
         rest, added = iter(entries), 0
         while page := [*islice(rest, _PAGE)]:
             commands: list[Command[list[str]]] = [
-                _ADD.command(
+                scripts.ADD.command(
                     self._keys(each.channel, each.digest),
-                    ("", each.digest, each.recipient, each.reason, each.source, each.by),
+                    (
+                        *("", each.digest, each.recipient, each.reason, each.source, each.by, 0),
+                        *_scope(each.scope, each.reason, each.source, each.by),
+                    ),
                 )
                 for each in page
             ]
@@ -280,22 +380,45 @@ class SuppressionList:
             added += sum(bool(command.reply) for command in commands)
         return added
 
-    def remove(self, channel: str, recipient: str) -> bool:
+    def remove(self, channel: str, recipient: str, *, by: str = "") -> bool:
         """Ends a suppression and forgets the failures. Returns False if there was none."""
-        return self.remove_by_key(channel, digest(channel, recipient))
+        return self.remove_by_key(channel, digest(channel, recipient), by=by)
 
-    def remove_by_key(self, channel: str, key: str) -> bool:
+    def remove_by_key(self, channel: str, key: str, *, by: str = "") -> bool:
         """Like ``remove``, for a recipient of whom only the digest is known."""
-        removed: Command[int] = _REMOVE.command(self._keys(channel, key), ("", key))
+        removed: Command[int] = scripts.REMOVE.command(self._keys(channel, key), ("", key, by))
         self._replication.confirm(self._prefix, removed)
-        return bool(removed.reply)
+        return _changed(removed.reply)
 
-    def erase(self, channel: str, recipient: str) -> bool:
+    def remove_unprotected(
+        self, channel: str, key: str, *, by: str
+    ) -> Literal["removed", "protected", "absent"]:
+        """Like ``remove_by_key``, but leaves a STOP or a complaint, even one that arrives now."""
+        found = self.get_by_key(channel, key)
+        if found and found.protected:
+            return "protected"
+        arguments = "", key, by, _since(found)
+        removed: Command[int] = scripts.REMOVE_SEEN.command(self._keys(channel, key), arguments)
+        self._replication.confirm(self._prefix, removed)
+        if removed.reply == scripts.CHANGED_MEANWHILE:
+            return self.remove_unprotected(channel, key, by=by)
+        return "removed" if _changed(removed.reply) else "absent"
+
+    def erase(self, channel: str, recipient: str, *, by: str = "") -> bool:
         """Forgets the recipient's address and failures. Returns False if it is not suppressed.
 
         The suppression itself stays, under the digest: a person who opted out remains opted out.
+        The archive deletes the recipient's history when it gets this change.
         """
-        erased = self._command(_ERASE, channel, recipient, ERASED)
+        return self.erase_by_key(channel, digest(channel, recipient), by=by)
+
+    def erase_by_key(self, channel: str, key: str, *, by: str = "") -> bool:
+        """Like ``erase``, for a recipient of whom only the digest is known."""
+        found = self.get_by_key(channel, key)
+        # The comment is erased, and may be all that shows an opt-out.
+        in_comment = found and found.protected and not is_opt_out(found.reason, found.source, "")
+        arguments = "", key, ERASED, by, _since(found) if in_comment else ""
+        erased: Command[int] = scripts.ERASE.command(self._keys(channel, key), arguments)
         self._replication.confirm(self._prefix, erased)
         return bool(erased.reply)
 
@@ -304,7 +427,7 @@ class SuppressionList:
     ) -> list[Suppression]:
         """Returns a channel's suppressions, newest first. ``before`` is in epoch microseconds."""
         newest = self._newest(f"{self._suppressions}:{channel}", limit, before)
-        return [found for name, fields in newest if (found := _read(channel, name, fields))]
+        return [found for name, fields in newest if (found := self._read(channel, name, fields))]
 
     def scan(self, channel: str) -> Iterator[Suppression]:
         """Yields all suppressions of a channel, in no order. While the list changes, an entry may
@@ -313,7 +436,7 @@ class SuppressionList:
         with translated(self._redis.client):
             names = (name for name, _ in self._redis.client.zscan_iter(index, count=_PAGE))
             while page := [*islice(names, _PAGE)]:
-                entries = (_read(channel, *each) for each in self._hashes(index, page))
+                entries = (self._read(channel, *each) for each in self._hashes(index, page))
                 yield from filter(None, entries)
 
     def count(self, channel: str) -> int:
@@ -347,7 +470,8 @@ class SuppressionList:
 
     def _keys(self, channel: str, name: str) -> tuple[str, ...]:
         entries, streaks = f"{self._suppressions}:{channel}", f"{self._streaks}:{channel}"
-        return f"{entries}:{name}", entries, f"{streaks}:{name}", streaks
+        consent = log_key(self._prefix), state_key(self._prefix)
+        return f"{entries}:{name}", entries, f"{streaks}:{name}", streaks, *consent
 
     def _run(self, script: Script, channel: str, recipient: str, *args: Any) -> Any:
         command = self._command(script, channel, recipient, *args)
@@ -369,132 +493,58 @@ class SuppressionList:
             pipeline.hgetall(f"{index}:{name}")
         return list(zip(names, pipeline.execute(), strict=True))
 
+    def _is_required(self, notification: Notification) -> bool:
+        return notification.labels.get(CATEGORY_LABEL) in self._required
 
-def _read_added(channel: str, recipient: str, reply: Sequence[str]) -> Suppression | None:
-    """Reads the reply of a script that may suppress the recipient; None if it did not."""
-    fields = dict(zip(reply[::2], reply[1::2], strict=True))
-    return _read(channel, digest(channel, recipient), fields)
+    def _read_added(self, channel: str, recipient: str, reply: Sequence[str]) -> Suppression | None:
+        """Reads the reply of a script that may suppress the recipient; None if it did not."""
+        fields = dict(zip(reply[::2], reply[1::2], strict=True))
+        return self._read(channel, digest(channel, recipient), fields)
+
+    def _read(self, channel: str, digest: str, values: Mapping[str, str]) -> Suppression | None:
+        """Reads the hash of a suppression, which is empty if there is none."""
+        if not values:
+            return None
+        return Suppression(
+            channel=channel,
+            recipient=values["recipient"],
+            digest=digest,
+            reason=values["reason"],
+            source=values["source"],
+            by=values["by"],
+            since=_instant(values["since"]),
+            unreported="unreported" in values,
+            scope=self._unsubscribe_scope if "scope" in values else "all",
+            opted_out_at=_instant(values["locked"]) if "locked" in values else None,
+        )
 
 
-def _read(channel: str, digest: str, values: Mapping[str, str]) -> Suppression | None:
-    """Reads the hash of a suppression, which is empty if there is none."""
-    if not values:
-        return None
-    return Suppression(
-        channel=channel,
-        recipient=values["recipient"],
-        digest=digest,
-        reason=values["reason"],
-        source=values["source"],
-        by=values["by"],
-        since=_instant(values["since"]),
-        unreported="unreported" in values,
-    )
+def check_scope(channel: str, scope: str) -> None:
+    """Raises ``InvalidInput`` for a scope that the channel's suppressions cannot have."""
+    if scope not in ("all", "optional"):
+        raise InvalidInput("scope: must be all or optional")
+    if scope == "optional" and channel != _EMAIL:
+        raise InvalidInput("scope: optional is only for email")
+
+
+def _scope(scope: Scope, reason: str, source: str, by: str) -> tuple[str, str]:
+    """Returns the last two arguments of the scripts' function ``suppress``."""
+    return scope, "now" if scope == "all" and is_opt_out(reason, source, by) else ""
+
+
+def _changed(reply: int) -> bool:
+    if reply == scripts.RESTORING:
+        raise LedgerUnavailable(_RESTORING)
+    return bool(reply)
+
+
+def _since(found: Suppression | None) -> str:
+    return _micros(found.since) if found else ""
+
+
+def _micros(at: datetime) -> str:
+    return str(round(at.timestamp() * 1e6))
 
 
 def _instant(micros: str) -> datetime:
     return datetime.fromtimestamp(int(micros) / 1e6, UTC)
-
-
-# The scripts. Times are microseconds. ARGV begins with the time (empty for the server's clock) and
-# the recipient's digest. KEYS are:
-#
-#   entry    the suppression, a hash: recipient, reason, source, by, since, unreported
-#   entries  the digests of all suppressions of the channel, by the time they were added
-#   streak   the failures since the last success, a hash: recipient, first, last, failures
-#   streaks  the digests of all streaks of the channel, by the time of their last failure
-_PRELUDE: Final = """
-local entry, entries, streak, streaks = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
-local function clock()
-  if ARGV[1] ~= '' then return tonumber(ARGV[1]) end
-  local t = redis.call('TIME')
-  return t[1] * 1000000 + t[2]
-end
-local now, digest = clock(), ARGV[2]
-local function exact(number) return string.format('%.0f', number) end
-local function end_streak()
-  redis.call('DEL', streak)
-  redis.call('ZREM', streaks, digest)
-end
-local function suppress(recipient, reason, source, by, unreported)
-  redis.call('HSET', entry, 'recipient', recipient, 'reason', reason, 'source', source,
-    'by', by, 'since', exact(now))
-  if unreported == '1' then redis.call('HSET', entry, 'unreported', '1') end
-  redis.call('ZADD', entries, exact(now), digest)
-  end_streak()
-  return redis.call('HGETALL', entry)
-end
-"""
-
-_ADD: Final = Script(
-    _PRELUDE
-    + """
-if redis.call('EXISTS', entry) == 1 then return {} end
-return suppress(unpack(ARGV, 3))
-"""
-)
-
-# A fifth key remembers that it has run.
-_ADD_ONCE: Final = Script(
-    _PRELUDE
-    + """
-local first = redis.call('SET', KEYS[5], 1, 'NX', 'EX', ARGV[3])
-if not first or redis.call('EXISTS', entry) == 1 then return {} end
-return suppress(unpack(ARGV, 4))
-"""
-)
-
-_REMOVE: Final = Script(
-    _PRELUDE
-    + """
-end_streak()
-redis.call('ZREM', entries, digest)
-return redis.call('DEL', entry)
-"""
-)
-
-_END_STREAK: Final = Script(
-    """
-local streak, streaks, digest = KEYS[3], KEYS[4], ARGV[2]
-redis.call('DEL', streak)
-redis.call('ZREM', streaks, digest)
-"""
-)
-
-_COUNT_FAILURE: Final = Script(
-    _PRELUDE
-    + """
-if redis.call('EXISTS', entry) == 1 then return {} end
-local recipient, give_up_after, minimum, reason, source, unreported = unpack(ARGV, 3)
-give_up_after, minimum = tonumber(give_up_after), tonumber(minimum)
-local first, failures = unpack(redis.call('HMGET', streak, 'first', 'failures'))
-first, failures = tonumber(first), tonumber(failures) or 0
--- A first failure in the future means that the server's clock has been put back.
-if not first or first > now + 5e6 then first, failures = now, 0 end
-failures = failures + 1
-if failures >= minimum and now - first >= give_up_after then
-  return suppress(recipient, reason, source, '', unreported)
-end
--- A streak without a failure for so long is forgotten.
-local kept = 2 * give_up_after
-redis.call('HSET', streak, 'recipient', recipient, 'first', exact(first), 'last', exact(now),
-  'failures', exact(failures))
-redis.call('PEXPIRE', streak, exact(math.ceil(kept / 1000)))
-redis.call('ZREMRANGEBYSCORE', streaks, '-inf', exact(now - kept))
-redis.call('ZADD', streaks, exact(now), digest)
-redis.call('PEXPIRE', streaks, exact(math.ceil(kept / 1000)))
-return {}
-"""
-)
-
-_MARK_REPORTED: Final = Script(_PRELUDE + "return redis.call('HDEL', entry, 'unreported')")
-
-_ERASE: Final = Script(
-    _PRELUDE
-    + """
-end_streak()
-if redis.call('EXISTS', entry) == 0 then return 0 end
-redis.call('HSET', entry, 'recipient', ARGV[3], 'by', '')
-return 1
-"""
-)

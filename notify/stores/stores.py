@@ -9,6 +9,7 @@ from notify.broker import Publisher
 from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
+from notify.ledger.changes import ChangeLog
 from notify.ledger.people import PersonStore
 from notify.ledger.runs import Runs
 from notify.ledger.sessions import Sessions
@@ -102,10 +103,19 @@ class Stores:
 
     @_Once
     def suppressions(self) -> SuppressionList:
-        redis = self.settings.redis
+        settings = self.settings
         return SuppressionList(
-            self.redis, self.settings.endpoints, prefix=redis.prefix, replicas=redis.replicas
+            self.redis,
+            settings.endpoints,
+            prefix=settings.redis.prefix,
+            replicas=settings.redis.replicas,
+            required={name for name, each in settings.categories.items() if each.required},
+            unsubscribe_scope=settings.suppressions.unsubscribe_scope,
         )
+
+    @_Once
+    def changes(self) -> ChangeLog:
+        return ChangeLog(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def people(self) -> PersonStore:

@@ -145,6 +145,7 @@ class Dependencies:
             release=lambda reserved: self.calls.append(("given back", reserved.name)),
         )
         ledger = SimpleNamespace(
+            consent=SimpleNamespace(waiting=False),
             claim=self.claim,
             known_cancellation=lambda envelope: None,
             fail_over=self.offer,

@@ -15,6 +15,7 @@ from notify.core.message import Envelope
 from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason, TemporaryFailure
 from notify.core.receipts import DeliveryReceipt, ReceiptState
+from notify.core.replies import Reply
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
@@ -113,6 +114,8 @@ def fill_every_family(stores, driver):
         channel="sms", provider="texts", state=ReceiptState.OPTED_OUT, at=now, received_at=now
     )
     stores.suppressions.add_for(next(iter(stores.stream)), receipt)
+    stop = {"sender": sms().recipient, "keyword": "STOP", "stop": True, "identity": "1"}
+    stores.suppressions.apply_reply(Reply(channel="sms", provider="texts", at=now, **stop))
 
 
 def use_everywhere(text, stores, driver):

@@ -42,7 +42,7 @@ def test_a_suppression_lasts_until_it_is_removed(
     assert suppressions.remove("sms", PHONE)
     assert suppressions.get("sms", PHONE) is None
     assert not suppressions.remove("sms", PHONE)
-    assert list(raw.scan_iter(f"{prefix}:*")) == []
+    assert list(raw.scan_iter(f"{prefix}:*")) == [f"{prefix}:consent:log"]
 
 
 def test_the_first_reason_stays(suppressions: SuppressionList, clock: Clock) -> None:

@@ -1,4 +1,4 @@
-"""Schema 12: the history of people, preferences and suppressions.
+"""Schema 12: the history of people, preferences and suppressions; unsubscribe events.
 
 The archiver fills the table with the suppressions that Redis already has.
 """
@@ -27,11 +27,14 @@ def upgrade() -> None:
     )
     op.create_index("consent_changes_subject", "consent_changes", ["subject", "entry"], unique=True)
     op.execute("INSERT INTO meta (name, value) VALUES ('consent', 0)")
+    unsubscribe = sa.Column("unsubscribe", sa.Boolean, nullable=False, server_default=sa.false())
+    op.add_column("receipts", unsubscribe)
 
 
 def downgrade() -> None:
     # A program for schema 11 could not erase a person from this table. Redis has the current state,
     # which the next upgrade copies again.
     op.drop_table("consent_changes")
+    op.drop_column("receipts", "unsubscribe")
     op.execute("DELETE FROM meta WHERE name = 'consent'")
     op.execute("DELETE FROM callbacks WHERE state = 'opted_out'")

@@ -32,11 +32,20 @@ COLUMNS: Final = tuple(
 _VERBATIM: Final = ("body", "html")
 _LOWER_CASE: Final = ("channel", "priority")
 # In JSON, null for one of these means "none", even if an option or a schedule gives a default.
-_OPTIONAL: Final = (*RENDERED, "unsubscribe", "callback")
+_OPTIONAL: Final = (*RENDERED, "collapse_key", "unsubscribe", "callback")
 
 # How databases, pandas and R write "no value". In a text these may be real: Null is a surname.
 _NULLS: Final = frozenset(("null", "NULL", "\\N", "None", "NaN", "NaT", "NA", "<NA>"))
-_NEVER_TEXT: Final = ("priority", "expires_at", "unsubscribe", "language", "cc", "bcc", "reply_to")
+_NEVER_TEXT: Final = (
+    "priority",
+    "expires_at",
+    "link",
+    "unsubscribe",
+    "language",
+    "cc",
+    "bcc",
+    "reply_to",
+)
 _CONVERSIONS: Final = {
     "number": Notation.number,
     "integer": Notation.integer,

@@ -15,6 +15,7 @@ from notify.batches.store import ReplayLetter
 from notify.config import Settings
 from notify.config.providers import candidates
 from notify.core.callbacks import CALLBACK_PREFIX
+from notify.core.channels import CHANNEL_SPECS
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
@@ -111,7 +112,7 @@ class ReplayEdits:
             changes["recipient"] = read_recipient(
                 notification.channel, changes["recipient"], settings.texts.default_region
             )
-        if "body" in changes and notification.data is not None:
+        if "body" in changes and _posts_data(notification):
             try:
                 changes["data"] = read_json(changes.pop("body"))
             except ValueError:
@@ -137,7 +138,7 @@ class ReplayEdits:
         if before is None or after is None:
             return shown
         for name in self.corrections:
-            name = "data" if name == "body" and before.data is not None else name
+            name = "data" if name == "body" and _posts_data(before) else name
             old, new = getattr(before, name), getattr(after, name)
             show = mask if name == "recipient" else _length
             shown[name] = {"old": show(old), "new": show(new)}
@@ -146,6 +147,11 @@ class ReplayEdits:
         if before.provider_template is not None and after.provider_template is None:
             shown["provider_template"] = {"old": before.provider_template, "new": "left out"}
         return shown
+
+
+def _posts_data(notification: Notification) -> bool:
+    """Whether ``data`` is sent instead of the body, and not in addition to it."""
+    return notification.data is not None and CHANNEL_SPECS[notification.channel].raw_payload
 
 
 def describe_change(name: str, change: Mapping[str, Any]) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from notify.batches.preview import BatchPreview, estimate
 from notify.config import Settings
+from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
 from notify.core.segments import count
 from notify.core.times import duration
@@ -82,9 +83,12 @@ def _message_lines(message: Mapping[str, Any]) -> Iterator[str]:
     yield f"line {message['line']}: {message['channel']} to {message['recipient']}{segments}"
     if "subject" in message:
         yield f"  Subject: {message['subject']}"
+    if "link" in message:
+        yield f"  Link: {message['link']}"
     text = message.get("body") or message.get("html") or ""
     if "data" in message:
-        text = json.dumps(message["data"], ensure_ascii=False)
+        data = json.dumps(message["data"], ensure_ascii=False)
+        text = data if CHANNEL_SPECS[message["channel"]].raw_payload else f"{text}\n{data}".strip()
     cut = " …" if len(text) > _SHOWN_CHARACTERS else ""
     # The bar keeps a message's own lines apart from those of the summary.
     lines = "\n".join(text[:_SHOWN_CHARACTERS].splitlines()) + cut

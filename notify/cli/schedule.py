@@ -88,10 +88,14 @@ content_options = options(
     click.option(
         "--priority", type=click.Choice(PRIORITIES), help="Use the queue of this priority."
     ),
-    click.option("--subject", help="Set the subject of an email or webhook."),
+    click.option("--subject", help="Set the subject, or the title of a push notification."),
     click.option("--body", type=PipedText(), help="Send this text."),
     click.option("--html", type=PipedText(), help="Send this HTML in an email."),
-    click.option("--data", type=PipedText(), help="Post this JSON to a webhook."),
+    click.option("--link", help="Open this URL or path from a push notification or inbox item."),
+    click.option(
+        "--data", type=PipedText(), help="Post this JSON to a webhook, or give it to an app."
+    ),
+    click.option("--collapse-key", help="Replace an earlier push notification with this key."),
     click.option("--template", help="Render this template at each firing."),
     click.option(
         "--var",

@@ -74,10 +74,12 @@ _READING: Final = ("default_channel", "sheet", "ignore_extra_columns", "decimal"
     show_default=True,
     help="Use the queue of this priority.",
 )
-@click.option("--subject", help="Set the subject of an email or webhook.")
+@click.option("--subject", help="Set the subject, or the title of a push notification.")
 @click.option("--body", type=PipedText(), help="Send this text.")
 @click.option("--html", type=PipedText(), help="Send this HTML in an email.")
-@click.option("--data", type=PipedText(), help="Post this JSON to a webhook.")
+@click.option("--link", help="Open this URL or path from a push notification or inbox item.")
+@click.option("--data", type=PipedText(), help="Post this JSON to a webhook, or give it to an app.")
+@click.option("--collapse-key", help="Replace an earlier push notification with this key.")
 @click.option("--unsubscribe", metavar="URL", help="Add this https unsubscribe link to an email.")
 @email_options
 @provider_template_options
@@ -115,6 +117,7 @@ def send(
     notify send sms +491701234567 --body "Hello"
     notify send email ada@example.com --subject Hello --body "How are you?"
     notify send webhook https://example.com/hook --data '{"order": 7}'
+    notify send push android:TOKEN --subject Shipped --body "On its way" --link shop://orders/7
     echo "Your code is 5521" | notify send sms +491701234567 --body -
     echo 552104 | notify send sms +491701234567 --template code --var code=-
     notify send sms +491701234567 --body "Today!" --at 2027-03-01T09:00 --zone Europe/Berlin

@@ -9,6 +9,7 @@ from notify.cli.send_options import language_option
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
 from notify.errors import UsageError
+from notify.intake.request import RENDERED
 from notify.templates import Template, Variable
 
 
@@ -86,7 +87,7 @@ def render(
     content: dict[str, dict[str, Any]] = {}
     for item in template.channels if channel is None else (channel,):
         rendered = template.render(item, given, language=language)
-        fields = {name: getattr(rendered, name) for name in ("subject", "body", "html", "data")}
+        fields = {name: getattr(rendered, name) for name in RENDERED}
         content[item] = {name: value for name, value in fields.items() if value is not None}
     if as_json:
         print_json({"name": template.name, "version": template.version, "channels": content})

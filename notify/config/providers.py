@@ -58,6 +58,7 @@ from notify.config.types import (
 )
 from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import NULL_RECIPIENTS
+from notify.core.devices import Device
 from notify.core.email_features import FEATURES, features_of
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, no_provider_can_send
@@ -142,6 +143,9 @@ class AnyProvider(Strict):
 
         Routing passes over such a provider. The text must not contain personal data.
         """
+        if notification.channel == "push":
+            problem = self.device_problem(notification.recipient)
+            return problem and f"the recipient {problem}"
         if self.countries and not notification.recipient.startswith(self.countries):
             return f"sends only to {', '.join(self.countries)}"
         only_template = notification.provider_template and not notification.body
@@ -153,6 +157,14 @@ class AnyProvider(Strict):
             sender, allowed = notification.sender, self.senders
             if sender is not None and allowed is not None and not allows_sender(allowed, sender):
                 return "does not list this sender"
+        return None
+
+    def device_problem(self, address: str) -> str | None:
+        """For push: why it cannot send to a device whose address names this provider."""
+        if self.matches and not any(
+            each.holds(Device.parse(address).token) for each in self.matches
+        ):
+            return f"has an endpoint that the provider {self.name} does not match"
         return None
 
     @cached_property
@@ -321,6 +333,13 @@ class ProfileProvider(AnyProvider):
         except CannotSend as failure:
             return failure.detail
         return None
+
+    def device_problem(self, address: str) -> str | None:
+        for_browsers = self.profile.request.to_recipient
+        if Device.parse(address).is_browser != for_browsers:
+            form = "ENDPOINT#P256DH.AUTH" if for_browsers else "TOKEN"
+            return f"must have the form {self.name}:{form}"
+        return super().device_problem(address)
 
     @cached_property
     def takes_templates(self) -> bool:
@@ -648,6 +667,9 @@ def candidates(providers: Sequence[_Settings], notification: Notification) -> li
     """
     if notification.recipient in NULL_RECIPIENTS.values():
         return list(providers)
+    if notification.channel == "push":  # a device's token is valid at one provider only
+        name = Device.parse(notification.recipient).provider
+        return [each for each in providers if each.name == name]
     matching = [each for each in providers if each.matches and accepts(each, notification)]
     return matching or [each for each in providers if not each.matches]
 

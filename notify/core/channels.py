@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
+from notify.core.devices import clean_device, device_problem
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.person import person_id_problem
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
@@ -25,7 +26,7 @@ from notify.core.recipient_syntax import (
 
 CHANNEL_NAME: Final = re.compile(r"[a-z]+")
 """RabbitMQ's policies and permissions cover the work queues of every such name."""
-_CONTENT_FIELDS: Final = ("body", "data", "html", "subject")
+_CONTENT_FIELDS: Final = ("body", "data", "html", "link", "subject")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,6 +54,12 @@ URL: Final = RecipientKind(
     problem=url_problem,
     example="https://example.com/hook",
     nobody="https://notify.invalid/heartbeat",
+)
+DEVICE: Final = RecipientKind(
+    problem=device_problem,
+    clean=clean_device,
+    example=f"ios:{'740f4707' * 8}",
+    nobody="heartbeat:heartbeat.notify.invalid",
 )
 PERSON_ID: Final = RecipientKind(
     problem=person_id_problem, example="u42", nobody="heartbeat.notify.invalid"
@@ -120,6 +127,18 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         metrics_port=12,
         provider_types=(),
         extras=("data", "to"),
+    ),
+    "push": ChannelSpec(
+        recipient=DEVICE,
+        content={
+            "subject": "title.txt",
+            "body": "push.txt",
+            "link": "link.txt",
+            "data": "push.json",
+        },
+        required=(("body",),),
+        metrics_port=14,
+        extras=("collapse_key",),
     ),
 }
 

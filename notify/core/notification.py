@@ -20,6 +20,7 @@ from notify.core.channels import CHANNEL_SPECS, CHANNELS
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.person import check_to
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
+from notify.core.push import PUSH_FIELDS, PushContent, link_problem
 from notify.core.recipient_syntax import unsubscribe_problem
 from notify.core.runs import MESSAGE_LABELS, PERSON
 from notify.errors import InvalidNotification
@@ -37,7 +38,7 @@ CALLBACK_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,21}[a-z0-9])?")
 CALLBACK_NAME_RULE: Final = "1 to 23 lower-case letters, digits or inner '-'"
 _FIELD_NAME = re.compile(r"[A-Za-z_][A-Za-z_-]{0,39}")
 _ONE_LINE_FIELDS = ("recipient", "subject", "unsubscribe", "template", "template_version")
-_TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html", "callback")
+_TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html", "callback", *PUSH_FIELDS)
 
 DELIVERY_FIELDS: Final = frozenset(
     ("id", "priority", "expires_at", "labels", "callback", "created_at")
@@ -79,6 +80,10 @@ class Notification:
     ``provider_variables`` (by name, or as a list) and ``provider_language``. Its ``body`` is then
     optional, and is sent by providers that lack the template.
 
+    On the channel ``push``, ``recipient`` is a device's address, ``subject`` is the title, and
+    ``data`` is a JSON object for the app. ``link`` opens when the person selects the notification,
+    which replaces an earlier one with the same ``collapse_key``.
+
     On the channel ``person``, ``recipient`` is a person's id, ``template`` names a workflow, and
     ``data`` has its variables. ``to`` may give addresses, language, zone and quiet hours, which
     replace the person's stored ones for this notification only.
@@ -91,7 +96,9 @@ class Notification:
     subject: str | None = None
     body: str | None = None
     html: str | None = None
+    link: str | None = None
     data: Any = None
+    collapse_key: str | None = None
     attachments: tuple[Attachment, ...] = ()
     unsubscribe: str | None = None
     recipient_name: str | None = None
@@ -134,6 +141,12 @@ class Notification:
         _check_content(self)
         if self.data is not None:
             object.__setattr__(self, "_data_size", _check_data(self.data))
+        if self.link is not None and (problem := link_problem(self.link)):
+            raise InvalidNotification("link", problem)
+        if self.channel == "push":
+            self.push_content.check()
+        elif self.collapse_key is not None:
+            raise InvalidNotification("collapse_key", f"is not used by channel {self.channel}")
         if self.unsubscribe is not None:
             if "unsubscribe" not in spec.extras:
                 raise InvalidNotification("unsubscribe", f"is not used by channel {self.channel}")
@@ -177,6 +190,8 @@ class Notification:
         """The names of those ``_OPTIONAL_FIELDS`` that have a value."""
         if self.to:
             return ("to",)
+        if self.link or self.collapse_key:
+            return tuple(name for name in PUSH_FIELDS if getattr(self, name))
         if self.provider_template is None:
             return self._email_fields
         named = (name for name in PROVIDER_TEMPLATE_FIELDS if getattr(self, name))
@@ -186,6 +201,16 @@ class Notification:
     def email_fields(self) -> tuple[str, ...]:
         """The names of those ``EMAIL_FIELDS`` that have a value."""
         return self._email_fields
+
+    @property
+    def push_content(self) -> PushContent:
+        return PushContent(
+            title=self.subject,
+            body=self.body,
+            link=self.link,
+            data=self.data,
+            collapse_key=self.collapse_key,
+        )
 
     @property
     def has_copies(self) -> bool:
@@ -291,7 +316,7 @@ class Notification:
 
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 # These are hashed and encoded only if they have a value.
-_OPTIONAL_FIELDS: Final = (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, "to")
+_OPTIONAL_FIELDS: Final = (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *PUSH_FIELDS, "to")
 _COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in _OPTIONAL_FIELDS)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
 # One comparison tells that a notification has none of the email fields.

@@ -12,6 +12,7 @@ from typing import Any, Final
 from notify.core.recipient_syntax import INVISIBLE
 from notify.errors import InvalidNotification
 
+PUSH_FIELDS: Final = ("link", "collapse_key")
 MAX_LINK: Final = 2048
 MAX_COLLAPSE_KEY: Final = 64
 COLLAPSE_KEY: Final = re.compile(rf"[!-~](?:[ -~]{{0,{MAX_COLLAPSE_KEY - 2}}}[!-~])?")

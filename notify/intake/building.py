@@ -13,6 +13,7 @@ from notify.config.zonenames import zone
 from notify.core.notification import Notification, check_size
 from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
+from notify.intake.push import check_device
 from notify.intake.request import FIELDS, RENDERED, SendRequest
 from notify.intake.sms import prepare_sms
 from notify.recipients import read_recipient
@@ -105,6 +106,8 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
             raise InvalidNotification("attachments", problem)
     if notification.sender is not None:
         check_sender(notification.sender, settings)
+    if notification.channel == "push":
+        check_device(notification.recipient, settings)
     return prepare_sms(notification, settings)
 
 

@@ -12,7 +12,7 @@ from notify.core.attachments import Attachment, read_attachments
 from notify.core.notification import DELIVERY_FIELDS, VERSION, check_keys, new_id, parse_instant
 from notify.errors import InvalidNotification
 
-RENDERED: Final = ("subject", "body", "html", "data")
+RENDERED: Final = ("subject", "body", "html", "link", "data")
 """The fields that a template produces."""
 JUST_PASSED: Final = timedelta(minutes=5)
 """A ``send_at`` up to this far in the past means now: clocks differ, and requests are retried. An
@@ -35,7 +35,9 @@ class SendRequest:
     subject: str | None = None
     body: str | None = None
     html: str | None = None
+    link: str | None = None
     data: Any = None
+    collapse_key: str | None = None
     attachments: tuple[Attachment, ...] = ()
     unsubscribe: str | None = None
     recipient_name: str | None = None

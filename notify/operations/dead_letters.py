@@ -22,6 +22,7 @@ from notify.config.types import parse_duration
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.outcomes import Reason
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
+from notify.core.push import PUSH_FIELDS
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
@@ -168,7 +169,7 @@ def format_history(facts: Mapping[str, Any]) -> str:
     if labels := ", ".join(f"{name}={value}" for name, value in facts["labels"].items()):
         lines.append(f"  labels {labels}")
     content = facts.get("notification") or {}
-    for name in (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, "subject", "body", "data"):
+    for name in (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, "subject", "body", *PUSH_FIELDS, "data"):
         if content.get(name) is not None:
             lines.append(f"  {name}: {content[name]}")
     if facts.get("raw"):

@@ -5,6 +5,7 @@ Addresses and URLs are sent as they were given. Suppressions, limits and searche
 """
 
 import hashlib
+import re
 import unicodedata
 from functools import lru_cache
 from typing import Final
@@ -12,9 +13,11 @@ from urllib.parse import urlsplit, urlunsplit
 
 import idna
 
-from notify.core.channels import EMAIL_ADDRESS, URL, recipient_kind
+from notify.core.channels import DEVICE, EMAIL_ADDRESS, URL, recipient_kind
+from notify.core.devices import Device
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_HEX: Final = re.compile(r"[0-9A-Fa-f]+")
 
 
 def canonical(channel: str, recipient: str) -> str:
@@ -22,6 +25,8 @@ def canonical(channel: str, recipient: str) -> str:
     kind = recipient_kind(channel)
     if kind is EMAIL_ADDRESS:
         return _canonical_address(recipient)
+    if kind is DEVICE:
+        return _canonical_device(recipient)
     return _canonical_url(recipient) if kind is URL else recipient
 
 
@@ -39,6 +44,14 @@ def _canonical_address(address: str) -> str:
     """
     local, _, domain = unicodedata.normalize("NFC", address).rpartition("@")
     return f"{local.lower()}@{_canonical_domain(domain)}"
+
+
+def _canonical_device(address: str) -> str:
+    """The endpoint identifies a browser, without its keys. Apple's tokens are hexadecimal."""
+    device = Device.parse(address)
+    if device.is_browser:
+        return f"{device.provider}:{_canonical_url(device.token)}"
+    return address.lower() if _HEX.fullmatch(device.token) else address
 
 
 @lru_cache(maxsize=4096)

@@ -1,6 +1,7 @@
 """Reads a recipient as a person wrote it, in a program, a command, a file or a form."""
 
-from notify.core.channels import CHANNEL_SPECS, PERSON_ID, PHONE_NUMBER, recipient_kind
+from notify.core.channels import CHANNEL_SPECS, DEVICE, PERSON_ID, PHONE_NUMBER, recipient_kind
+from notify.core.devices import Device
 from notify.core.recipient_syntax import trim
 from notify.recipients.phones import normalise_phone
 
@@ -19,13 +20,16 @@ def read_recipient(channel: str, text: str, region: str | None = None) -> str:
 
 def channel_of(recipient: str) -> str:
     """Guesses the channel from the form of a recipient. An unrecognised one counts as a number."""
+    device = Device.parse(recipient)
+    if device.is_browser and not device.token.startswith("//"):
+        return "push"
     if "://" in recipient:
         return "webhook"
     if "@" in recipient:
         return "email"
     # Almost any word is a valid id of a person, so that is never guessed.
+    # Nor is person:ID taken for a device.
+    excluded = (PERSON_ID, DEVICE) if device.provider == "person" else (PERSON_ID,)
     kinds = ((name, spec.recipient) for name, spec in CHANNEL_SPECS.items())
-    fitting = (
-        name for name, kind in kinds if kind is not PERSON_ID and not kind.problem(recipient)
-    )
+    fitting = (name for name, kind in kinds if kind not in excluded and not kind.problem(recipient))
     return next(fitting, "sms")

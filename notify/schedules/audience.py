@@ -54,6 +54,8 @@ _CELLS: Final = (
     "subject",
     "body",
     "html",
+    "link",
+    "collapse_key",
     "unsubscribe",
     "template",
     "language",

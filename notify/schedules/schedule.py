@@ -43,7 +43,7 @@ from notify.templates.languages import read_language
 ON_TIME: Final = 30.0
 """Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""
 AUDIENCE: Final = ("recipient", "file", "python")
-CONTENT: Final = ("subject", "body", "html", "data", "unsubscribe")
+CONTENT: Final = ("subject", "body", "html", "link", "data", "collapse_key", "unsubscribe")
 _PRIVATE: Final = (
     *CONTENT,
     "variables",
@@ -128,7 +128,9 @@ class Schedule(Recurrence):
     subject: str | None = None
     body: str | None = None
     html: str | None = None
+    link: str | None = None
     data: Any = None
+    collapse_key: str | None = None
     unsubscribe: str | None = None
     recipient_name: str | None = None
     sender: str | None = None

@@ -32,6 +32,8 @@ def finish(
                     content[field] = _data(text)
                 case "subject":
                     content[field] = _subject(text)
+                case "link":
+                    content[field] = break_links(text).strip() or None
                 case "body" if sms:
                     content[field] = _sms(text)
                 case "html" if inline_css:

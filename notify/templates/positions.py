@@ -51,7 +51,9 @@ _AFTER_HOST: Final = re.compile(
 
 
 def check_positions(tree: nodes.Template, name: str) -> Iterator[tuple[int, str]]:
-    """Yields the line and problem of each misplaced value. In HTML, adds guards to the tree."""
+    """Yields the line and problem of each misplaced value. Adds guards to HTML and to links."""
+    if name.rpartition("/")[2] == "link.txt":
+        _guard_link_file(tree)
     if not name.endswith((".html", ".json")):
         return
     # Rebuild the file's text with a marker for each value, block and included file.
@@ -105,6 +107,15 @@ def _guard_html(
         for index, part in enumerate(output.nodes):
             if guard := by_node.get(id(part)):
                 output.nodes[index] = filtered(part, guard)
+
+
+def _guard_link_file(tree: nodes.Template) -> None:
+    """Percent-encodes each value, so that it cannot change the host or path of the link."""
+    for output in tree.find_all(nodes.Output):
+        for index, part in enumerate(output.nodes):
+            if not isinstance(part, nodes.TemplateData):
+                encoded = isinstance(part, nodes.Filter) and part.name == "urlencode"
+                output.nodes[index] = filtered(part, "_encoded_part" if encoded else "_link_part")
 
 
 def filtered(value: nodes.Expr, name: str, *arguments: nodes.Expr) -> nodes.Filter:
@@ -188,12 +199,20 @@ def _in_query(encoded: str) -> str:
 
 
 def _in_path(encoded: str) -> str:
+    return f"{_URL_PART}{_segment(encoded)}"
+
+
+def _in_link_file(value: Any) -> str:
+    return value if isinstance(value, CheckedUrl) else _segment(_encode(value))
+
+
+def _segment(encoded: str) -> str:
     """A value stays within its segment of the path."""
     segment = unmark(encoded).replace("/", "%2F")
     if segment in (".", ".."):
         # Browsers resolve these even if they are percent-encoded.
         raise TemplateRuntimeError('a value in the path of a link must not be "." or ".."')
-    return f"{_URL_PART}{segment}"
+    return segment
 
 
 GUARDS: Final[Mapping[str, Callable[[Any], Any]]] = {
@@ -202,4 +221,6 @@ GUARDS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "_path": lambda value: _in_path(_encode(value)),
     "_encoded_query": _in_query,
     "_encoded_path": _in_path,
+    "_link_part": _in_link_file,
+    "_encoded_part": _segment,
 }

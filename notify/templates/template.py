@@ -38,6 +38,7 @@ from notify.templates.variables import (
 
 _SHARED: Final = "_shared"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
+_ONE_LINE_FILES: Final = ("subject.txt", "title.txt")
 # Every template can use these without declaring them.
 _BUILT_IN: Final = ("language", "text_direction")
 
@@ -77,6 +78,7 @@ class RenderedContent:
     subject: str | None = None
     body: str | None = None
     html: str | None = None
+    link: str | None = None
     data: Any = None
 
 
@@ -226,7 +228,7 @@ class Template:
                 declared = self.variables.get(variable)
                 if declared is None and variable not in _BUILT_IN:
                     problems.append((line, f"variable {variable!r} is not declared"))
-                elif declared and declared.type == "text" and path.name == "subject.txt":
+                elif declared and declared.type == "text" and path.name in _ONE_LINE_FILES:
                     problem = f'{variable!r} can contain line breaks; give it the type "line"'
                     problems.append((line, problem))
             for included, line in parsed.included.items():
@@ -302,6 +304,7 @@ def _try_samples(template: Template) -> Iterator[str]:
                     subject=rendered.subject,
                     body=rendered.body,
                     html=rendered.html,
+                    link=rendered.link,
                     data=rendered.data,
                 )
             except InvalidNotification as error:

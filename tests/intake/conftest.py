@@ -8,6 +8,7 @@ from uuid import uuid4
 import pytest
 
 from notify import load_settings
+from notify.stores import provision
 from notify.testing.sandbox import Sandbox
 from tests.deployment import Deployment
 from tests.intake.templates import write_template
@@ -37,5 +38,14 @@ def site(servers, tmp_path_factory):
         (config / "templates/order/de").mkdir()
         (config / "templates/order/de/sms.txt").write_text("{{ name }} hat {{ n + 1 }} Artikel")
         write_template(site, "fixed", "Wake up")
+        (config / "providers").mkdir(exist_ok=True)
+        (config / "providers/relay.toml").write_text(
+            'title = "Relay"\nsource = "https://example.com/"\nchannels = ["push"]\n'
+            f'request.url = "{sandbox.http_url}/hook/relay"\n'
+        )
+        (config / "channels/push.toml").write_text(
+            '[[providers]]\nname = "ios"\ntype = "profile"\nprofile = "relay"\n'
+        )
         site.settings = load_settings(environ=site.environ)
+        provision.declare_all(site.settings)
         yield site

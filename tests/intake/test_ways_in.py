@@ -52,6 +52,8 @@ AT_PROVIDER = {
     "provider_variables": {"code": "0552", "minutes": "5"},
     "provider_language": "zh_CN",
 }
+PUSH = {"channel": "push", "recipient": f"ios:{'ab' * 32}", "priority": "urgent"}
+FOR_APP = {"link": "shop://orders/7", "data": {"order": 7}, "collapse_key": "order-7"}
 NUMBER = {"recipient": "+491701234567"}
 # Each request, and what is different in its notification.
 CASES = [
@@ -67,6 +69,7 @@ CASES = [
     (EMAIL | ORDER | {"attachments": "7.txt"}, RENDERED_ORDER),
     (EMAIL | ORDER | {"attachments": b"%PDF\x00\xff"}, RENDERED_ORDER),
     (EMAIL | ORDER | ADDRESSED, RENDERED_ORDER),
+    (PUSH | {"subject": "Shipped", "body": "On its way"} | FOR_APP, {}),
 ]
 
 

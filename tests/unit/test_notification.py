@@ -20,6 +20,7 @@ NAIVE = datetime(2027, 3, 1, 9, 0)  # noqa: DTZ001
 
 BAD_RECIPIENTS = {
     "person": ["", "u 42", "u/42", "-u42", "u" * 129, "üser"],
+    "push": ["", "ios:", "ios:short", "a" * 64, "web:https://example.com/1", URL, PHONE, ADDRESS],
     "sms": [
         "",
         "0170123456",

@@ -19,6 +19,7 @@ VALID: Final[dict[str, dict[str, Any]]] = {
     "email": {"channel": "email", "recipient": ADDRESS, "subject": "Code", "body": BODY},
     "webhook": {"channel": "webhook", "recipient": URL, "data": {"code": 314159}},
     "person": {"channel": "person", "recipient": "u42", "template": "login", "data": {"code": "1"}},
+    "push": {"channel": "push", "recipient": "ios:" + "ab" * 32, "body": BODY},
 }
 
 

@@ -148,7 +148,7 @@ class NewNotification(_Request):
 
     channel: Channel
     recipient: str
-    """A phone number, an email address or a URL."""
+    """A phone number, an email address, a URL, or a device's address such as `android:TOKEN`."""
     id: Annotated[str | None, BeforeValidator(integer_as_text)] = None
     """The idempotency key: letters, digits, `_`, `:` and `-`. It is prefixed with the
     application's name if necessary: `order-7` becomes `shop:order-7`. The prefix counts towards the
@@ -156,16 +156,21 @@ class NewNotification(_Request):
     priority: Priority | None = None
     """By default `normal`; for a key that may not use that, the first of its priorities."""
     subject: str | None = None
-    """Required for an email."""
+    """Required for an email. For push, it is the title."""
     body: str | None = None
     """Plain text. By default, a whole notification may have 16 KB for SMS, 1 MB for email and
     256 KB for webhooks."""
     html: str | None = None
     """For an email, in addition to `body` or instead of it."""
+    link: str | None = Field(default=None, examples=["https://example.com/orders/7"])
+    """For push and the inbox: the URL or path that opens when the person selects it."""
     data: Any = None
-    """The JSON that a webhook posts."""
+    """The JSON that a webhook posts, or a JSON object for the app that receives a push
+    notification. A push notification's content may have about 3,900 bytes in all."""
+    collapse_key: str | None = None
+    """For push: the notification replaces an earlier one with the same key."""
     template: str | None = None
-    """The name of a template, instead of `subject`, `body`, `html` and `data`."""
+    """The name of a template, instead of `subject`, `body`, `html`, `link` and `data`."""
     variables: Variables = Field(default_factory=dict)
     """The template's values."""
     language: str | None = Field(default=None, examples=["de", "pt-BR"])
@@ -387,6 +392,7 @@ class TemplatePreview(_Answer):
     subject: str | None
     body: str | None
     html: str | None
+    link: str | None = None
     data: Any
     segments: int | None = None
     """The number of segments of an SMS. Providers charge for each."""

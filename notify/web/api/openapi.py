@@ -12,6 +12,7 @@ from notify.core.attachments import MAX_ATTACHMENTS
 from notify.core.email_fields import MAX_COPIES, MAX_HEADER_VALUE, MAX_HEADERS, MAX_NAME
 from notify.core.notification import CALLBACK_NAME, MAX_LABELS
 from notify.core.provider_templates import MAX_PROVIDER_VARIABLES, TEMPLATE_NAME
+from notify.core.push import COLLAPSE_KEY, MAX_LINK
 
 _ONE_LINE: Final = r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"
 _RECIPIENT: Final = {"minLength": 1, "maxLength": 2048}
@@ -20,6 +21,8 @@ _CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
         "id": {"minLength": 1, "maxLength": 128, "pattern": "^[A-Za-z0-9_:-]+$"},
         "recipient": _RECIPIENT,
         "subject": {"pattern": _ONE_LINE},
+        "link": {"minLength": 1, "maxLength": MAX_LINK},
+        "collapse_key": {"pattern": f"^{COLLAPSE_KEY.pattern}$"},
         "template": {"maxLength": 64, "pattern": "^[a-z][a-z0-9_-]*$"},
         "provider_template": {"maxLength": 128, "pattern": f"^{TEMPLATE_NAME.pattern}$"},
         "provider_variables": {"maxProperties": MAX_PROVIDER_VARIABLES},

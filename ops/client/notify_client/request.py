@@ -30,7 +30,9 @@ class Fields(TypedDict, total=False):
     subject: str
     body: str
     html: str
+    link: str
     data: Any
+    collapse_key: str
     template: str
     variables: Mapping[str, Any]
     language: str

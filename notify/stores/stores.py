@@ -10,6 +10,7 @@ from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
 from notify.ledger.changes import ChangeLog
+from notify.ledger.digests import DigestStore
 from notify.ledger.people import PersonStore
 from notify.ledger.runs import Runs
 from notify.ledger.sessions import Sessions
@@ -121,6 +122,11 @@ class Stores:
     def people(self) -> PersonStore:
         redis = self.settings.redis
         return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def digests(self) -> DigestStore:
+        redis = self.settings.redis
+        return DigestStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def runs(self) -> Runs:

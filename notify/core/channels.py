@@ -140,6 +140,18 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         metrics_port=14,
         extras=("collapse_key",),
     ),
+    "inbox": ChannelSpec(
+        recipient=PERSON_ID,
+        content={
+            "subject": "title.txt",
+            "body": "inbox.txt",
+            "link": "link.txt",
+            "data": "inbox.json",
+        },
+        required=(("body",),),
+        metrics_port=16,
+        provider_types=("built-in",),
+    ),
 }
 
 CHANNELS: Final = tuple(CHANNEL_SPECS)

@@ -59,7 +59,7 @@ def test_the_topology_is_exactly_as_designed() -> None:
 
 def test_every_queue_is_quorum_and_every_exchange_topic_or_fanout() -> None:
     plan = topology.build(ALL_PAIRS, Settings().broker.retry_delays, 10)
-    assert len(plan.queues) == 2 + len(ALL_PAIRS) + 3 * 11
+    assert len(plan.queues) == 3 + len(ALL_PAIRS) + 3 * 11
     assert {queue.arguments["x-queue-type"] for queue in plan.queues} == {"quorum"}
     assert {exchange.type for exchange in plan.exchanges} == {"topic", "fanout"}
     names = [exchange.name for exchange in plan.exchanges]
@@ -116,8 +116,8 @@ def test_celery_declares_the_same_queues() -> None:
     [
         ((3, 10, 8), ["notify-work"]),
         ((3, 13), ["notify-work"]),
-        ((4, 0), ["notify-work", "notify-dead"]),
-        ((4, 3, 6), ["notify-work", "notify-dead"]),
+        ((4, 0), ["notify-work", "notify-dead", "notify-inbox"]),
+        ((4, 3, 6), ["notify-work", "notify-dead", "notify-inbox"]),
     ],
 )
 def test_policies_by_version(version: tuple[int, ...], names: list[str]) -> None:
@@ -131,9 +131,10 @@ def test_policies_by_version(version: tuple[int, ...], names: list[str]) -> None
 
 
 def test_each_policy_covers_its_queues_only() -> None:
-    work, dead = topology.build(ALL_PAIRS, [5], 10).policies((4, 0))
+    work, dead, inbox = topology.build(ALL_PAIRS, [5], 10).policies((4, 0))
     queues = [queue.name for queue in topology.build(ALL_PAIRS, [5], 10).queues]
     assert {q for q in queues if work.covers(q)} == {topology.work_queue(*p) for p in ALL_PAIRS}
     assert {q for q in queues if dead.covers(q)} == {"notify.dead", "notify.receipts"}
+    assert {q for q in queues if inbox.covers(q)} == {"notify.inbox"}
     assert not work.covers("other.notify.sms.urgent")
     assert not work.covers("notify.sms.urgent.old")

@@ -1,0 +1,18 @@
+"""Inbox items for tests."""
+
+from datetime import UTC, datetime, timedelta
+
+from notify.core.inbox import InboxItem, NewItem
+from notify.core.person import person_key
+
+NOW = datetime.now(UTC)
+
+
+def new_item(id, person="ada", *, age=0.0, **fields):
+    """An item that was created and sent ``age`` seconds before ``NOW``."""
+    at = NOW - timedelta(seconds=age)
+    return NewItem(person_key(person), at, InboxItem(**{"id": id, "at": at, "body": "Hi"} | fields))
+
+
+def ids(page):
+    return [item.id for item in page.items]

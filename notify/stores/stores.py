@@ -21,6 +21,7 @@ from notify.limits import Limits
 if TYPE_CHECKING:
     from notify.archive import RecordStore, Store
     from notify.archive.database import Database
+    from notify.archive.inbox import InboxStore
     from notify.telemetry.metrics import ProcessMetrics
 
 _T = TypeVar("_T")
@@ -170,3 +171,9 @@ class Stores:
         from notify.archive import RecordStore
 
         return RecordStore(self.database)
+
+    @_Once
+    def inbox(self) -> "InboxStore":
+        from notify.archive.inbox import InboxStore
+
+        return InboxStore(self.database)

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from notify.config import Settings, load_settings
     from notify.core.attachments import Attachment
     from notify.core.notification import Notification
+    from notify.core.person import Person
     from notify.errors import (
         BrokerBlocked,
         BrokerUnavailable,
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
         UsageError,
     )
     from notify.intake.attachments import attach
+    from notify.operations.people import People
     from notify.schedules.store import Schedules
     from notify.templates import Templates
 
@@ -41,6 +43,8 @@ __all__ = [
     "InvalidNotification",
     "Notification",
     "NotifyError",
+    "People",
+    "Person",
     "PublishError",
     "QueueFull",
     "Schedules",
@@ -62,6 +66,8 @@ _HOMES: Final = {
     "attach": "notify.intake.attachments",
     "Client": "notify.client",
     "Notification": "notify.core.notification",
+    "People": "notify.operations.people",
+    "Person": "notify.core.person",
     "Schedules": "notify.schedules.store",
     "Sent": "notify.client",
     "Settings": "notify.config",

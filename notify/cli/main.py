@@ -44,6 +44,7 @@ _SECTIONS: Final = {
         "runbook": ("runbook", "Show what to do about a symptom, an alert or a finding."),
         "dead": ("dead", "Find and replay notifications that were not delivered."),
         "batch": ("batch", "Follow, pause and resume batches."),
+        "person": ("person", "Manage stored people, their preferences and devices."),
         "suppression": ("suppression", "Manage the recipients to whom nothing is sent."),
         "privacy": ("privacy", "Show or erase what is stored about one person."),
     },

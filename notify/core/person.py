@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
+from notify.core.devices import device_problem
 from notify.core.recipient_syntax import address_problem, phone_problem, url_problem
 from notify.errors import InvalidNotification
 
@@ -31,7 +32,7 @@ MAX_DEVICES: Final = 25
 # No slash, so that an id fits in a URL's path.
 _ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|+=~-]{0,127}")
 _LISTS: Final = {"push": MAX_DEVICES, "quiet": 14}
-_MAX_TEXT: Final = {"language": 64, "zone": 128, "quiet": 64, "push": 4096}
+_MAX_TEXT: Final = {"language": 64, "zone": 128, "quiet": 64}
 
 
 def person_id_problem(id: str) -> str | None:
@@ -164,6 +165,8 @@ def _text_problem(name: str, text: Any) -> str | None:
         return "must be valid Unicode"
     if name in _ADDRESS_CHECKS:
         return _ADDRESS_CHECKS[name](text)
+    if name == "push":
+        return device_problem(text)
     if not text or not text.isprintable() or len(text) > _MAX_TEXT[name]:
         return f"must be 1 to {_MAX_TEXT[name]} printable characters"
     return None

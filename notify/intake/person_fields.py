@@ -5,7 +5,6 @@ from typing import Any
 
 from notify.config.zonenames import zone
 from notify.core.callbacks import callback_host
-from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.person import ADDRESS_CHANNELS, check_to
 from notify.core.quiet_hours import parse_quiet_hours
 from notify.core.recipient_syntax import trim
@@ -56,12 +55,6 @@ def _read_text(name: str, value: Any, region: str | None) -> Any:
     if "***" in text:
         raise ValueError("is masked; give it in full")
     recipient = read_recipient(name, text, region)
-    if (
-        name == "push"
-        and name in RECIPIENT_CHECKS
-        and (problem := RECIPIENT_CHECKS[name](recipient))
-    ):
-        raise ValueError(problem)
     # Otherwise one application could get the callbacks of another suppressed.
     if name == "webhook" and callback_host("") in canonical(name, recipient):
         raise ValueError("is reserved for callbacks")

@@ -96,14 +96,22 @@ class PersonStore:
         self._redis.execute(command)
         return command.reply
 
-    def scan(self) -> Iterator[Person]:
+    def get_whole(self, key: str) -> Person:
+        """Like ``get_by_key``, with the expired devices that the next change would delete."""
+        command = self._get_command(key, None, whole=True)
+        self._redis.execute(command)
+        return command.reply
+
+    def scan(self, *, whole: bool = False) -> Iterator[Person]:
         """Yields everybody who has a hash, in no order. While keys are being deleted from Redis, a
-        person may come twice, but none who stays is missed."""
+        person may come twice, but none who stays is missed. For ``whole``, see ``get_whole``."""
         start = hash_key(self._prefix, "")
         with translated(self._redis.client):
             names = self._redis.client.scan_iter(start + "?" * 32, count=10 * _PAGE, _type="hash")
             while page := [*islice(names, _PAGE)]:
-                commands = [self._get_command(name.removeprefix(start), None) for name in page]
+                commands = [
+                    self._get_command(name.removeprefix(start), None, whole=whole) for name in page
+                ]
                 self._redis.execute(*commands)
                 yield from (command.reply for command in commands)
 
@@ -135,7 +143,7 @@ class PersonStore:
     def mark_erased(self, key: str, *, by: str) -> Person:
         """Records the time of an erasure, so that workers drop everything older. Returns the
         person, whose addresses are still stored."""
-        after = self._get_command(key, None, expired_devices=True)
+        after = self._get_command(key, None, whole=True)
         self._replication.confirm(self._prefix, self._command(scripts.MARK_ERASED, key, by), after)
         return after.reply
 
@@ -143,11 +151,9 @@ class PersonStore:
         """Deletes everything but the time of the erasure and the opt-outs."""
         self._replication.confirm(self._prefix, self._command(scripts.ERASE, key, by))
 
-    def _get_command(
-        self, key: str, id: str | None, *, expired_devices: bool = False
-    ) -> Command[Person]:
+    def _get_command(self, key: str, id: str | None, *, whole: bool = False) -> Command[Person]:
         now = datetime.fromtimestamp((self._clock or time.time)(), UTC)
-        parse = partial(_read, key, id, _EPOCH if expired_devices else now - DEVICE_LIFETIME)
+        parse = partial(_read, key, id, _EPOCH if whole else now - DEVICE_LIFETIME)
         return Command("HGETALL", hash_key(self._prefix, key), parse=parse, read_only=True)
 
     def _update_command(self, update: PersonUpdate, by: str) -> Command[int]:

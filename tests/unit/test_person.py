@@ -26,8 +26,8 @@ def test_other_ids_are_refused(id):
         ({"email": "\ud800@example.com"}, "to.email"),
         ({"email": ["ada@example.com"]}, "to.email"),
         ({"sms": 491701234567}, "to.sms"),
-        ({"push": ["android:token", 7]}, "to.push"),
-        ({"push": [f"android:token-{n}" for n in range(26)]}, "to.push"),
+        ({"push": ["android:0123456789abcdef", 7]}, "to.push"),
+        ({"push": [f"android:0123456789abcdef-{n}" for n in range(26)]}, "to.push"),
         ({"zone": "Europe/Berlin\n"}, "to.zone"),
     ],
 )
@@ -40,14 +40,16 @@ def test_an_error_in_to_names_its_field(to, field):
 def test_to_replaces_only_the_fields_that_it_sets():
     addresses = {"email": "ada@example.com", "sms": "+491701234567"}
     stored = Person(key="k", id="ada", addresses=addresses, language="de", zone="Asia/Tokyo")
-    to = check_to({"email": "bo@example.com", "sms": None, "zone": "UTC", "push": "android:token"})
+    to = check_to(
+        {"email": "bo@example.com", "sms": None, "zone": "UTC", "push": "android:0123456789abcdef"}
+    )
 
     person = stored.overlaid(to)
 
     assert [person.recipients(channel) for channel in ("email", "sms", "push", "inbox")] == [
         ("bo@example.com",),
         ("+491701234567",),
-        ("android:token",),
+        ("android:0123456789abcdef",),
         ("ada",),
     ]
     assert (person.language, person.zone, person.recipients("webhook")) == ("de", "UTC", ())

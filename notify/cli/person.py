@@ -1,0 +1,170 @@
+"""``notify person``: the stored people, with their preferences and devices."""
+
+from typing import Any, Final
+
+import click
+
+from notify.cli.context import (
+    Context,
+    PipedText,
+    by_option,
+    echo,
+    json_option,
+    pass_context,
+    print_json,
+)
+from notify.cli.person_files import export, import_
+from notify.cli.tables import print_table, show_fields
+from notify.core.person import ALL_CHANNELS, PERSON_FIELDS, Person
+from notify.core.preferences import PREFERENCE_CHANNELS
+from notify.errors import NotFound, UsageError
+from notify.operations.people import People, person_facts
+
+_CHOICES: Final = {"on": True, "off": False, "default": None}
+# The audit log prints arguments that are named "id", and a person's id may be personal data.
+_id_argument = click.argument("person_id", metavar="ID")
+
+
+@click.group()
+def person() -> None:
+    """Manage the stored people.
+
+    A stored person has addresses, devices, a language, a time zone, quiet hours and preferences.
+    "notify send person ID" notifies them, and "notify privacy erase person:ID" erases them.
+    """
+
+
+person.add_command(import_)
+person.add_command(export)
+
+
+def _people(context: Context) -> People:
+    return People.on(context.stores, by=context.by)
+
+
+@person.command("set")
+@_id_argument
+@click.option("--email", metavar="ADDRESS", help="Set the email address.")
+@click.option("--sms", metavar="NUMBER", help="Set the phone number.")
+@click.option("--webhook", metavar="URL", type=PipedText(), help="Set the webhook's URL.")
+@click.option("--language", metavar="TAG", help="Set the language, such as de or pt-BR.")
+@click.option("--zone", metavar="NAME", help="Set the time zone, such as Europe/Berlin.")
+@click.option(
+    "--quiet",
+    metavar="SPAN",
+    multiple=True,
+    help="Set quiet hours, such as 22:00-07:00. Repeatable.",
+)
+@click.option(
+    "--unset",
+    type=click.Choice(PERSON_FIELDS),
+    multiple=True,
+    help="Remove this field. Repeatable.",
+)
+@json_option
+@by_option
+@pass_context
+def set_(
+    context: Context, /, person_id: str, unset: tuple[str, ...], as_json: bool, **options: Any
+) -> None:
+    """Store a person, or change some of their fields.
+
+    Fields that are not given stay as they are.
+    """
+    given = {name: value for name, value in options.items() if value not in (None, ())}
+    for name, value in given.items():
+        if name in unset:
+            raise UsageError(f"--{name}: cannot be combined with --unset {name}")
+        if not "".join(value).strip():
+            raise UsageError(f"--{name}: is empty; to remove the field, use --unset {name}")
+    _show(_people(context).update(person_id, **dict.fromkeys(unset), **given), as_json=as_json)
+
+
+@person.command("show")
+@_id_argument
+@click.option("--reveal", is_flag=True, help="Show addresses in full, and record who did so.")
+@json_option
+@by_option
+@pass_context
+def show_(context: Context, person_id: str, reveal: bool, as_json: bool) -> None:
+    """Show a person's addresses, devices and preferences."""
+    found = _people(context).get(person_id)
+    if reveal:
+        context.stores.dead_letters.note_reveal(context.by, f"person show {found.key[:12]}", 1)
+    _show(found, as_json=as_json, reveal=reveal)
+
+
+@person.command()
+@_id_argument
+@click.argument("category")
+@click.argument("choice", type=click.Choice([*_CHOICES]))
+@click.option(
+    "--channel",
+    "channels",
+    type=click.Choice(PREFERENCE_CHANNELS),
+    multiple=True,
+    help="Change only this channel (default: the whole category). Repeatable.",
+)
+@json_option
+@by_option
+@pass_context
+def preference(
+    context: Context,
+    person_id: str,
+    category: str,
+    choice: str,
+    channels: tuple[str, ...],
+    as_json: bool,
+) -> None:
+    """Switch a category on or off for a person, or return to its default.
+
+    \b
+    notify person preference u42 news off
+    notify person preference u42 orders off --channel sms
+    """
+    chosen = dict.fromkeys(channels or (ALL_CHANNELS,), _CHOICES[choice])
+    _show(_people(context).set_preferences(person_id, {category: chosen}), as_json=as_json)
+
+
+@person.command()
+@_id_argument
+@click.argument("address", type=PipedText())
+@click.option("--remove", is_flag=True, help="Remove the device. ADDRESS may then be its key.")
+@json_option
+@by_option
+@pass_context
+def device(context: Context, person_id: str, address: str, remove: bool, as_json: bool) -> None:
+    """Register, renew or remove a person's device.
+
+    ADDRESS is a push recipient such as android:TOKEN, or - to read it from standard input.
+    Registering ends the token's suppression, and takes the device from any other person. A device
+    that is not renewed for 270 days is dropped.
+    """
+    people = _people(context)
+    if not remove:
+        people.add_device(person_id, address)
+    elif not people.remove_device(person_id, address):
+        raise NotFound("the person has no such device")
+    _show(people.get(person_id), as_json=as_json)
+
+
+def _show(found: Person, *, as_json: bool, reveal: bool = False) -> None:
+    facts = person_facts(found, reveal=reveal)
+    if as_json:
+        print_json(facts)
+        return
+    show_fields({name: facts[name] for name in ("id", *PERSON_FIELDS)}, as_json=False)
+    if found.devices:
+        echo("")
+        devices = zip(facts["devices"], found.devices, strict=True)
+        rows = [(shown["address"], shown["key"], each.renewed_at) for shown, each in devices]
+        print_table(("device", "key", "renewed (UTC)"), rows)
+    if found.preferences:
+        echo("")
+        print_table(
+            ("category", "channel", "choice", "since (UTC)", "by"),
+            [
+                (each.category, each.channel, "on" if each.enabled else "off", each.at, each.by)
+                for each in found.preferences
+            ],
+        )

@@ -1,0 +1,89 @@
+"""``notify person import`` and ``export``: the stored people as a file."""
+
+from functools import partial
+
+import click
+
+from notify.cli.context import (
+    PARTLY,
+    Context,
+    NamedFile,
+    by_option,
+    echo,
+    json_option,
+    pass_context,
+    show,
+    yes_option,
+)
+from notify.cli.table_files import (
+    STREAM,
+    check_rows,
+    create_file,
+    on_error_option,
+    open_table,
+    valid_rows,
+)
+from notify.cli.table_options import table_options
+from notify.operations.people import People
+from notify.operations.people_files import people_columns, read_people, write_people
+
+
+@click.command("import")
+@click.argument("path", metavar="FILE", type=NamedFile(read=True))
+@on_error_option
+@table_options
+@yes_option
+@json_option
+@by_option
+@pass_context
+def import_(
+    context: Context,
+    /,
+    path: str,
+    on_error: str,
+    encoding: str | None,
+    sheet: str | None,
+    ignore_extra_columns: bool,
+    yes: bool,
+    as_json: bool,
+) -> None:
+    """Store every person in a file.
+
+    FILE is CSV, a workbook or JSON, or - for standard input. It needs a column "id", and may have
+    email, sms, webhook, language, zone, quiet, devices, and preference.CATEGORY or
+    preference.CATEGORY.CHANNEL with on or off. An empty cell changes nothing, and an import can be
+    repeated.
+    """
+    columns = people_columns(ignore_extra=ignore_extra_columns)
+    with open_table(context, path, columns, encoding, sheet) as table:
+        read = partial(read_people, table, context.settings)
+        kinds, invalid = check_rows(table.name, read(), on_error, lambda row: row.action)
+        store = context.stores.people
+        changed = store.update_many(valid_rows(read()), by=context.by) if yes else None
+    valid = kinds.total()
+    lines = [f"{valid} in the file", *([f"{invalid} rejected"] if invalid else [])]
+    if changed is None:
+        lines.append("nothing was imported; repeat with --yes")
+    else:
+        lines.append(f"{changed} stored or changed, {valid - changed} unchanged")
+    facts = {"done": yes, "valid": valid, "rejected": invalid, "changed": changed}
+    show(facts, "\n".join(lines), as_json=as_json)
+    click.get_current_context().exit(PARTLY if invalid else 0)
+
+
+@click.command()
+@click.argument("path", metavar="FILE", type=NamedFile(write=True))
+@by_option
+@pass_context
+def export(context: Context, path: str) -> None:
+    """Write all people to a CSV file, which "notify person import" reads.
+
+    Give - as FILE for standard output. The file has addresses and device tokens in full, so the
+    export is recorded in the audit log.
+    """
+    people = People.on(context.stores, by=context.by)
+    total = sum(1 for _ in people)
+    context.stores.dead_letters.note_reveal(context.by, "person export", total)
+    with create_file(context, path) as file:
+        count = write_people(people, file)
+    echo(f"{count} exported", err=path == STREAM)

@@ -1,0 +1,59 @@
+"""Checks the changes to a stored person, the same way for Python, commands, files and HTTP.
+
+Functions raise ``InvalidNotification``, which names the field.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from notify.config import Settings
+from notify.config.categories import check_preferences
+from notify.core.person import PERSON_FIELDS, person_id_problem
+from notify.errors import InvalidNotification
+from notify.intake.person_fields import read_to
+from notify.intake.push import check_device
+
+
+def read_person_id(id: Any) -> str:
+    if problem := person_id_problem(id) if isinstance(id, str) else "must be text":
+        raise InvalidNotification("id", problem)
+    return str(id)
+
+
+def read_fields(fields: Mapping[str, Any], settings: Settings) -> dict[str, Any]:
+    """Normalises addresses, language, zone and quiet hours. An empty field becomes None."""
+    for name in fields.keys() - PERSON_FIELDS:
+        raise InvalidNotification(name, f"is unknown; the fields are {', '.join(PERSON_FIELDS)}")
+    return dict.fromkeys(fields) | read_to(fields, settings.texts.default_region, "")
+
+
+def read_choices(choices: Any, settings: Settings) -> dict[str, dict[str, bool | None]]:
+    """Checks preferences such as ``{"news": {"email": False}}`` against the categories."""
+    if not isinstance(choices, Mapping) or not all(map(_is_choice, choices, choices.values())):
+        problem = 'must be like {"news": {"email": false}}, with true, false or null'
+        raise InvalidNotification("preferences", problem)
+    check_preferences(settings.categories, choices)
+    return {category: dict(channels) for category, channels in choices.items()}
+
+
+def _is_choice(category: Any, channels: Any) -> bool:
+    if not (isinstance(category, str) and category.isprintable()):
+        return False
+    return isinstance(channels, Mapping) and all(
+        each is None or isinstance(each, bool) for each in channels.values()
+    )
+
+
+def read_device(address: Any, settings: Settings | None, field: str = "address") -> str:
+    """Normalises a device's address. With ``settings``, a configured provider must accept it."""
+    try:
+        if not isinstance(address, str):
+            raise InvalidNotification(field, "must be text")
+        found = read_to({"push": address}, None).get("push")
+        if not found:
+            raise InvalidNotification(field, "must not be empty")
+        if settings is not None:
+            check_device(found[0], settings)
+    except InvalidNotification as error:
+        raise InvalidNotification(field, error.problem) from None
+    return str(found[0])

@@ -1,0 +1,194 @@
+"""``People``: the stored people, for Python programs, the command line and the HTTP API."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, replace
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Any, Final, Self
+
+from notify.config import Settings
+from notify.core.person import ADDRESS_CHANNELS, Person, Preference, person_key
+from notify.errors import InvalidInput, NotFound
+from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
+from notify.ledger.people import Choices, PersonUpdate
+from notify.recipients import digest, mask
+from notify.stores import Stores
+
+_MAX_AUTHOR: Final = 64
+_SHOWN_KEY: Final = 12
+_PAGE: Final = 500
+
+
+class People:
+    """The people whom ``Client.send_to`` can notify by id. Needs Redis. Thread-safe.
+
+        with People(settings) as people:
+            people.put("u42", email="ada@example.com", zone="Europe/Berlin")
+
+    ``by`` is recorded as the author of each change. Invalid input raises ``InvalidNotification``,
+    which names the field, and changes nothing. Every call is safe to repeat after
+    ``LedgerUnavailable``. Given ``stores``, it uses their connections and leaves them open. With
+    ``dry_run``, it checks all input, changes nothing, and knows nobody.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        by: str = "python",
+        stores: Stores | None = None,
+        dry_run: bool = False,
+    ) -> None:
+        if not isinstance(by, str) or not by.isprintable() or not 0 < len(by) <= _MAX_AUTHOR:
+            raise InvalidInput(f"by: must be 1 to {_MAX_AUTHOR} printable characters")
+        self._settings = settings
+        self._by = by
+        self._stores = stores or Stores(settings, create_tables=False)
+        self._dry_run = dry_run
+        self._owns_stores = stores is None
+
+    @classmethod
+    def on(cls, stores: Stores, *, by: str) -> Self:
+        """Uses the connections and settings of ``stores``."""
+        return cls(stores.settings, by=by, stores=stores)
+
+    def get(self, id: str) -> Person:
+        """Returns the person, without devices whose token is dead. Raises ``NotFound``."""
+        person = self._read(id)
+        if not person.exists:
+            raise NotFound("no person is stored under this id")
+        return self._without_dead_devices([person])[0]
+
+    def put(
+        self,
+        id: str,
+        *,
+        email: str | None = None,
+        sms: str | None = None,
+        webhook: str | None = None,
+        language: str | None = None,
+        zone: str | None = None,
+        quiet: str | Sequence[str] | None = None,
+    ) -> Person:
+        """Stores a person. Fields that are left out are removed; preferences and devices stay."""
+        return self.update(
+            id, email=email, sms=sms, webhook=webhook, language=language, zone=zone, quiet=quiet
+        )
+
+    def update(self, id: str, **fields: str | Sequence[str] | None) -> Person:
+        """Like ``put``, but changes only the fields that are given. None removes a field."""
+        return self._change(id, fields=read_fields(fields, self._settings))
+
+    def set_preferences(self, id: str, preferences: Choices) -> Person:
+        """Changes the given preferences, such as ``{"news": {"email": False}}``.
+
+        The channel "*" stands for the whole category. None returns to the category's default.
+        """
+        choices = read_choices(preferences, self._settings)
+        return self._change(id, action="preference", choices=choices)
+
+    def add_device(self, id: str, address: str) -> Person:
+        """Registers or renews a device, such as ``android:TOKEN``.
+
+        This ends the token's suppression, and takes the device from any other person.
+        """
+        address = read_device(address, self._settings)
+        # The owner changes first, so that nothing for the previous one can reach the device.
+        person = self._write(id, action="device added", register=[address])
+        if not self._dry_run:
+            self._stores.suppressions.remove("push", address, by=self._by)
+        return self._without_dead_devices([person])[0]
+
+    def remove_device(self, id: str, address: str) -> bool:
+        """Removes a device, given by its address or its key. Returns whether the person had it."""
+        person = self._read(id)
+        owned = {device_key(each): each for each in person.recipients("push")}
+        is_key = isinstance(address, str) and len(address) == _SHOWN_KEY and ":" not in address
+        found = owned.get(address) if is_key else read_device(address, None)
+        if found is None:
+            return False
+        if not self._dry_run:
+            # Also if Redis does not list it: during a restore, the archive may still have it.
+            update = PersonUpdate(key=person.key, action="device removed", unregister=[found])
+            self._stores.people.update(update, by=self._by)
+        return device_key(found) in owned
+
+    def __iter__(self) -> Iterator[Person]:
+        """Yields everybody in no order, including those of whom only preferences are known."""
+        rest = (each for each in self._stores.people.scan() if each.stored or each.preferences)
+        while page := [*islice(rest, _PAGE)]:
+            yield from self._without_dead_devices(page)
+
+    def close(self) -> None:
+        if self._owns_stores:
+            self._stores.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _read(self, id: str) -> Person:
+        key = person_key(read_person_id(id))
+        return Person(key=key, id=id) if self._dry_run else self._stores.people.get(id)
+
+    def _write(self, id: str, **change: Any) -> Person:
+        update = PersonUpdate(key=person_key(read_person_id(id)), id=id, **change)
+        if self._dry_run:
+            return _as_new_person(update, self._by)
+        return self._stores.people.update(update, by=self._by)
+
+    def _change(self, id: str, **change: Any) -> Person:
+        return self._without_dead_devices([self._write(id, **change)])[0]
+
+    def _without_dead_devices(self, people: Sequence[Person]) -> Sequence[Person]:
+        devices = [("push", each.address) for person in people for each in person.devices]
+        if not devices or self._dry_run:
+            return people
+        found = self._stores.suppressions.get_many(devices)
+        dead = {address for (_, address), entry in zip(devices, found, strict=True) if entry}
+        return [
+            replace(person, devices=tuple(d for d in person.devices if d.address not in dead))
+            for person in people
+        ]
+
+
+def _as_new_person(update: PersonUpdate, by: str) -> Person:
+    """What the change would make of a person who is not stored."""
+    now, to = datetime.now(UTC), {**update.fields, "push": update.register}
+    preferences = tuple(
+        Preference(category=category, channel=channel, enabled=enabled, at=now, by=by)
+        for category, channels in update.choices.items()
+        for channel, enabled in channels.items()
+        if enabled is not None
+    )
+    person = Person(key=update.key, id=update.id, preferences=preferences)
+    return person.overlaid({name: value for name, value in to.items() if value})
+
+
+def device_key(address: str) -> str:
+    """Names a device where its token is masked, as in ``notify suppression list``."""
+    return digest("push", address)[:_SHOWN_KEY]
+
+
+def person_facts(person: Person, *, reveal: bool = False) -> dict[str, Any]:
+    """The person as commands and the API show them. Addresses are masked, unless ``reveal``."""
+    shown = str if reveal else mask
+    addresses = {channel: shown(address) for channel, address in person.addresses.items()}
+    return {
+        "id": person.id,
+        **{channel: addresses.get(channel) for channel in ADDRESS_CHANNELS},
+        "language": person.language,
+        "zone": person.zone,
+        "quiet": list(person.quiet),
+        "devices": [
+            {
+                "address": shown(each.address),
+                "key": device_key(each.address),
+                "renewed_at": each.renewed_at.isoformat(),
+            }
+            for each in person.devices
+        ],
+        "preferences": [asdict(each) | {"at": each.at.isoformat()} for each in person.preferences],
+    }

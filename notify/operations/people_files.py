@@ -1,0 +1,223 @@
+"""Reads and writes stored people as a table."""
+
+import csv
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, date, datetime, time, timedelta
+from typing import Any, Final, TextIO
+
+from notify.batches import Row
+from notify.config import Settings
+from notify.core.person import (
+    ADDRESS_CHANNELS,
+    ALL_CHANNELS,
+    MAX_DEVICES,
+    PERSON_FIELDS,
+    Person,
+    Preference,
+    RegisteredDevice,
+    person_key,
+)
+from notify.core.preferences import CATEGORY_NAME, PREFERENCE_CHANNELS
+from notify.core.recipient_syntax import trim
+from notify.core.times import read_time
+from notify.core.untrusted_json import read_json
+from notify.errors import InvalidInput, InvalidNotification
+from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
+from notify.ledger.people import PersonUpdate
+from notify.operations.people import person_facts
+from notify.operations.spreadsheets import original_text, reversible_cell
+from notify.tables import Columns, Notation, Table, TableRow, cell_text, plain_name
+
+COLUMNS: Final = ("id", "key", *PERSON_FIELDS, "devices", "preferences")
+_OTHER_HEADINGS: Final = {
+    "id": ("person", "person_id", "user_id"),
+    "email": ("e_mail", "email_address", "e_mail_address"),
+    "sms": ("phone", "phone_number", "mobile", "mobile_number"),
+    "language": ("locale",),
+    "zone": ("time_zone", "timezone"),
+    "quiet": ("quiet_hours",),
+    "devices": ("device", "push"),
+}
+_NAMES: Final = {
+    heading: name for name in COLUMNS for heading in (name, *_OTHER_HEADINGS.get(name, ()))
+}
+_PREFERENCE: Final = "preference."
+_PREFERENCE_HEADING: Final = re.compile(r"preference\.[a-z0-9_-]{1,40}(?:\.[a-z*]{1,16})?")
+_KEY: Final = re.compile("[0-9a-f]{32}")
+_SWITCHES: Final = {"on": True, "off": False}
+_EARLIEST: Final = datetime(1970, 1, 2, tzinfo=UTC)
+_NOT_AS_EXPORTED: Final = "is not as notify person export writes it"
+
+
+def people_columns(*, ignore_extra: bool) -> Columns:
+    return Columns(
+        name_of=_column_of,
+        key="id",
+        key_holds="the people's ids",
+        known=", ".join((*COLUMNS, "preference.CATEGORY", "preference.CATEGORY.CHANNEL")),
+        ignore_extra=ignore_extra,
+    )
+
+
+def _column_of(heading: str) -> str | None:
+    lower = trim(heading).lower()
+    return lower if _PREFERENCE_HEADING.fullmatch(lower) else _NAMES.get(plain_name(heading))
+
+
+def read_people(table: Table, settings: Settings) -> Iterator[PersonUpdate | InvalidInput]:
+    """Yields each row's change, or its error. Raises ``InvalidInput`` if the file cannot be read.
+
+    An empty cell changes nothing.
+    """
+    for row in table.rows():
+        try:
+            if row.problem:
+                raise InvalidNotification(row.column, row.problem)
+            yield _update(_filled_cells(row), settings)
+        except InvalidNotification as error:
+            yield Row.invalid(row.number, error).error(table.name)
+
+
+def _filled_cells(row: TableRow) -> dict[str, Any]:
+    """Returns text for every cell, except for the arrays and objects of JSON."""
+    cells: dict[str, Any] = {}
+    for name, cell in row.cells.items():
+        is_time = isinstance(cell, date | time | timedelta)
+        if (is_time or isinstance(cell, bool)) and not name.startswith(_PREFERENCE):
+            stored_as = "a date or time" if is_time else "true or false"
+            raise InvalidNotification(name, f"is stored as {stored_as}; format its column as text")
+        if isinstance(cell, list | dict):
+            cells[name] = cell
+        elif cell is not None and (text := trim(cell_text(cell))):
+            # Only an export has a key, and only an export escapes formulas.
+            cells[name] = original_text(text) if row.cells.get("key") else text
+    return cells
+
+
+def _update(cells: dict[str, Any], settings: Settings) -> PersonUpdate:
+    id, key = _identity(cells.get("id"), cells.get("key"))
+    fields = {name: cells[name] for name in PERSON_FIELDS if cells.get(name)}
+    if isinstance(fields.get("quiet"), str):
+        fields["quiet"] = fields["quiet"].split(";")
+    register, known_devices = _devices(cells.get("devices", []), settings)
+    if id is None and (fields or register or known_devices):
+        raise InvalidNotification("id", "is missing")
+    preferences = _parsed("preferences", cells.get("preferences", []))
+    is_exported = isinstance(preferences, list)
+    choices = {} if is_exported else read_choices(preferences, settings)
+    for name in cells:
+        if name.startswith(_PREFERENCE):
+            for category, channels in _choice(name, cells[name], settings).items():
+                choices[category] = choices.get(category, {}) | channels
+    return PersonUpdate(
+        key=key,
+        id=id,
+        action="import",
+        fields=read_fields(fields, settings),
+        choices=choices,
+        register=register,
+        known_devices=known_devices,
+        known_preferences=[*map(_exported_preference, preferences)] if is_exported else (),
+    )
+
+
+def _identity(id: Any, key: Any) -> tuple[str | None, str]:
+    """A key identifies a person whose id is unknown, and reveals an id that was changed."""
+    if key is not None and not (isinstance(key, str) and _KEY.fullmatch(key)):
+        raise InvalidNotification("key", "must be a key from notify person export, or empty")
+    if id is None:
+        if key is None:
+            raise InvalidNotification("id", "is missing")
+        return None, key
+    own_key = person_key(read_person_id(id))
+    if key not in (None, own_key):
+        raise InvalidNotification(
+            "key",
+            "belongs to another id; a spreadsheet may have changed the id, as from 007 to 7. For a"
+            " new person, leave the key empty",
+        )
+    return id, own_key
+
+
+def _parsed(column: str, cell: Any) -> Any:
+    try:
+        return read_json(cell) if isinstance(cell, str) else cell
+    except ValueError:
+        raise InvalidNotification(column, "is not valid JSON") from None
+
+
+def _devices(cell: Any, settings: Settings) -> tuple[list[str], list[RegisteredDevice]]:
+    """Returns the plain addresses, and the devices that an export wrote with their times."""
+    is_plain = isinstance(cell, str) and not cell.startswith("[")
+    items = cell.split() if is_plain else _parsed("devices", cell)
+    if not isinstance(items, list) or len(items) > MAX_DEVICES:
+        raise InvalidNotification("devices", f"must be a list of at most {MAX_DEVICES} addresses")
+    plain, exported = [], []
+    for item in items:
+        if isinstance(item, dict):
+            address = read_device(item.get("address"), None, "devices")
+            renewed_at = _exported_time("devices", item.get("renewed_at"))
+            exported.append(RegisteredDevice(address=address, renewed_at=renewed_at))
+        else:
+            plain.append(read_device(item, settings, "devices"))
+    return plain, exported
+
+
+def _choice(column: str, cell: Any, settings: Settings) -> dict[str, dict[str, bool | None]]:
+    category, _, channel = column.removeprefix(_PREFERENCE).partition(".")
+    try:
+        enabled = _SWITCHES.get(str(cell).lower())
+        enabled = Notation().boolean(cell) == "true" if enabled is None else enabled
+        return read_choices({category: {channel or ALL_CHANNELS: enabled}}, settings)
+    except ValueError:
+        raise InvalidNotification(column, "must be on or off") from None
+    except InvalidNotification as error:
+        raise InvalidNotification(column, error.problem) from None
+
+
+def _exported_preference(item: Any) -> Preference:
+    """Its category need not be configured: an opt-out must survive a move to another site."""
+    match item:
+        case {"category": str(name), "channel": channel, "enabled": bool(enabled), "by": str(by)}:
+            is_known = CATEGORY_NAME.fullmatch(name) and channel in (
+                *PREFERENCE_CHANNELS,
+                ALL_CHANNELS,
+            )
+            if is_known and by.isprintable() and len(by) <= 64:
+                at = _exported_time("preferences", item.get("at"))
+                return Preference(category=name, channel=channel, enabled=enabled, at=at, by=by)
+    raise InvalidNotification("preferences", _NOT_AS_EXPORTED)
+
+
+def _exported_time(column: str, value: Any) -> datetime:
+    at = read_time(value)
+    if at is None or at < _EARLIEST:
+        raise InvalidNotification(column, _NOT_AS_EXPORTED)
+    return at
+
+
+def write_people(people: Iterable[Person], file: TextIO) -> int:
+    """Writes CSV that ``read_people`` reads back, and returns the number of rows."""
+    writer, count = csv.writer(file), 0
+    writer.writerow(COLUMNS)
+    for person in people:
+        facts = person_facts(person, reveal=True)
+        texts = (facts[name] or "" for name in (*ADDRESS_CHANNELS, "language", "zone"))
+        writer.writerow(
+            (
+                *map(
+                    reversible_cell, (person.id or "", person.key, *texts, "; ".join(person.quiet))
+                ),
+                *map(_json_cell, (facts["devices"], facts["preferences"])),
+            )
+        )
+        count += 1
+    return count
+
+
+def _json_cell(items: list[Mapping[str, Any]]) -> str:
+    """Escapes, as JSON, the signs at which a spreadsheet might begin a new cell."""
+    text = json.dumps(items, separators=(",", ":")) if items else ""
+    return re.sub(r"[;|]|(?<=,)[ =+@-]", lambda found: f"\\u{ord(found[0]):04x}", text)

@@ -1,0 +1,144 @@
+"""``notify person import`` and ``export``."""
+
+import csv
+import io
+import json
+import re
+import tracemalloc
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from notify import People, load_settings
+from notify.core.person import person_key
+from notify.operations.spreadsheets import original_text, reversible_cell
+from tests.directory.conftest import EMAIL, NUMBER, PHONE, TABLET
+
+pytestmark = pytest.mark.redis
+
+
+def imported(run, text, *options):
+    Path("people").write_text(text, encoding="utf-8")
+    return run("person", "import", "people", "--yes", *options)
+
+
+def test_an_import_fills_in_cells_and_can_be_repeated(run, people):
+    people.put("007", language="fr", zone="UTC")
+    text = (
+        "Customers\n\nUser ID;E-Mail;Phone;Time Zone;locale;quiet;devices;preference.news\n"
+        f'007;{EMAIL};+49 151 12345678;Asia/Tokyo;;"22:00-07:00; SUN 00:00-24:00";'
+        f"{PHONE} {TABLET};No\n"
+        "u43;;;;;;;ON\n"
+    )
+    Path("people").write_text(text)
+    assert "nothing was imported" in run("person", "import", "people").out
+    assert people.get("007").addresses == {}
+
+    assert json.loads(imported(run, text, "--json").out)["changed"] == 2
+    assert json.loads(imported(run, text, "--json").out)["changed"] == 0
+
+    person = people.get("007")
+    assert person.addresses == {"email": EMAIL, "sms": NUMBER}
+    assert (person.language, person.zone) == ("fr", "Asia/Tokyo")
+    assert person.quiet == ("22:00-07:00", "SUN 00:00-24:00")
+    assert set(person.recipients("push")) == {PHONE, TABLET}
+    assert not person.preference("news", "sms").enabled
+    assert people.get("u43").preference("news", "sms").enabled
+
+
+def test_json_may_have_numbers_lists_and_preferences(run, people):
+    row = {"id": 42, "sms": None, "devices": [PHONE], "preferences": {"news": {"email": False}}}
+    assert imported(run, json.dumps(row)).code == 0
+    person = people.get("42")
+    assert person.recipients("push") == (PHONE,)
+    assert not person.preference("news", "email").enabled
+
+
+def test_an_invalid_row_names_its_column_and_stops_the_import(run, people):
+    rows = [
+        ("id", {"email": EMAIL}),
+        ("id", {"id": "a b"}),
+        ("id", {"id": True}),
+        ("id", {"id": "1.23457E+11"}),
+        ("id", {"key": person_key("u1"), "email": EMAIL}),
+        ("key", {"id": "7", "key": person_key("007")}),
+        ("email", {"id": "u1", "email": "secret"}),
+        ("email", {"id": "u1", "email": [EMAIL]}),
+        ("zone", {"id": "u1", "zone": "+02:00"}),
+        ("devices", {"id": "u1", "devices": "secret"}),
+        ("devices", {"id": "u1", "devices": [{"address": PHONE}]}),
+        ("preferences", {"id": "u1", "preferences": "secret"}),
+        ("preferences", {"id": "u1", "preferences": [{"category": "a:b"}]}),
+        ("preference.news", {"id": "u1", "preference.news": "secret"}),
+        ("preference.news.fax", {"id": "u1", "preference.news.fax": "on"}),
+        ("preference.account", {"id": "u1", "preference.account": "off"}),
+    ]
+    text = "".join(f"{json.dumps(row)}\n" for _, row in [*rows, ("", {"id": "good"})])
+
+    stopped = imported(run, text)
+    assert stopped.code == 2
+    found = re.findall(r"people:(\d+): column (\S+):", stopped.err)
+    assert found == [(str(number), column) for number, (column, _) in enumerate(rows, 1)]
+    assert "secret" not in stopped.err
+    assert [*people] == []
+
+    assert imported(run, text, "--on-error", "skip").code == 5
+    assert [each.id for each in people] == ["good"]
+
+
+def test_a_file_without_ids_is_refused(run):
+    assert "the column with the people's ids" in imported(run, f"email\n{EMAIL}\n").err
+
+
+def test_an_export_has_no_formula_and_imports_into_an_equal_directory(
+    run, people, stores, monkeypatch
+):
+    people.put("007", email="=1+1@example.com", sms=NUMBER, quiet=["22:00-07:00", "SUN 9:00-12:00"])
+    people.put("a|=cmd", email="'+x@bücher.example", webhook="https://example.com/a;@b", zone="UTC")
+    people.add_device("007", PHONE)
+    stores.people.set_preferences(person_key("007"), {"news": {"*": False}}, by="=A1;=B1,=C1|@D")
+    stores.people.set_preferences(person_key("guest"), {"gone": {"sms": False}}, by="recipient")
+
+    assert run("person", "export", "all.csv").out == "3 exported\n"
+
+    text = Path("all.csv").read_text(encoding="utf-8")
+    for separator in ",;|\t":
+        cells = [cell for row in csv.reader(io.StringIO(text), delimiter=separator) for cell in row]
+        assert [each for each in cells if re.match(r' *"*[=+@-]', each) and each != NUMBER] == []
+    monkeypatch.setenv("NOTIFY_REDIS_PREFIX", f"{stores.settings.redis.prefix}b")
+    assert run("person", "import", "all.csv", "--yes").code == 0
+    with People(load_settings()) as copy:
+        assert {each.key: each for each in copy} == {each.key: each for each in people}
+
+
+def test_importing_an_old_export_keeps_a_newer_opt_out(run, people):
+    people.set_preferences("u42", {"news": {"email": True}})
+    run("person", "export", "all.csv")
+    before = people.set_preferences("u42", {"news": {"email": False}})
+
+    assert run("person", "import", "all.csv", "--yes").code == 0
+    assert people.get("u42") == before
+
+
+@given(st.text("'\"=+-@;| a1\uff1d"))
+def test_an_escaped_cell_is_read_back_unchanged(text):
+    assert original_text(reversible_cell(text)) == text
+
+
+def test_memory_does_not_grow_with_the_number_of_people(run):
+    def peak(count):
+        rows = "".join(f"u{count}-{n},{n}-{'a' * 50}@example.com\n" for n in range(count))
+        Path("people").write_text(f"id,email\n{rows}")
+        tracemalloc.start()
+        try:
+            assert f"{count} stored" in run("person", "import", "people", "--yes").out
+            return tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+
+    peak(1)
+    small = peak(1000)
+    # Keeping the rows would take about 1 kB each.
+    assert peak(5000) - small < 4000 * 200

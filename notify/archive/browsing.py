@@ -2,18 +2,19 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime, tzinfo
 from typing import Final
 
 from sqlalchemy import Connection, func, select
 
 from notify.archive.columns import instant
 from notify.archive.database import Database
+from notify.archive.records.rows import QUARTER_HOUR
 from notify.archive.schema import DEAD_LETTERS
 from notify.archive.search import Filter, Search
 
-_DAY: Final = 86_400_000_000
 _IN_INDEX_ORDER: Final = """
 SELECT set_config('enable_sort', 'off', true), set_config('enable_incremental_sort', 'off', true)
 """
@@ -46,13 +47,13 @@ class LetterPage:
     counts: Mapping[str, Counter[str]]
 
 
-def browse(archive: Database, wanted: Filter, *, count: int) -> LetterPage:
+def browse(archive: Database, wanted: Filter, *, count: int, zone: tzinfo = UTC) -> LetterPage:
     """Returns the filter's page, and counts at most ``count`` letters in the same pass.
 
-    Raises ``NotFound`` for an unknown ``after``.
+    Days are those of ``zone``. Raises ``NotFound`` for an unknown ``after``.
     """
     columns = DEAD_LETTERS.c
-    facets = (columns.reason, columns.provider, columns.template, columns.dead_at // _DAY)
+    facets = (columns.reason, columns.provider, columns.template, columns.dead_at // QUARTER_HOUR)
     with archive.reading() as connection:
         search = _search(connection, replace(wanted, limit=count))
         query = search.page(columns.seq, *facets).where(*search.after(connection))
@@ -64,12 +65,19 @@ def browse(archive: Database, wanted: Filter, *, count: int) -> LetterPage:
             for row in connection.execute(shown.where(columns.seq.in_(seqs)))
         }
     counts = {name: Counter[str]() for name in ("reason", "provider", "template", "day")}
-    for (*values, day), number in Counter(row[1:] for row in found).items():
-        values.append(f"{instant(day * _DAY):%Y-%m-%d}")
+    quarters = {row[-1] for row in found}
+    days = {each: _day(instant(each * QUARTER_HOUR), zone) for each in quarters}
+    for values, number in Counter((*row[1:-1], days[row[-1]]) for row in found).items():
         for counter, value in zip(counts.values(), values, strict=True):
             counter[value or ""] += number
     page = [letters[seq] for seq in seqs if seq in letters]
     return LetterPage(letters=page, counted=len(found), counts=counts)
+
+
+def _day(time: datetime, zone: tzinfo) -> str:
+    with suppress(OverflowError):  # A foreign publisher's time may be at the edge of the calendar.
+        time = time.astimezone(zone)
+    return time.date().isoformat()
 
 
 def freeze(archive: Database, wanted: Filter, at_most: int) -> tuple[Filter, int]:

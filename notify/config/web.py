@@ -5,12 +5,13 @@ from typing import Annotated, Final, Literal, get_args
 
 from pydantic import AfterValidator, Field
 
+from notify.config import zonenames
 from notify.config.types import Networks, Strict
 from notify.errors import ConfigError
 
 Role = Literal["viewer", "support", "operator"]
 ROLES: Final[tuple[Role, ...]] = get_args(Role)
-"""Each may do what those before it may."""
+"""Each role includes those before it."""
 LOOPBACK: Final = re.compile(r"(localhost|127(\.[0-9]{1,3}){3}|\[::1\])(:[0-9]+)?", re.IGNORECASE)
 """A host, perhaps with a port, that can only be this machine."""
 _HEADER_NAME: Final = r"^[A-Za-z0-9-]+$"
@@ -32,6 +33,10 @@ def _check_listen(listen: str) -> str:
     return listen
 
 
+def _check_zone(name: str) -> str:
+    return zonenames.zone(name).key
+
+
 Listen = Annotated[str, AfterValidator(_check_listen)]
 
 
@@ -49,6 +54,8 @@ class ConsoleSettings(Strict):
     listen: Listen | None = None
     """HOST:PORT, or the path of a Unix socket. If this is unset, the console is disabled. It has
     its own address so that a proxy that exposes the API does not also expose the console."""
+    zone: Annotated[str, AfterValidator(_check_zone)] = "UTC"
+    """The time zone in which the console shows and reads times, such as "Europe/Berlin"."""
     login: Literal["none", "users", "proxy"] = "none"
     """none: anyone who can connect is an operator (loopback or a Unix socket only). users: the
     users of "notify console-user". proxy: users whom a proxy has authenticated and names in its

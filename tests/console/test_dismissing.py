@@ -24,10 +24,10 @@ def test_an_operator_dismisses_what_needs_attention(site, plain_page):
     page.goto("/overview")
     assert "4 dead letters" in click(page, "4 open dead letters")
 
-    assert "Select some dead letters" in click(page, "Dismiss the selected")
+    assert "Select some dead letters" in click(page, "Dismiss selected")
     page.go_back()
     page.get_by_label("Select outage:0").check()
-    assert "1 open dead letter will be closed" in click(page, "Dismiss the selected")
+    assert "1 open dead letter will be closed" in click(page, "Dismiss selected")
     page.get_by_label("Reason").fill(HOSTILE)
     assert dismissed(site) == []
     assert "3 dead letters" in click(page, "Yes, dismiss")
@@ -39,7 +39,7 @@ def test_an_operator_dismisses_what_needs_attention(site, plain_page):
     click(page, "Yes, dismiss")
     assert dismissed(site) == ["outage:0", "outage:1"]
 
-    assert "2 open dead letters will be closed" in click(page, "Dismiss all that match")
+    assert "2 open dead letters will be closed" in click(page, "Dismiss all matching")
     archive(site, "meanwhile", [1])
     click(page, "Yes, dismiss")
     expect(page.get_by_role("status")).to_have_text("2 dead letters were dismissed.")

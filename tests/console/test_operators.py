@@ -92,9 +92,9 @@ def test_counts_narrow_the_list_and_its_address_holds_the_filters(
     assert page.locator("tbody tr").count() == 50
     assert NUMBER not in page.content() and "A secret" not in page.content()
     click(page, "Next page")
-    assert page.locator("tbody td a").all_inner_texts() == ["list:2", "list:1", "list:0"]
+    assert page.locator("tbody th a").all_inner_texts() == ["list:2", "list:1", "list:0"]
     click(page, "First page")
-    assert "notify dead list --reason refused --batch list" in click(page, "refused")
+    assert "notify dead list --reason refused --batch list" in click(page, "Message rejected")
     assert page.url.endswith("/dead?batch=list&reason=refused")
     page.click("summary")
     check_page(page, "dead")
@@ -156,7 +156,7 @@ def test_the_export_is_that_of_the_command(site: Deployment, tmp_path: Path) -> 
         ("/replay/question?letter=999999", 200, "nothing to send"),
         ("/providers/sms/other/pause", 404, "No provider other"),
         ("/batches/other", 404, "no batch other"),
-        ("/batches?before=2020-01-01T00:00Z", 200, "no batch"),
+        ("/batches?before=2020-01-01T00:00Z", 200, "No batches"),
         ("/schedules?name=other", 404, "no schedule"),
         ("/schedules/:schedule", 404, "no schedule"),
         ("/schedules?start=4000", 200, "First page"),
@@ -173,17 +173,17 @@ def test_a_replay_sends_what_was_shown_and_only_once(site: Deployment, page: Pag
     archive(site, "shown", [1, 2])
     archive(site, "shown", [3], reason="unknown_outcome")
     page.goto("/dead?batch=shown")
-    said = click(page, "Replay all that match")
-    assert "2 of 3 dead letters" in said and "1 left out: it may have arrived" in said
+    said = click(page, "Replay all matching")
+    assert "2 of 3 dead letters" in said and "1 skipped: it may have arrived" in said
     check_page(page, "replay")
     archive(site, "shown", [4])
     assert "2 of 3 dead letters" in click(page, "Continue")
     archive(site, "shown", [0])  # It died before the others, and is archived after them.
-    assert "Say why" in click(page, "Begin the replay")
+    assert "Enter a reason" in click(page, "Start the replay")
     check_page(page, "replay-question")
     page.fill("#why", "the gateway is back")
     with page.expect_request("**/replay") as sent:
-        click(page, "Begin the replay")
+        click(page, "Start the replay")
     assert post(site, "/replay", parse_qsl(sent.value.post_data or "")).url == page.url
 
     expect(page.locator("main .badge")).to_have_text("finished")
@@ -202,11 +202,11 @@ def test_selected_letters_that_may_arrive_twice_need_consent(
     archive(site, "some", [1, 2], reason="unknown_outcome")
     plain_page.goto("/dead?batch=some")
     plain_page.get_by_label("Select some:2").check()
-    assert "0 of 1 dead letter " in click(plain_page, "Replay the selected")
+    assert "0 of 1 dead letter " in click(plain_page, "Replay selected")
     plain_page.check("#unknown")
     assert "may get a second copy" in click(plain_page, "Continue")
     plain_page.fill("#why", "she asked")
-    click(plain_page, "Begin the replay")
+    click(plain_page, "Start the replay")
     site.until_sent("some:2")
     assert site.ledger.record("some:1") is None
 
@@ -220,24 +220,24 @@ def test_a_large_replay_asks_for_its_number_and_can_be_paused_and_cancelled(
     page.fill("#rate", "1")
     page.fill("#at_most", "1001")
     said = click(page, "Continue")
-    assert "Of the oldest 100, which were examined" in said and "about 17 minutes" in said
+    assert "Of the oldest 100," in said and "about 17 minutes" in said
     page.fill("#why", "an outage")
     page.fill("#number", "1000")
-    assert "Type the number of letters" in click(page, "Begin the replay")
+    assert "Type the number of dead letters" in click(page, "Start the replay")
     page.fill("#number", "1001")
-    assert "of 1,001" in click(page, "Begin the replay")
+    assert "of 1,001" in click(page, "Start the replay")
     name = page.inner_text("h1")
-    assert "still runs" in post(site, f"/batches/{name}/resume").text
+    assert "is still running" in post(site, f"/batches/{name}/resume").text
 
-    assert "It is paused" in click(page, "Pause")
+    assert "Paused." in click(page, "Pause")
     eventually(lambda: not stored(site, name).running, "the replay has stopped")
     before = stored(site, name).sent
     page.reload()
     click(page, "Resume")
     eventually(lambda: stored(site, name).sent > before, "the replay goes on")
     click(page, "Cancel")
-    assert "It is cancelled" in click(page, "Cancel the batch")
-    assert "cancelled before its turn" in click(page, "Count them")
+    assert "Cancelled." in click(page, "Cancel the batch")
+    assert "cancelled before its turn" in click(page, "Count the results")
     done = [action for action, _ in actions(site, name)]
     assert done == ["dead replay", "batch pause", "batch resume", "cancel"]
     assert post(site, f"/batches/{name}/resume").status_code == 400
@@ -321,7 +321,7 @@ def test_single_notifications_for_later_come_in_pages(site: Deployment, plain_pa
     assert "Next page" not in click(plain_page, "Next page")
     click(plain_page, "later-52")
     click(plain_page, "Cancel")
-    assert "its content is deleted" in click(plain_page, "Cancel it")
+    assert "Its content was deleted" in click(plain_page, "Cancel it")
     assert "later-52" not in site.cli("schedule", "list", "--limit", "100").stdout
     site.cli("cancel", "--label", "schedule=later-51", "--yes")
     plain_page.goto("/schedules")

@@ -1,4 +1,4 @@
-"""Support's screens, in a browser: Find, Notification, Suppressions and Actions."""
+"""Support's screens, in a browser: Find, Notification, Suppressions and the audit log."""
 
 import json
 import re
@@ -110,7 +110,7 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     says(page, "kept for 7 days")
     search(page, "0049 (170) 111-0001")
     check_page(page, "find")
-    press(page, "Text to +49***01")
+    press(page, "SMS to +49***01")
     says(page, "could not be delivered", "does not exist", "E21 means: no network has this number")
     assert wrong not in page.content() and body not in page.content()
     check_page(page, "notification")
@@ -130,7 +130,7 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     expect(page.locator("blockquote")).to_contain_text("as our provider has confirmed")
     says(
         page,
-        "Text to +49***10",
+        "SMS to +49***10",
         "Sent again by ann",
         "Receipt from texts: delivered",
         "Callback to shop",
@@ -156,7 +156,7 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
         assert not re.search(f"11100(01|10)|111-0001|{digest('sms', wrong)[:12]}", trace)
 
     assert (answer := page.goto("/providers/sms/texts/pause")) and answer.status == 403
-    says(page, "needs the role operator, and yours is support")
+    says(page, "needs the operator role; you are support")
     check_page(page, "refused")
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("status")).to_have_text("You are logged out.")
@@ -208,7 +208,7 @@ def test_hostile_text_stays_text_and_a_reveal_is_recorded(site: Deployment, page
     refused(site, "hostile", "+491701110004", body=f"Hi {HOSTILE}", labels={"note": HOSTILE})
     search(page, f"note={HOSTILE}")
     expect(page.get_by_role("searchbox")).to_have_value(f"note={HOSTILE}")
-    press(page, "Text to")
+    press(page, "SMS to")
     says(page, HOSTILE)
     press(page, "Reveal")
     says(page, "+491701110004", f"Hi {HOSTILE}")
@@ -222,7 +222,7 @@ def test_hostile_text_stays_text_and_a_reveal_is_recorded(site: Deployment, page
 
     site.cli("dead", "show", "hostile", "--reveal", "--by", HOSTILE)
     page.goto("/actions")
-    page.get_by_label("Who").fill(HOSTILE)
+    page.get_by_label("User").fill(HOSTILE)
     press(page, "Filter")
     says(page, HOSTILE, "dead show")
     expect(page.locator("tbody tr")).to_have_count(1)
@@ -235,12 +235,12 @@ def test_a_receipt_is_explained_and_its_suppression_lifted(site: Deployment, pag
     provider_id = site.until_sent("bounced").provider_id
     eventually(lambda: "did not arrive" in site.cli("status", "bounced").stdout, "the receipt")
     search(page, provider_id)
-    press(page, "Text to")
+    press(page, "SMS to")
     says(page, "reports: nobody has this number", "only the application can", "is suppressed")
     check_page(page, "undelivered")
-    press(page, "Lift the suppression")
-    press(page, "Lift the suppression")
-    says(page, "+49***05 is no longer suppressed", "What happened")
+    press(page, "Remove the suppression")
+    press(page, "Remove the suppression")
+    says(page, "+49***05 is no longer suppressed", "Timeline")
     assert "+49***05" not in site.cli("suppression", "list").stdout
 
 
@@ -248,12 +248,15 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
     site: Deployment, page: Page
 ) -> None:
     page.goto("/suppressions/add")
-    for recipient, answer in (("ada@", "There is a problem"), ("Ada@example.com", "gets nothing")):
+    for recipient, answer in (
+        ("ada@", "There is a problem"),
+        ("Ada@example.com", "is now suppressed"),
+    ):
         page.get_by_label("Phone number").fill(recipient)
-        press(page, "Send nothing more")
+        press(page, "Suppress the recipient")
         says(page, answer)
     search(page, "ada@EXAMPLE.com")
-    says(page, "is suppressed, and gets no emails", "Nothing was found", "never handed it")
+    says(page, "is suppressed", "Nothing was found", "never handed it")
     check_page(page, "nothing-found")
 
     with closing(provision.suppressions(site.settings)) as stored:
@@ -270,14 +273,14 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
         ["https://shop1.example/***", "https://shop0.example/***", "A***@example.com"]
     )
     check_page(page, "suppressions")
-    press(page, "Lift A***")
+    press(page, "Remove A***")
     question = page.url
     press(page, "Reveal")
     says(page, "Ada@example.com")
-    press(page, "Lift the suppression")
+    press(page, "Remove the suppression")
     site.cli("suppression", "add", "email", "ada@example.com")
     page.goto(question)
-    says(page, "has been lifted")
+    says(page, "has been removed")
     page.goto("/actions?subject=example.com")
     expect(page.locator(".badge")).to_have_text(["suppression remove", "reveal", "suppression add"])
 
@@ -305,10 +308,10 @@ def test_an_update_waits_for_focus_and_for_the_pause_button(
         page.clock.install(time=0)
         page.clock.pause_at(3600)
         page.goto("/notifications/silent")
-        (link := page.get_by_text("Lift the suppression")).focus()
+        (link := page.get_by_text("Remove the suppression")).focus()
         site.cli("suppression", "remove", "sms", number)
         page.clock.run_for(3000)
-        expect(page.get_by_role("status")).to_have_text("Not updated while you work here")
+        expect(page.get_by_role("status")).to_have_text("Not updated while you are using this page")
         page.get_by_role("button", name="Pause updates").click()
         page.clock.run_for(9000)
         says(page, "Updates are paused", "is suppressed", "has not told us whether it arrived")
@@ -325,7 +328,7 @@ def test_what_stands_in_the_way_of_a_change_is_said(site: Deployment, http: http
     path, form = f"/notifications/late/letters/{row.seq}", {"late": "true"}
     assert "It has expired" in http.post(path, data={"recipient": ""}).text
     site.cli("suppression", "add", "sms", number)
-    assert "lift the suppression first" in http.post(path, data=form).text
+    assert "remove the suppression first" in http.post(path, data=form).text
     site.cli("suppression", "remove", "sms", number)
     site.sandbox.script(number, Answer(status=500))
     http.post(f"{path}/send", data=form)
@@ -358,8 +361,8 @@ def test_every_reason_has_a_page_even_in_a_strangers_letter(
             "amqp://guest:guest@127.0.0.1:1/",
             "Sending it again was interrupted",
         ),
-        ("NOTIFY_REDIS_URL", "redis://127.0.0.1:1", "Redis does not answer"),
-        ("NOTIFY_ARCHIVE_URL", "postgresql://127.0.0.1:1/notify", "archive does not answer"),
+        ("NOTIFY_REDIS_URL", "redis://127.0.0.1:1", "Redis is unavailable"),
+        ("NOTIFY_ARCHIVE_URL", "postgresql://127.0.0.1:1/notify", "archive is unavailable"),
     ],
     ids=["rabbitmq", "redis", "archive"],
 )
@@ -394,11 +397,11 @@ def test_odd_input_gets_a_page_that_says_so(site: Deployment) -> None:
     with httpx.Client(base_url=url, headers={"Origin": url}, follow_redirects=True) as client:
         for path, status, text in (
             ("/nowhere", 404, "no such page"),
-            ("/notifications/%00%ff", 404, "Nothing is known of this id"),
+            ("/notifications/%00%ff", 404, "No notification has this id"),
             (f"/notifications/x/letters/{10**30}", 404, "no longer in the archive"),
             (f"/suppressions/sms/{10**400}", 400, "since"),
             ("/suppressions?channel=fax", 400, "channel"),
-            ("/actions?until=9999-12-31&actor=%00", 200, "No such action"),
+            ("/actions?until=9999-12-31&actor=%00", 200, "No entry matches"),
             ("/runbooks/..%5Cguides", 404, "no runbook"),
             ("/find/of-a-colleague", 200, "Search again"),
         ):

@@ -49,7 +49,7 @@ class Requires:
             raise HTTPException(303, "Log in first.", {"Location": url("/login", next=wanted)})
         request.state.user = user
         if not user.may(self.role):
-            raise HTTPException(403, f"This needs the role {self.role}, and yours is {user.role}.")
+            raise HTTPException(403, f"This needs the {self.role} role; you are {user.role}.")
         return user
 
 
@@ -71,7 +71,7 @@ def _local_user(request: Request) -> User:
     ):
         raise HTTPException(
             403,
-            "This console has no login, so it answers only at localhost and not through a proxy."
+            "This console has no login, so it works only on localhost and not through a proxy."
             " An operator can set console.login in notify.toml.",
         )
     return User(name="local", role="operator")
@@ -83,7 +83,7 @@ def _proxy_user(request: Request, console: ConsoleSettings) -> User:
         peer = ip_address(request.client.host) if request.client else None
         peer = getattr(peer, "ipv4_mapped", None) or peer
         if peer is None or not any(peer in network for network in console.trusted_proxies):
-            raise HTTPException(403, "This request has not come through a trusted proxy.")
+            raise HTTPException(403, "This request did not come through a trusted proxy.")
     # A header that is there twice may be the browser's own, to which the proxy has added.
     names, groups = (
         [value.encode("latin-1").decode(errors="replace") for value in request.headers.getlist(key)]

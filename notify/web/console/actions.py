@@ -1,6 +1,6 @@
-"""The screen Actions: who did what."""
+"""The audit log: who changed or revealed what."""
 
-from datetime import UTC, date, datetime, time
+from datetime import date, datetime, time
 from typing import Annotated
 
 from fastapi import APIRouter, Request, Response
@@ -10,6 +10,7 @@ from notify.archive.actions import list_actions
 from notify.archive.columns import micros
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, Microseconds, render
+from notify.web.console.times import ZONE
 from notify.web.services import ServicesDep
 
 router = APIRouter()
@@ -27,7 +28,7 @@ def actions(
     before: Microseconds | None = None,
 ) -> Response:
     if until and before is None:
-        before = micros(datetime.combine(until, time.max, UTC))
+        before = micros(datetime.combine(until, time.max, ZONE.get()))
     wanted = {"actor": actor.strip(), "action": action.strip(), "subject": subject.strip()}
     entries, next = list_actions(services.stores.database, limit=PAGE_SIZE, before=before, **wanted)
     return render(request, "actions.html", entries=entries, next=next, wanted=wanted, until=until)

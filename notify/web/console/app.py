@@ -4,6 +4,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
+from zoneinfo import ZoneInfo
 
 from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
@@ -38,6 +39,7 @@ from notify.web.console import (
     suppressions,
 )
 from notify.web.console.pages import render
+from notify.web.console.times import ZONE
 from notify.web.services import Services
 
 log = logging.getLogger(__name__)
@@ -58,10 +60,12 @@ SCREENS: Final[tuple[APIRouter, ...]] = (
     schedules.router,
 )
 
+# A handler may set its own value for one of these.
 _HEADERS: Final = {
     "Content-Security-Policy": (
         "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self';"
-        " connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+        " connect-src 'self'; frame-src 'self'; form-action 'self'; base-uri 'none';"
+        " frame-ancestors 'none'"
     ),
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
@@ -74,13 +78,13 @@ _QUERY_SECONDS: Final = 5.0
 # The first class that fits an error decides its status and its title.
 _ERRORS: Final = (
     (NotFound, 404, "Not found"),
-    (UsageError, 400, "That cannot be done"),
-    (LedgerUnavailable, 503, "Redis does not answer"),
-    (QueryTimeout, 504, "That takes too long"),
-    (StoreUnavailable, 503, "The archive does not answer"),
-    (Unavailable, 503, "RabbitMQ does not answer"),
-    (PublishError, 503, "RabbitMQ has not confirmed it"),
-    (NotifyError, 503, "Notify is not set up for this"),
+    (UsageError, 400, "Invalid request"),
+    (LedgerUnavailable, 503, "Redis is unavailable"),
+    (QueryTimeout, 504, "The query took too long"),
+    (StoreUnavailable, 503, "The archive is unavailable"),
+    (Unavailable, 503, "RabbitMQ is unavailable"),
+    (PublishError, 503, "RabbitMQ did not confirm the message"),
+    (NotifyError, 503, "Configuration error"),
 )
 
 
@@ -107,6 +111,7 @@ def build_console(services: Services) -> FastAPI:
 async def _protect(request: Request, handle: Callable[[Request], Awaitable[Response]]) -> Response:
     """Refuses forged forms, turns errors into pages, and adds the headers."""
     headers = request.headers
+    ZONE.set(ZoneInfo(request.app.state.services.settings.console.zone))
     try:
         if request.method not in ("GET", "HEAD"):
             # Browsers say where a form came from, so no token is needed (as in Go's net/http).
@@ -120,7 +125,8 @@ async def _protect(request: Request, handle: Callable[[Request], Awaitable[Respo
             response = await handle(request)
     except Exception as error:
         response = _error_page(request, error)
-    response.headers.update(_HEADERS)
+    for name, value in _HEADERS.items():
+        response.headers.setdefault(name, value)
     static = request.scope["path"].startswith("/static/")
     response.headers["Cache-Control"] = "no-cache" if static else "no-store"
     return response
@@ -130,18 +136,18 @@ def _error_page(request: Request, error: Exception) -> Response:
     headers = None
     if isinstance(error, HTTPException):
         status, text, headers = error.status_code, error.detail, error.headers
-        title = {403: "Not allowed", 404: "Not found"}.get(status, "That cannot be done")
+        title = {403: "Not allowed", 404: "Not found"}.get(status, "Invalid request")
         text = "There is no such page." if text == "Not Found" else text
     elif isinstance(error, RequestValidationError):
-        status, title = 400, "That cannot be done"
+        status, title = 400, "Invalid request"
         text = "; ".join(f"“{each['loc'][-1]}”: {each['msg']}" for each in error.errors())
     elif isinstance(error, NotifyError):
         _, status, title = next(each for each in _ERRORS if isinstance(error, each[0]))
         text = str(error)
     else:
         log.error("a page of the console is broken", extra=event(error=safe_traceback(error)))
-        status, title = 500, "Something is broken"
-        text = "This is a fault in Notify. The log of notify api says where it happened."
+        status, title = 500, "Internal error"
+        text = "This is a bug in Notify. The log of notify api has the details."
     response = render(request, "error.html", status=status, title=title, text=text, code=status)
     response.headers.update(headers or {})
     return response

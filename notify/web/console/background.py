@@ -144,4 +144,4 @@ def _describe(error: Exception) -> str:
     if isinstance(error, NotifyError):
         return str(error)
     log.error("a task of the console is broken", extra=event(error=safe_traceback(error)))
-    return "this is a fault in Notify; the log of notify api says where it happened"
+    return "this is a bug in Notify; the log of notify api has the details"

@@ -60,7 +60,7 @@ def pause(request: Request, services: ServicesDep, user: Operator, name: _Name) 
     batches = services.batches
     record_action(request, "batch pause", batches.get(name).name)
     pause_batch(batches, name)
-    return redirect(url("/batches", name), "It is paused. What is queued already is still sent.")
+    return redirect(url("/batches", name), "Paused. Rows already queued are still sent.")
 
 
 @router.post("/{name}/resume")
@@ -68,7 +68,7 @@ def resume(request: Request, services: ServicesDep, user: Operator, name: _Name)
     batch = services.batches.get(name)
     check_resumable(batch)
     if batch.running:
-        raise UsageError(f"batch {name} still runs {batch.running}")
+        raise UsageError(f"batch {name} is still running {batch.running}")
     record_action(request, "batch resume", name)
     request.app.state.runner.start(services.stores, batch)
     return redirect(url("/batches", name))
@@ -84,4 +84,4 @@ def cancel_batch(request: Request, services: ServicesDep, user: Operator, name: 
     record_action(request, "cancel", services.batches.get(name).name, "a batch")
     wanted = CancelRequest(kind=BATCH, value=name, by=user.name)
     report = cancel(services.stores, services.schedules, wanted, dry_run=False)
-    return redirect(url("/batches", name), " ".join(["It is cancelled.", *report.notes]))
+    return redirect(url("/batches", name), " ".join(["Cancelled.", *report.notes]))

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from itertools import islice
 from typing import Annotated, Any, Final, Literal
 
@@ -24,11 +25,13 @@ from notify.operations.dead_letters import (
     csv_row,
     format_history,
     letter_history,
-    past_instant,
 )
+from notify.operations.timeline import letter_timeline
 from notify.recipients import channel_of, read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import PAGE_SIZE, record_reveal, redirect, render, url
+from notify.web.console.times import ZONE, read_bound
+from notify.web.console.wording import reason_title
 from notify.web.services import ServicesDep
 
 router = APIRouter(prefix="/dead")
@@ -90,22 +93,19 @@ class LetterQuery(BaseModel):
         values = {name: value for name, value in self.filters.items() if name in _EXACT}
         values = {name: "" if value == _NONE else value for name, value in values.items()}
         for name in self.filters.keys() & {"since", "until"}:
-            try:
-                values[name] = past_instant(getattr(self, name))
-            except ValueError as error:
-                raise InvalidInput(f"{name}: {error}") from None
+            values[name] = read_bound(name, getattr(self, name))
         if not all("=" in each for each in self.label):
             raise InvalidInput("label: must be NAME=VALUE")
         values["labels"] = tuple(tuple(each.split("=", 1)) for each in self.label)
         if self.text and not user.may("support"):
             # Whoever can search the content can read it, by guessing.
-            raise HTTPException(403, "Searching the content needs the role support.")
+            raise HTTPException(403, "Searching the content needs the support role.")
         if self.text and not self.since:
             raise InvalidInput("since: is needed to search for a text; try 24h")
         if self.recipient_of is not None:
             found = archive.get(self.recipient_of)
             if not found or not found[0].letter.recipient:
-                raise InvalidInput("recipient: that of this link is gone; type it again")
+                raise InvalidInput("recipient: its dead letter was deleted; type it again")
             values["recipient"] = found[0].letter.recipient
         return Filter(
             text=self.text or None, needs_attention=self.needs_attention or None, **values
@@ -117,10 +117,21 @@ class LetterQuery(BaseModel):
         for name, value in self.filters.items():
             if name == "recipient_of":
                 name, value = "recipient", "RECIPIENT"
+            elif name in ("since", "until"):
+                value = _with_offset(value)
             for each in value if isinstance(value, list) else [value]:
                 words.append(f"--{name.replace('_', '-')}")
                 words += [] if each is True else ["" if each == _NONE else each]
         return shlex.join(words)
+
+
+def _with_offset(bound: str) -> str:
+    """Commands read a time without an offset as UTC, and the console as one in its own zone."""
+    with suppress(ValueError):
+        time = datetime.fromisoformat(bound)
+        if time.tzinfo is None and ZONE.get().utcoffset(time):
+            return time.replace(tzinfo=ZONE.get()).isoformat()
+    return bound
 
 
 class LetterSelection(LetterQuery):
@@ -172,19 +183,22 @@ def list_letters(
         wanted = query.to_filter(archive, user)
         wanted = replace(wanted, limit=PAGE_SIZE, after=query.after, oldest=query.sort == "oldest")
         # Only the first page has the counts.
-        page = browse(archive, wanted, count=1 + (PAGE_SIZE if query.after else MAX_COUNTED))
+        count = 1 + (PAGE_SIZE if query.after else MAX_COUNTED)
+        page = browse(archive, wanted, count=count, zone=ZONE.get())
     except InvalidInput as error:
         errors = {str(error).partition(":")[0]: str(error)}
         return _list_page(request, query, status=400, errors=errors)
     except QueryTimeout as error:
-        errors = {"since": f"{error}: narrow the time range, or use the command below"}
+        errors = {"since": f"{error}: narrow the time range, or use notify dead list"}
         return _list_page(request, query, status=504, errors=errors)
     following = page.letters[-1].seq if page.letters and page.counted > PAGE_SIZE else None
     return _list_page(request, query, page=page, next=following, recipient=wanted.recipient)
 
 
 def _list_page(request: Request, query: _Listing, **values: Any) -> Response:
-    values |= {"reasons": sorted(Reason), "channels": CHANNELS, "no_value": _NONE}
+    reasons = sorted({*Reason, query.reason} - {""}, key=reason_title)
+    values["reasons"] = {"": "Any"} | {each: reason_title(each) for each in reasons}
+    values |= {"channels": CHANNELS, "no_value": _NONE}
     values["states"] = LETTER_STATES
     return render(request, "dead.html", query=query, max_counted=MAX_COUNTED, **values)
 
@@ -251,5 +265,5 @@ def _letter_page(request: Request, services: ServicesDep, number: int, *, reveal
     if reveal:
         record_reveal(request, f"dead show {number}")
     letter = letter_history(found[0], services.stores, reveal)
-    history = format_history(letter)
-    return render(request, "letter.html", letter=letter, history=history, revealed=reveal)
+    values: dict[str, Any] = {"history": format_history(letter), "events": letter_timeline(letter)}
+    return render(request, "letter.html", letter=letter, revealed=reveal, **values)

@@ -54,7 +54,7 @@ def results(
     stores, settings = services.stores, services.settings
     text = unquote(request.cookies.get(_COOKIE, ""))
     if not text:
-        return redirect("/", "A search is kept for an hour, in one browser only. Search again.")
+        return redirect("/", "A search link works for one hour, in one browser. Search again.")
     found, errors = Found(page=RecordPage()), {}
     try:
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)

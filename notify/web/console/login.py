@@ -58,7 +58,7 @@ def log_in(
     user = _find_user(services, name)
     guesses = _redis_name(user, name)
     if not _hashing.acquire(timeout=3):
-        return refuse(429, "Too many are logging in at once. Try again.")
+        return refuse(429, "Too many logins at once. Try again.")
     try:
         if services.stores.sessions.count_guess(guesses, _GUESS_MINUTES * 60) > _GUESSES:
             return refuse(429, f"Too many wrong passwords. Try again in {_GUESS_MINUTES} minutes.")
@@ -107,7 +107,7 @@ def _find_user(services: Services, name: str) -> ConsoleUser | None:
     except ConfigError as error:
         # The problems name users, and whoever asks is not known yet.
         log.error("nobody can log in", extra=recurring(problems=error.problems))
-        raise ConfigError(["the file of users has an error: see notify config check"]) from None
+        raise ConfigError(["the users file has an error; run notify config check"]) from None
 
 
 def _redis_name(user: ConsoleUser | None, text: str) -> str:

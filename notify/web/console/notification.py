@@ -51,7 +51,7 @@ _PROBLEMS: Final = {
     LeftOutReason.EXPIRED: ("late", "It has expired. Tick the box to send it anyway."),
     LeftOutReason.SUPPRESSED: (
         "recipient",
-        "This recipient is suppressed. Give another one, or lift the suppression first.",
+        "This recipient is suppressed. Enter another one, or remove the suppression first.",
     ),
 }
 # Two replays never send the same letter. This only spares a double click a second, empty one.
@@ -91,6 +91,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         "notification.html",
         story=story,
         events=timeline(story),
+        callback_states=_callback_states(services, story),
         advice=advise(story, datetime.now(UTC)),
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),
         interrupted=_interrupted_replay(services, story),
@@ -192,15 +193,21 @@ def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) 
         story = _story(services, id)
     if story.state is not State.CANCELLED:
         raise UsageError(f"it is too late to cancel it: {story.headline}")
-    return redirect(url("/notifications", id), "It is cancelled, and will not be sent.")
+    return redirect(url("/notifications", id), "Cancelled. It will not be sent.")
 
 
 def _story(services: Services, id: str) -> Story:
     story = look_up(id, services.stores, services.schedules) if ID_PATTERN.fullmatch(id) else None
     if story is None or story.state is None:
         kept = how_long_kept(services.settings)
-        raise NotFound(f"Nothing is known of this id. It may still be in a queue. {kept}")
+        raise NotFound(f"No notification has this id. It may still be in a queue. {kept}")
     return story
+
+
+def _callback_states(services: Services, story: Story) -> dict[str, State]:
+    """Returns the state of each callback that has a record, by its id."""
+    latest = (services.stores.records.get(each.id)[-1:] for each in story.callbacks)
+    return {record.id: record.state for records in latest for record in records}
 
 
 def _letter(services: Services, id: str, seq: int) -> ArchivedLetter:
@@ -225,5 +232,5 @@ def _publish(services: Services, id: str, name: str) -> Response:
     message = ""
     with suppress(BrokerUnavailable, PublishError):
         sent = services.replays.resume(name, Options(patience=0)).sent
-        message = "You have sent it again." if sent else "It was not sent again: see why below."
+        message = "Sent again." if sent else "It was not sent again; the timeline says why."
     return redirect(url("/notifications", id), message)

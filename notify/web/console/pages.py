@@ -1,6 +1,5 @@
 """What a handler answers with: a page, or after a change a redirect with a message."""
 
-from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 from urllib.parse import quote, unquote, urlencode
 
@@ -11,11 +10,11 @@ from pydantic import Field
 
 from notify.archive.actions import note_action
 from notify.archive.columns import micros
-from notify.core.times import utc
 from notify.providers.explanations import explain
 from notify.recipients import mask
 from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
+from notify.web.console import times, wording
 
 PAGE_SIZE: Final = 50
 Microseconds = Annotated[int, Field(ge=0, lt=2**62)]
@@ -94,28 +93,6 @@ def with_query(request: Request, /, **changes: Any) -> str:
     return url(quote(request.scope["path"], safe="/:"), **(query | changes))
 
 
-def duration(seconds: float) -> str:
-    """A rough length of time, like "3 minutes"."""
-    for unit, length in (("days", 86400), ("hours", 3600), ("minutes", 60)):
-        if seconds >= 2 * length:
-            return f"{seconds / length:,.0f} {unit}"
-    return "1 second" if round(seconds) == 1 else f"{seconds:.0f} seconds"
-
-
-def ago(time: datetime) -> str:
-    """A time as seen from now, like "3 minutes ago" or "in 2 days"."""
-    seconds = (datetime.now(UTC) - time).total_seconds()
-    if abs(seconds) < 1:
-        return "just now"
-    return f"{duration(seconds)} ago" if seconds > 0 else f"in {duration(-seconds)}"
-
-
-def sentence(text: object) -> str:
-    """Makes a sentence of a message that was written for the command line."""
-    words = str(text).strip()
-    return words[:1].upper() + words[1:] + ("" if words[-1:] in ".?!" else ".")
-
-
 _TEMPLATES: Final = Environment(
     loader=PackageLoader("notify.web.console"),
     autoescape=True,
@@ -127,12 +104,19 @@ _TEMPLATES: Final = Environment(
 )
 _TEMPLATES.globals.update(explain=explain, url=url, with_query=with_query)
 _TEMPLATES.filters.update(
-    ago=ago,
-    day_and_time=lambda time: f"{time.astimezone(UTC):%-d %B %Y at %H:%M} UTC",
-    micros=micros,
-    duration=duration,
+    ago=times.ago,
+    channel=wording.channel_title,
+    day_and_time=lambda time: times.local(time, "%-d %B %Y at %H:%M %Z"),
+    duration=times.duration,
+    latency=wording.latency,
+    local=times.local,
+    local_times=times.local_times,
     mask=mask,
+    micros=micros,
+    noun=wording.noun,
     number="{:,.0f}".format,
-    sentence=sentence,
-    utc=utc,
+    rate=wording.rate,
+    reason=wording.reason_title,
+    sentence=wording.sentence,
+    upper_first=wording.upper_first,
 )

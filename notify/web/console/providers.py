@@ -14,7 +14,7 @@ from notify.web.services import ServicesDep
 router = APIRouter(prefix="/providers")
 
 _MODES: Final[dict[str, Mode]] = {"disable": "disabled", "drain": "draining"}
-# Redis stores so many characters with a mode; the list of actions has the whole reason.
+# Redis stores so many characters with a mode; the audit log has the whole reason.
 _MAX_BY: Final = 64
 
 

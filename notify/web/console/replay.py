@@ -81,20 +81,20 @@ def begin(
     request: Request, services: ServicesDep, user: Operator, answer: Annotated[_Answer, Form()]
 ) -> Response:
     name, why = answer.name, answer.why.strip()
-    errors = {} if why else {"why": "say why you send them again"}
+    errors = {} if why else {"why": "enter a reason for the replay"}
     if answer.at_most > _MANY and answer.number.replace(",", "").strip() != str(answer.at_most):
-        errors["number"] = "type the number of letters"
+        errors["number"] = "type the number of dead letters"
     if errors:
         values = _plan(services, answer, user) | {"name": name, "why": why}
         return render(request, "replay_question.html", status=400, errors=errors, **values)
     wanted = replace(answer.to_request(services.stores.dead_letters, user), name=name)
     with _beginning:
         if services.batches.find(name):
-            return redirect(url("/batches", name), "This replay was begun before.")
+            return redirect(url("/batches", name), "This replay has already started.")
         record_action(request, "dead replay", name, f"{answer.at_most} selected: {why}")
         services.replays.begin(wanted)
     request.app.state.runner.start(services.stores, services.batches.get(name))
-    return redirect(url("/batches", name), "The replay has begun. You may leave this page.")
+    return redirect(url("/batches", name), "Replay started. You can leave this page.")
 
 
 def _plan(services: Services, order: _Order, user: User) -> dict[str, Any]:

@@ -49,7 +49,7 @@ def show_schedule(request: Request, services: ServicesDep, user: Viewer, name: s
 def pause(request: Request, services: ServicesDep, user: Operator, name: str) -> Response:
     record_action(request, "schedule pause", services.schedules.get(name).name)
     services.schedules.pause(name)
-    return redirect(url("/schedules", name), "It is paused. What it misses is not made up for.")
+    return redirect(url("/schedules", name), "Paused. Missed runs will be skipped.")
 
 
 @router.post("/{name}/resume")
@@ -58,7 +58,7 @@ def resume(request: Request, services: ServicesDep, user: Operator, name: str) -
     if services.schedules.get(name).state != "active":
         record_action(request, "schedule resume", name)
         services.schedules.resume(name)
-    return redirect(url("/schedules", name), "It is active again.")
+    return redirect(url("/schedules", name), "Resumed.")
 
 
 @router.get("/{name}/cancel")
@@ -74,5 +74,5 @@ def cancel_schedule(request: Request, services: ServicesDep, user: Operator, nam
     record_action(request, "cancel", name, "a schedule")
     report = cancel(services.stores, services.schedules, wanted, dry_run=False)
     if kind == ID:
-        return redirect(url("/notifications", name), "It is cancelled, and its content is deleted.")
-    return redirect(url("/schedules", name), " ".join(["It is cancelled.", *report.notes]))
+        return redirect(url("/notifications", name), "Cancelled. Its content was deleted.")
+    return redirect(url("/schedules", name), " ".join(["Cancelled.", *report.notes]))

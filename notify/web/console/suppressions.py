@@ -4,13 +4,15 @@ In a URL a suppression goes by the microsecond in which it began. That says noth
 recipient, and an old page cannot lift a newer opt-out of the same person.
 """
 
+from contextlib import suppress
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Form, Request, Response
 
+from notify.archive import RecordFilter
 from notify.archive.columns import micros
 from notify.core.channels import CHANNELS, RECIPIENT_CHECKS, ChannelName
-from notify.errors import InvalidNotification, NotFound
+from notify.errors import InvalidNotification, NotFound, StoreUnavailable
 from notify.ledger.suppressions import Suppression
 from notify.recipients import channel_of, mask, read_recipient
 from notify.web.console.access import Support, Viewer
@@ -44,6 +46,7 @@ def suppressions(
     ]
     page = sorted(found, key=lambda each: each.since, reverse=True)[:PAGE_SIZE]
     with_endpoints = channel in (None, "webhook") and before is None
+    failing = stored.failing("webhook", limit=PAGE_SIZE) if with_endpoints else []
     return render(
         request,
         "suppressions.html",
@@ -51,7 +54,8 @@ def suppressions(
         counts={name: stored.count(name) for name in CHANNELS},
         page=page,
         next=micros(page[-1].since) if len(found) > PAGE_SIZE else None,
-        failing=stored.failing("webhook", limit=PAGE_SIZE) if with_endpoints else [],
+        failing=failing,
+        latest={each.digest: _latest_id(services, each.digest) for each in failing},
     )
 
 
@@ -83,7 +87,7 @@ def add(
     record_action(request, "suppression add", f"{channel} {mask(recipient)}", reason)
     stored = services.stores.suppressions
     new = stored.add(channel, recipient, reason=reason, source="operator", by=user.name)
-    result = "gets nothing from now on" if new else "was suppressed already"
+    result = "is now suppressed" if new else "was already suppressed"
     return redirect("/suppressions", f"{mask(recipient)} {result}.")
 
 
@@ -132,8 +136,18 @@ def lift(
     return redirect(back, f"{masked} is no longer suppressed.")
 
 
+def _latest_id(services: Services, digest: str) -> str | None:
+    """Masked URLs on one host look alike; the latest notification to each tells them apart."""
+    with suppress(StoreUnavailable):
+        for record in services.stores.records.find(
+            RecordFilter(recipient_key=digest, limit=1)
+        ).records:
+            return record.id
+    return None
+
+
 def _find(services: Services, channel: str, since: int) -> Suppression:
     page = services.stores.suppressions.page(channel, limit=1, before=since + 1)
     if not page or micros(page[0].since) != since:
-        raise NotFound("this suppression has been lifted")
+        raise NotFound("this suppression has been removed")
     return page[0]

@@ -21,7 +21,7 @@ if (control) {
     !getSelection().isCollapsed;
 
   const update = async () => {
-    if (inUse()) return say("Not updated while you work here");
+    if (inUse()) return say("Not updated while you are using this page");
     const response = await fetch(location.href, { signal: AbortSignal.timeout(30000) });
     if (!response.ok || response.redirected) throw new Error(response.statusText);
     const page = new DOMParser().parseFromString(await response.text(), "text/html");

@@ -1,0 +1,76 @@
+"""Short names and readable numbers for the console's pages."""
+
+from typing import Final
+
+from notify.core.outcomes import Reason
+from notify.web.console.times import duration
+
+# Any other reason is shown with spaces for its underscores.
+_REASONS: Final[dict[str, str]] = {
+    Reason.PROVIDER_DENIED: "Provider rejected our account",
+    Reason.PROVIDER_REFUSED: "Refused by the provider",
+    Reason.TLS_FAILED: "TLS handshake failed",
+    Reason.TLS_EXPIRED: "Certificate expired",
+    Reason.TLS_WRONG_HOST: "Certificate for another host",
+    Reason.TLS_UNTRUSTED: "Certificate not trusted",
+    Reason.REFUSED: "Message rejected",
+    Reason.RECIPIENT_REFUSED: "Recipient rejected",
+    Reason.ADDRESS_FORBIDDEN: "Address not allowed",
+    Reason.UNSUPPORTED: "Not supported by the provider",
+    Reason.DEADLINE_PASSED: "Provider timed out",
+    Reason.WORKER_DIED: "Worker stopped while sending",
+    Reason.LEDGER_LOST: "Redis lost the result",
+    Reason.RETRIES_EXHAUSTED: "All retries failed",
+    Reason.CONFLICT: "Id already used",
+    Reason.UNKNOWN_OUTCOME: "No response from the provider",
+    Reason.SUPPRESSED: "Recipient suppressed",
+    Reason.INVALID: "Invalid notification",
+    Reason.UNPARSEABLE: "Unreadable message",
+    Reason.UNROUTABLE: "No queue for it",
+    Reason.DELIVERY_LIMIT: "Redelivered too often",
+    Reason.POISON: "Crashed its workers",
+}
+_NOUNS: Final = {
+    "sms": "SMS",
+    "push": "push notification",
+    "inbox": "inbox item",
+    "person": "workflow run",
+}
+
+
+def reason_title(reason: str) -> str:
+    """A few words for a failure reason; ``explain`` has a whole sentence."""
+    return _REASONS.get(reason) or upper_first(reason.replace("_", " "))
+
+
+def noun(channel: str | None) -> str:
+    """What one notification of a channel is called."""
+    return _NOUNS.get(channel or "", channel or "notification")
+
+
+def channel_title(channel: str) -> str:
+    return "SMS" if channel == "sms" else upper_first(channel)
+
+
+def upper_first(text: str) -> str:
+    return text[:1].upper() + text[1:]
+
+
+def sentence(text: object) -> str:
+    """Makes a sentence of a message that was written for the command line."""
+    words = str(text).strip()
+    return upper_first(words) + ("" if words[-1:] in ".?!" else ".")
+
+
+def rate(per_second: float) -> str:
+    """A rate in the smallest unit of time that has at least one event, like "2 per minute"."""
+    for unit, length in (("second", 1), ("minute", 60), ("hour", 3600)):
+        if round(per_second * length, 2) >= 1:
+            return f"{round(per_second * length, 1):,g} per {unit}"
+    return f"{round(per_second * 86400, 1):g} per day" if per_second else "0"
+
+
+def latency(seconds: float) -> str:
+    if seconds < 1:
+        return f"{seconds * 1000:.0f} ms"
+    return f"{seconds:.1f} s" if seconds < 120 else duration(seconds)

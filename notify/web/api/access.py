@@ -15,24 +15,22 @@ from notify.web.api.body_limits import limits_for
 from notify.web.api.problems import ProblemError
 
 BODY_PROBLEMS: Final = ("malformed", "too-large", "unsupported-encoding")
-_Responder = Callable[[Any, Request], Coroutine[Any, Any, Response]]
+Responder = Callable[[Any, Request], Coroutine[Any, Any, Response]]
 
 
-class KeyedRoute(APIRoute):
-    """A route that needs an API key with a scope, and accepts only JSON within its limits.
+class GuardedRoute(APIRoute):
+    """A route that checks who is calling, and accepts only JSON within its limits.
 
     FastAPI parses a body before it calls dependencies. This class authorizes the request first, so
     the body of a caller without permission is never read.
     """
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        respond, scopes = self.responder(), self._scopes()
+        check, respond = self.guard(), self.responder()
         model: Any = self.body_field.field_info.annotation if self.body_field else None
 
         async def guarded(request: Request) -> Response:
-            request.scope["auth"] = key = _authenticate(request)
-            require_scope(key, *scopes)
-            self.authorize(request)
+            check(request)
             if not model:
                 return await respond(None, request)
             limits = limits_for(model, request.app.state.services.settings)
@@ -40,12 +38,30 @@ class KeyedRoute(APIRoute):
 
         return guarded
 
-    def responder(self) -> _Responder:
+    def guard(self) -> Callable[[Request], None]:
+        """Returns what checks a request, and sets its ``auth`` or raises ``ProblemError``."""
+        raise NotImplementedError
+
+    def responder(self) -> Responder:
         """Returns what answers an authorized request, given its validated body or None."""
         handle = super().get_route_handler()
         return lambda body, request: handle(
             request if body is None else _ValidatedRequest(request, body)
         )
+
+
+class KeyedRoute(GuardedRoute):
+    """A route that needs an API key with a scope."""
+
+    def guard(self) -> Callable[[Request], None]:
+        scopes = self._scopes()
+
+        def check_key(request: Request) -> None:
+            request.scope["auth"] = key = _authenticate(request)
+            require_scope(key, *scopes)
+            self.authorize(request)
+
+        return check_key
 
     def authorize(self, request: Request) -> None:
         """A hook for further checks before the body is read. They raise ``ProblemError``."""
@@ -66,7 +82,7 @@ class DirectRoute(KeyedRoute):
     Resolving parameters and validating the response would take an eighth of the CPU time.
     """
 
-    def responder(self) -> _Responder:
+    def responder(self) -> Responder:
         return self.endpoint
 
 

@@ -58,6 +58,11 @@ PROBLEM_TYPES: Final = {
         "The API key lacks permission",
         "Nothing was done. Ask an operator for a key with this permission.",
     ),
+    "invalid-link": ProblemType(
+        403,
+        "The inbox URL has expired or is not valid",
+        "Nothing was done. Get a new URL from your application's server.",
+    ),
     "not-found": ProblemType(
         404,
         "The resource was not found",

@@ -54,7 +54,8 @@ class InboxStore(Database):
         """Return up to ``limit`` items, newest first. Raises ``InvalidInput`` for a bad cursor."""
         query = _newest_first(select(INBOX_ITEMS), key, view).limit(limit + 1)
         if cursor is not None:
-            if not (position := _CURSOR.fullmatch(cursor)):
+            position = _CURSOR.fullmatch(cursor) if isinstance(cursor, str) else None
+            if position is None:
                 raise InvalidInput("cursor: must be the value of next from the previous page")
             query = query.where(tuple_(_ITEMS.at, _ITEMS.id) < (int(position[1]), position[2]))
         with self.reading() as connection:

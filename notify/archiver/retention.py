@@ -1,5 +1,7 @@
 """Purges records by age, and dead letters by age and number, as ``[archive]`` says.
 
+Inbox items are purged by age too, if the caller gives ``keep_inbox``, in seconds.
+
 The archiver does this in a background thread, slowly enough not to delay its work. Several
 archivers may purge at once: each deletes what it still finds.
 """
@@ -11,6 +13,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from notify.archive.inbox import InboxStore
 from notify.archive.records import RecordStore
 from notify.archive.search import Filter
 from notify.archive.store import Purge, Store
@@ -47,7 +50,13 @@ def plans(settings: ArchiveSettings, now: datetime) -> list[Purge]:
     return purges
 
 
-def purge(store: Store, settings: ArchiveSettings, now: datetime, stop: Callable[[], bool]) -> int:
+def purge(
+    store: Store,
+    settings: ArchiveSettings,
+    now: datetime,
+    stop: Callable[[], bool],
+    keep_inbox: float | None = None,
+) -> int:
     """Run the configured purges until ``stop`` returns true, and return the number of deleted
     letters. Raises ``StoreUnavailable``."""
     total = 0
@@ -60,12 +69,18 @@ def purge(store: Store, settings: ArchiveSettings, now: datetime, stop: Callable
     records = RecordStore(store)
     if expired := records.purge(now - timedelta(seconds=settings.keep_sent), stop):
         log.info("purged", extra=event(records=expired))
+    if keep_inbox and (items := InboxStore(store).purge(now - timedelta(seconds=keep_inbox), stop)):
+        log.info("purged", extra=event(inbox_items=items))
     return total
 
 
 @contextmanager
 def purging(
-    store: Store, settings: ArchiveSettings, stop: threading.Event, on_purged: Callable[[int], None]
+    store: Store,
+    settings: ArchiveSettings,
+    stop: threading.Event,
+    on_purged: Callable[[int], None],
+    keep_inbox: float | None = None,
 ) -> Iterator[None]:
     """Purge in a thread, shortly after the start and then hourly, until ``stop`` is set.
 
@@ -78,7 +93,8 @@ def purging(
         while not stop.wait(pause):
             pause = _INTERVAL
             try:
-                on_purged(purge(store, settings, datetime.now(UTC), lambda: stop.wait(_PAUSE)))
+                now = datetime.now(UTC)
+                on_purged(purge(store, settings, now, lambda: stop.wait(_PAUSE), keep_inbox))
             except NotifyError as error:
                 log.warning("not purged", extra=event(problem=str(error)))
             except Exception as error:  # a bug here must not end the archiver

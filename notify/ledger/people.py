@@ -96,6 +96,13 @@ class PersonStore:
         self._redis.execute(command)
         return command.reply
 
+    def get_many(self, keys: Iterable[str]) -> dict[str, Person]:
+        """Like ``get_by_key``, for several digests in one round trip."""
+        commands = {key: self._get_command(key, None) for key in keys}
+        if commands:
+            self._redis.execute(*commands.values())
+        return {key: command.reply for key, command in commands.items()}
+
     def get_whole(self, key: str) -> Person:
         """Like ``get_by_key``, with the expired devices that the next change would delete."""
         command = self._get_command(key, None, whole=True)

@@ -4,6 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
+from notify.stores import Stores
 
 NOW = datetime.now(UTC)
 
@@ -16,3 +17,9 @@ def new_item(id, person="ada", *, age=0.0, **fields):
 
 def ids(page):
     return [item.id for item in page.items]
+
+
+def fill(site, person, *names, **fields):
+    """Stores items directly, the first as the newest."""
+    with Stores(site.settings) as stores:
+        stores.inbox.add([new_item(id, person, age=n, **fields) for n, id in enumerate(names)])

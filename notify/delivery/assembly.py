@@ -10,6 +10,7 @@ from typing import Final
 from notify.config import Settings
 from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import Pipeline
+from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
 from notify.errors import LedgerUnavailable
 from notify.providers import Provider, build_provider
@@ -72,6 +73,7 @@ class PipelineFactory:
             ledger=self.ledger,
             providers=providers,
             suppressions=self._suppression_list,
+            preferences=PreferenceCheck(self._stores.people, settings.categories),
             publisher=self.publisher,
             retry_delays=settings.broker.retry_delays,
             pause=self._pause,

@@ -43,6 +43,7 @@ from notify.core.record import State
 from notify.core.runs import UNTIL_LABEL
 from notify.delivery.copies import Copies
 from notify.delivery.outbox import Outbox
+from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
@@ -121,6 +122,7 @@ class Pipeline:
         ledger: Ledger,
         providers: Providers,
         suppressions: SuppressionList,
+        preferences: PreferenceCheck,
         publisher: Publisher,
         metrics: WorkerMetrics,
         retry_delays: Sequence[int],
@@ -137,6 +139,7 @@ class Pipeline:
         self.holding: set[int] = set()
         """The deliveries that hold a message because its next step cannot be made durable."""
         self._suppressions = suppressions
+        self._preferences = preferences
         self._retry_delays = retry_delays
         short_delays = [each for each in retry_delays if each <= OUTAGE_DELAY]
         self._outage_delay = max(short_delays, default=retry_delays[0])
@@ -286,12 +289,15 @@ class Pipeline:
         redelivered: bool,
         copies: Copies | None,
     ) -> tuple[Claim, Reservation | PermanentFailure]:
-        """Claims the right to send. A cancellation or suppression replaces the reservation."""
+        """Claims the right to send. A reason not to send replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
         # The recipient may have been suppressed during a long reservation, so check with the claim.
         lookup = self._suppressions.get_command(
             notification.channel, notification.recipient, notification
         )
+        commands: list[Command[Any]] = [lookup, *copies.lookups] if copies else [lookup]
+        if person := self._preferences.lookup(notification):
+            commands.append(person)
         try:
             claim = self.ledger.claim(
                 envelope,
@@ -299,14 +305,18 @@ class Pipeline:
                 self.terms,
                 redelivered=redelivered,
                 provider=reserved.name if isinstance(reserved, Reservation) else "",
-                commands=[lookup, *copies.lookups] if copies else [lookup],
+                commands=commands,
                 may_wait=notification.priority != "urgent",
             )
         except LedgerUnavailable:
             self._release(reserved)
             raise
         if isinstance(claim, Claimed):
-            if claim.cancelled:
+            # This comes first, so that no dead letter keeps the content of an erased person.
+            if person and (skipped := self._preferences.objection(notification, person.reply)):
+                self._release(reserved)
+                reserved = skipped
+            elif claim.cancelled:
                 self._release(reserved)
                 reserved = PermanentFailure(Reason.CANCELLED, claim.cancelled)
             elif isinstance(reserved, Reservation) and (suppression := lookup.reply):

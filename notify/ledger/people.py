@@ -92,9 +92,13 @@ class PersonStore:
 
     def get_by_key(self, key: str) -> Person:
         """Like ``get``, for a person of whom only the digest is known."""
-        command = self._get_command(key, None)
+        command = self.get_by_key_command(key)
         self._redis.execute(command)
         return command.reply
+
+    def get_by_key_command(self, key: str) -> Command[Person]:
+        """Like ``get_by_key``, as a command that can share a round trip."""
+        return self._get_command(key, None)
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Person]:
         """Like ``get_by_key``, for several digests in one round trip."""

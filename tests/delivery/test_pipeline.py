@@ -21,6 +21,7 @@ from notify.core.outcomes import (
 from notify.core.outcomes import UnknownOutcome as Unknown
 from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import EXPIRED, Pipeline, Requeue
+from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
@@ -170,6 +171,7 @@ class Dependencies:
             "sms",
             settings,
             **dependencies,
+            preferences=PreferenceCheck(unused, {}),
             metrics=WorkerMetrics(),
             retry_delays=DEFAULT_RETRY_DELAYS,
         )

@@ -17,7 +17,7 @@ _RECEIPT: Final = ("receipt_at", "receipt_says")
 
 
 @click.command()
-@click.argument("words", nargs=-1, required=True, metavar="RECIPIENT|ID|LABEL")
+@click.argument("words", nargs=-1, required=True, metavar="RECIPIENT|ID|LABEL|person:ID")
 @click.option(
     "--state", type=click.Choice([*map(str, STATES)]), help="Show only notifications in this state."
 )
@@ -43,8 +43,8 @@ def find(
     """Find notifications, sent and dead alike, newest first.
 
     Give a phone number in any format, an address, a URL, an id with or without its application's
-    prefix, a provider's id, or a label as NAME=VALUE. Recipients are masked. The exit code is 1 if
-    nothing is found.
+    prefix, a provider's id, or a label as NAME=VALUE. person:ID lists a person's runs, each with
+    its messages. Recipients are masked. The exit code is 1 if nothing is found.
     """
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:
@@ -70,7 +70,8 @@ def find(
     else:
         if rows or unrecorded:
             held = _HELD if any("held_until" in each for each in unrecorded) else ()
-            columns = _COLUMNS + held + (_RECEIPT if receipts else ())
+            run = ("run",) if any(each["run"] for each in rows) else ()
+            columns = _COLUMNS + run + held + (_RECEIPT if receipts else ())
             blank = dict.fromkeys(columns)
             shown = [blank | each for each in (*unrecorded, *rows)]
             show_rows(shown, columns, as_json=False)

@@ -20,6 +20,8 @@ CATEGORY_LABEL: Final = "notify.category"
 UNTIL_LABEL: Final = "notify.until"
 """What the router waits for. Only the messages of a step that has a next step have this label."""
 MESSAGE_LABELS: Final = (RUN_LABEL, PERSON_LABEL, CATEGORY_LABEL, UNTIL_LABEL)
+DIGEST_LABEL: Final = "notify.digest"
+"""Marks a run that is a digest of other runs."""
 
 # A message's id and labels extend those of its run, within the limits of any notification.
 MAX_RUN_ID: Final = 110

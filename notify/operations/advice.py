@@ -85,6 +85,8 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
     due = next_attempt_at(story)
     if due and due < now:
         return Advice("its retry is late: check what holds up the queues", "notify queues")
+    if due and story.run:
+        return Advice("nothing: the run continues automatically")
     if due:
         text = "nothing: Notify retries it automatically. An operator can end the wait"
         return Advice(text, "notify retry")

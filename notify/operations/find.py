@@ -1,14 +1,18 @@
 """``notify find``: from whatever a person has typed to the records that it means."""
 
 import re
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
+from datetime import timedelta
 from typing import Any, Final
 
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
+from notify.core.person import person_id_problem, person_key
 from notify.core.record import NotificationRecord
+from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.operations.short_ids import archived_with_prefix, look_up_prefixed
@@ -19,6 +23,7 @@ from notify.schedules.store import Schedules
 from notify.stores import Stores
 
 _LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
+_MAX_MESSAGES: Final = 50_000
 _NUMBER: Final = re.compile(r"[+(0][\d\s()./-]+")
 
 
@@ -99,12 +104,16 @@ def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -
 
     The text is an id, a phone number in any spelling, an address, a URL, a label as NAME=VALUE, or
     a provider's id; if it can be several of these, the first that finds something counts.
+    ``person:ID`` finds a page of that person's runs, each followed by its messages.
     ``narrowed`` are more fields of ``RecordFilter``, such as ``limit`` and ``cursor``. Raises
     ``StoreUnavailable``, and ``InvalidInput`` for an empty text or an impossible phone number.
     """
     text, base = text.strip(), RecordFilter(**narrowed)
     if not text:
         raise InvalidInput("give a recipient, an id, or a label as NAME=VALUE")
+
+    if (key := person_meant(text)) and (page := runs_of(key, records, base)).records:
+        return page
 
     readings = [replace(base, id=text)] if ID_PATTERN.fullmatch(text) else []
     recipients, problem = recipients_meant(text, settings)
@@ -120,6 +129,34 @@ def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -
     if _NUMBER.fullmatch(text) and not recipients:
         raise InvalidInput(f"recipient: {problem}")
     return RecordPage()
+
+
+def person_meant(text: str) -> str | None:
+    """Returns the digest of the id in ``person:ID``, or None for any other text."""
+    prefix, _, id = text.partition(":")
+    id = id.strip()
+    return person_key(id) if prefix.lower() == PERSON and not person_id_problem(id) else None
+
+
+def runs_of(key: str, records: RecordStore, base: RecordFilter) -> RecordPage:
+    """Returns the runs of the person with this digest, each followed by its messages.
+
+    ``base`` selects and pages the runs.
+    """
+    page = records.find(replace(base, recipient_key=key, channel=PERSON))
+    if not page.records:
+        return page
+    # A message has the creation time of its run.
+    wanted = RecordFilter(
+        labels={PERSON_LABEL: key},
+        since=page.records[-1].created_at,
+        until=page.records[0].created_at + timedelta(seconds=1),
+        limit=_MAX_MESSAGES,
+    )
+    messages = defaultdict(list)
+    for each in reversed(records.find(wanted).records):
+        messages[each.labels.get(RUN_LABEL)].append(each)
+    return replace(page, records=[x for run in page.records for x in (run, *messages[run.id])])
 
 
 def recipients_meant(text: str, settings: Settings) -> tuple[list[str], str]:
@@ -146,7 +183,7 @@ def how_long_kept(settings: Settings) -> str:
 
 def record_facts(record: NotificationRecord) -> dict[str, Any]:
     """A record for JSON, without the digest, from which a phone number could be worked out."""
-    facts = asdict(record)
+    facts = asdict(record) | {"run": record.labels.get(RUN_LABEL)}
     for each in (facts, *facts["copies"]):
         del each["recipient_key"]
     return facts

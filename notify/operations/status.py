@@ -3,12 +3,14 @@
 from collections.abc import Sequence
 from dataclasses import fields, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
 from notify.config import Settings
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
+from notify.core.runs import EVENT, PERSON
 from notify.core.status import (
     DEAD_STATES,
     PENDING_STATES,
@@ -23,6 +25,7 @@ from notify.ledger.holds import ThrottleHold
 from notify.ledger.ledger import selectors, tag
 from notify.operations.cancel import schedule_selectors
 from notify.operations.dead_letters import explain_attempt, letter_history
+from notify.operations.run_timeline import describe_run, run_timeline
 from notify.operations.story import Details, Story
 from notify.recipients import mask
 from notify.schedules.store import Entry, Schedules
@@ -53,8 +56,19 @@ _SCHEDULED_HEADLINES: Final = {
 def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     """Collects what the schedules, the ledger and the archive know of ``id``.
 
-    Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
+    A run comes with its timeline. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
+    read = partial(_collect, stores=stores, schedules=schedules)
+    story = read(id)
+    if story.details.channel != PERSON:
+        return story
+    story = replace(story, run=tuple(run_timeline(story, read, stores)))
+    if story.state is State.WAITING and (waiting := describe_run(story, datetime.now(UTC))):
+        return replace(story, headline=waiting)
+    return story
+
+
+def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
     # In the order in which a notification passes them, so that one on the move is not missed.
     scheduled = schedules.scheduled(id)
     entry = schedules.read([id])[0] if scheduled else None
@@ -100,6 +114,7 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
     # An attempt without a response can be settled as undelivered, and then has its dead letter.
     denied = state is State.UNDELIVERED and record is not None and record.sent_at is None
     replayable = (state in DEAD_STATES or denied) and not cancellation
+    entries = _attempts(ledger, [*earlier, record] if record else earlier)
     story = Story(
         id=id,
         state=state,
@@ -113,8 +128,10 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
         hold=hold,
         attempts=tuple(
             explain_attempt(each, details.channel, stores.settings)
-            for each in _attempts(ledger, [*earlier, record] if record else earlier)
+            for each in entries
+            if each.get("outcome") != EVENT
         ),
+        history=tuple(each for each in entries if each.get("outcome") == EVENT),
         receipts=receipts,
         callbacks=tuple(stores.records.callbacks(id)) if records else (),
         letters=tuple(letters.values()),
@@ -201,6 +218,8 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
         return "replayed, and waiting in its queue"
     if state is State.SENDING and ledger and ledger.lease_until and ledger.lease_until < now:
         return "its worker stopped before it recorded an outcome; the next one takes over"
+    if state is State.SKIPPED and story.attempts:
+        return f"skipped: {story.attempts[-1]['detail']}"
     if state in DEAD_STATES and story.letters:
         return f"{_HEADLINES[state]}; it is in the dead-letter archive"
     if story.awaits_letter:

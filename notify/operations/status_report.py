@@ -8,6 +8,7 @@ from typing import Any, Final
 from notify.broker.topology import ARCHIVER_QUEUES
 from notify.compat.operations.wording import attempt_json, letter_json
 from notify.core.receipts import AppliedReceipt
+from notify.core.runs import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
 from notify.errors import Unavailable
 from notify.operations.advice import advise
 from notify.operations.find import record_facts
@@ -19,6 +20,7 @@ from notify.stores import Stores
 Queues = Sequence[Mapping[str, Any]] | None
 
 _INTERNAL: Final = ("digest", "tags", "details")
+_SHOWN_ELSEWHERE: Final = (RUN_LABEL, PERSON_LABEL, UNTIL_LABEL)
 
 
 def possible_queues(story: Story, stores: Stores) -> Queues:
@@ -54,6 +56,8 @@ def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[
         "headline": story.headline,
         "may_have_arrived": story.may_have_arrived,
         "timeline": [asdict(each) for each in timeline(story)],
+        "run": story.run_id,
+        "run_timeline": [*map(asdict, story.run)],
         "advice": asdict(advise(story, datetime.now(UTC))) if story.state else None,
         "records": [record_facts(record) for record in story.records],
         "attempts": attempts,
@@ -105,11 +109,12 @@ def format_status(story: Story, queues: Queues, others: Sequence[Story]) -> str:
 
 def _describe(details: Details) -> str:
     to = f" to {details.recipient}" if details.recipient else ""
+    labels = {k: v for k, v in (details.labels or {}).items() if k not in _SHOWN_ELSEWHERE}
     parts = [
         details.channel and f"{details.channel}{to}",
         details.priority and f"priority {details.priority}",
         details.template and f"template {details.template}",
-        *(f"{name}={value}" for name, value in (details.labels or {}).items()),
+        *(f"{name}={value}" for name, value in labels.items()),
     ]
     return f"  {', '.join(filter(None, parts))}".rstrip()
 

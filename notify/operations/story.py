@@ -9,6 +9,7 @@ from notify.core.callbacks import CallbackEvent
 from notify.core.copies import CopyRecord
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
+from notify.core.runs import RUN_LABEL
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, PENDING_STATES
 from notify.ledger import Cancellation, Record
@@ -41,6 +42,23 @@ class CopyStatus:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class RunEvent:
+    """One line of a run's timeline. ``kind`` is an ``EventKind``, or ``item`` in a digest."""
+
+    at: datetime | None
+    kind: str
+    text: str
+    id: str | None = None
+    """The message, digest or item that it is about."""
+    channel: str | None = None
+    state: State | None = None
+    """The message's state now."""
+    until: datetime | None = None
+    """The end of a hold."""
+    generation: int = 1
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Story:
     """All that is known of one notification, without content and with its recipient masked."""
 
@@ -64,6 +82,10 @@ class Story:
     """The latest hold by its recipient's throttle, unless a worker has claimed it since."""
     attempts: tuple[dict[str, Any], ...] = ()
     """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
+    history: tuple[Mapping[str, Any], ...] = ()
+    """The events that the router has recorded of a run, as they are stored."""
+    run: tuple[RunEvent, ...] = ()
+    """A run's timeline, with the states of its messages."""
     receipts: tuple[AppliedReceipt, ...] = ()
     """What providers have reported of all generations, oldest first."""
     callbacks: tuple[CallbackEvent, ...] = ()
@@ -81,6 +103,11 @@ class Story:
         """Returns the end of the hold, if its recipient's throttle holds it now."""
         pending = self.state in PENDING_STATES
         return self.hold.until if self.hold and pending and self.hold.until > now else None
+
+    @property
+    def run_id(self) -> str | None:
+        """The id of the run that has produced this message."""
+        return (self.details.labels or {}).get(RUN_LABEL)
 
     @property
     def copies(self) -> list[CopyStatus]:

@@ -6,14 +6,16 @@ Attempts and dead letters may come from any publisher, so their fields may be ma
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from heapq import merge
 from typing import Any, Final, Literal
 
 from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
+from notify.core.runs import EVENT, PERSON, EventKind
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
-from notify.operations.story import Story
+from notify.operations.story import RunEvent, Story
 from notify.providers.explanations import explain
 
 Tone = Literal["", "info", "good", "warn", "bad"]
@@ -35,6 +37,14 @@ _RECEIPT_TONES: Final[Mapping[ReceiptState, Tone]] = {
     ReceiptState.DELIVERED: "good",
     ReceiptState.UNDELIVERED: "bad",
 }
+_STATE_TONES: Final[Mapping[State | None, Tone]] = {
+    State.DELIVERED: "good",
+    State.SENT: "info",
+    State.UNDELIVERED: "bad",
+    State.FAILED: "bad",
+    State.UNKNOWN: "warn",
+    State.WAITING: "warn",
+}
 _TIME_WIDTH: Final = len("2027-03-01 08:00:00 UTC")
 
 
@@ -52,6 +62,8 @@ class Event:
     """The number of the dead letter that it refers to."""
     callback: str | None = None
     """The id of the callback that it refers to, which is a notification of its own."""
+    notification: str | None = None
+    """The id of the run, message, digest or item that it refers to."""
 
 
 def timeline(story: Story) -> list[Event]:
@@ -114,15 +126,19 @@ def _beginning(story: Story) -> Event:
         story.letters and story.letters[0]["first_queued"],
         story.hold and story.hold.first_queued,
     )
-    return Event(at=read_time(next(filter(None, times), None)), title="accepted")
+    title = f"produced by the run {story.run_id}" if story.run_id else "accepted"
+    at = read_time(next(filter(None, times), None))
+    return Event(at=at, title=title, notification=story.run_id)
 
 
 def _generation(story: Story, generation: int) -> Iterator[Event]:
     letters = [each for each in story.letters if each["generation"] == generation]
     own = [each for each in letters if each["reason"] != Reason.CONFLICT]
     # A letter without a record is the only source of its attempts.
-    attempts = story.attempts or (own[-1]["attempts"] if own else ())
-    yield from (_attempt(each) for each in attempts if each["generation"] == generation)
+    attempts = story.attempts or (own[-1]["attempts"] if own and not story.run else ())
+    failures = (_attempt(each) for each in attempts if each["generation"] == generation)
+    steps = (_run_event(each) for each in story.run if each.generation == generation)
+    yield from merge(steps, failures, key=lambda each: each.at.timestamp() if each.at else 0)
 
     for letter in own:
         yield from _ending(letter)
@@ -143,8 +159,23 @@ def _generation(story: Story, generation: int) -> Iterator[Event]:
         yield from _aftermath(letter)
 
 
+def _run_event(event: RunEvent) -> Event:
+    title = event.text
+    if event.kind == EventKind.MESSAGE:
+        title = f"{event.channel} {event.id}: {title}"
+    elif event.id and event.id not in title:
+        title = f"{title}: {event.id}"
+    tone = _STATE_TONES.get(event.state, "")
+    return Event(at=event.at, title=title, tone=tone, notification=event.id)
+
+
 def _attempt(attempt: Mapping[str, Any]) -> Event:
     outcome, provider = str(attempt["outcome"]), attempt["provider"]
+    if outcome == "skipped":
+        return Event(at=read_time(attempt["at"]), title=f"skipped: {attempt['detail']}")
+    if outcome == EVENT:  # in the dead letter of a run
+        message = f" {attempt['code']}" if attempt["reason"] == EventKind.MESSAGE else ""
+        return Event(at=read_time(attempt["at"]), title=f"{attempt['detail']}{message}")
     if outcome == "permanent" and not provider:  # cancelled, suppressed or expired
         title = f"attempt {attempt['attempt']} was not made"
     else:
@@ -277,6 +308,8 @@ def _present(story: Story) -> Iterator[Event]:
         scope = f"{cancellation}, for everything accepted before this time"
         details = () if cancellation.value == story.id else (scope,)
         yield Event(at=cancellation.before, title=title, details=details, tone="warn")
+    elif story.details.channel == PERSON and (due := next_attempt_at(story)):
+        yield Event(at=due, title="the run is evaluated again")
     elif ledger and story.state is State.SENDING:
         via = f" through {ledger.provider}" if ledger.provider else ""
         yield Event(at=ledger.changed_at, title=f"attempt {ledger.attempt}{via} began", tone="info")

@@ -268,6 +268,8 @@ class NotificationSummary(_Answer):
     created_at: datetime | None = None
     sent_at: datetime | None = None
     changed_at: datetime | None = None
+    run: str | None = None
+    """The id of the run that has produced this message."""
 
 
 class AttemptSummary(_Answer):
@@ -303,6 +305,23 @@ class CopySummary(_Answer):
     code: str | None = None
 
 
+class RunEventSummary(_Answer):
+    """One line of a run's timeline."""
+
+    at: datetime | None = None
+    kind: str = Field(examples=["started", "message", "held", "passed", "digest", "item", "note"])
+    """Later versions may add kinds."""
+    text: str = Field(examples=["held for quiet hours until 07:00 Europe/Berlin"])
+    """What happened, for people. For a message, what became of it."""
+    id: str | None = None
+    """The message, digest or item that it is about, which can be looked up like any other id."""
+    channel: str | None = None
+    state: State | None = None
+    """A message's state, once a worker has recorded it."""
+    until: datetime | None = None
+    """The end of a hold."""
+
+
 class NotificationStatus(NotificationSummary):
     """The status of a notification, with its attempts and receipt."""
 
@@ -316,6 +335,9 @@ class NotificationStatus(NotificationSummary):
     copies: list[CopySummary] = Field(default_factory=list)
     """An email's `cc` and `bcc`, from its first outcome on. The notification's own state is that of
     its recipient."""
+    timeline: list[RunEventSummary] = Field(default_factory=list)
+    """For a run: its messages, holds and skipped channels, oldest first. A digest begins with its
+    items, and an item continues with its digest."""
 
 
 class NotificationPage(_Answer):

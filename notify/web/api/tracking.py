@@ -15,6 +15,7 @@ from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
 from notify.operations.cancel import cancel_one
+from notify.operations.find import record_facts
 from notify.operations.status import look_up
 from notify.operations.story import Story
 from notify.providers.explanations import explain
@@ -107,7 +108,7 @@ def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
     if key.isolated:
         return NotificationPage(notifications=[], next=wanted.get("changed_after"))
     page = services.stores.records.find(RecordFilter(application=key.name, **wanted))
-    found = [NotificationSummary(**asdict(record)) for record in page.records]
+    found = [NotificationSummary(**record_facts(record)) for record in page.records]
     return NotificationPage(notifications=found, next=page.next)
 
 
@@ -198,12 +199,15 @@ def _status(story: Story) -> NotificationStatus:
     own = (each for each in story.receipts if each.of_recipient)
     receipts = [each.receipt for each in own if each.generation == story.generation]
     deciding = [each for each in receipts if each.state == str(story.state)]
-    reason = facts.get("reason")
+    # The headline of a skipped notification has the reason already.
+    reason = None if story.state is State.SKIPPED else facts.get("reason")
     facts |= {
         "id": story.id,
         "state": story.state,
         "explanation": f"{story.headline}: {explain(reason).means}" if reason else story.headline,
         "attempts": attempts,
+        "run": story.run_id,
+        "timeline": [*map(asdict, story.run)],
         "copies": [*map(asdict, story.copies)],
         "receipt": next(map(asdict, deciding or reversed(receipts)), None),
     }

@@ -45,7 +45,7 @@ class _Outcome(_Result):
 
 @dataclass(frozen=True, kw_only=True)
 class Status(_Outcome):
-    """The status of a notification. The last four fields are set by ``Client.status`` only."""
+    """A notification's status. Only ``Client.status`` sets the fields from ``explanation`` on."""
 
     priority: str | None = None
     recipient: str | None = None
@@ -55,10 +55,15 @@ class Status(_Outcome):
     created_at: datetime | None = None
     sent_at: datetime | None = None
     changed_at: datetime | None = None
+    run: str | None = None
+    """The id of the run that has produced this message."""
     explanation: str | None = None
     send_at: datetime | None = None
     attempts: list[dict[str, Any]] = field(default_factory=list)
     receipt: dict[str, Any] | None = None
+    timeline: list[dict[str, Any]] = field(default_factory=list)
+    """A run's events, oldest first. Each has ``at``, ``kind`` and ``text``; that of a message also
+    has its ``id``, ``channel`` and ``state``."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -201,6 +201,24 @@ ACTIVITY: Final = Table(
     Column("count", BigInteger, nullable=False),
     Column("seconds", Double, nullable=False),
 )
+APPLICATION_ACTIVITY: Final = Table(
+    "application_activity",
+    METADATA,
+    Column("at", BigInteger, primary_key=True),
+    Column("application", _indexed_text(32), primary_key=True),
+    Column("state", _indexed_text(16), primary_key=True),
+    Column("count", BigInteger, nullable=False),
+    sqlite_with_rowid=False,
+)
+PROVIDER_ERRORS: Final = Table(
+    "provider_errors",
+    METADATA,
+    Column("at", BigInteger, primary_key=True),
+    Column("channel", _indexed_text(), primary_key=True),
+    Column("provider", _indexed_text(), primary_key=True),
+    Column("count", BigInteger, nullable=False),
+    sqlite_with_rowid=False,
+)
 
 
 def _receipts_index(flag: str, *names: str) -> Index:

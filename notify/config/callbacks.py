@@ -7,7 +7,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr
 
 from notify.config.providers import CallbackProvider
 from notify.config.types import CertificateFile, HttpUrl, ProxyUrl, Strict, read_signing_secret
-from notify.core.callbacks import callback_host
+from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX, callback_host
 from notify.core.channels import CHANNELS, ChannelName
 
 CALLBACKS_FILE: Final = "callbacks.toml"
@@ -47,7 +47,7 @@ class CallbackSettings(Strict):
         """The provider of channel webhook that signs this callback's events and posts them."""
         secrets = {"secret_file": self.secret_file, "previous_file": self.previous_file}
         values = {
-            "name": f"callback-{name}",
+            "name": CALLBACK_PROVIDER_PREFIX + name,
             "type": "profile",
             "profile": "standard-webhooks",
             "match": [{"host": callback_host(name)}],

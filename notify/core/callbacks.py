@@ -10,6 +10,8 @@ from notify.core.record import NotificationRecord, State
 
 CALLBACK_PREFIX: Final = "status:"
 """How the id of a callback begins. No publisher may use such an id."""
+CALLBACK_PROVIDER_PREFIX: Final = "callback-"
+"""Each callback has a provider of its own, with this before its name."""
 # The order in which the states of one generation can follow each other.
 _RANKS: Final = {
     State.FAILED: 1,

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from notify.archive import Store
+from notify.archive import RecordStore, Store
 from tests.archive.rabbit import Rabbit
 from tests.postgres import PostgresServer
 
@@ -34,4 +34,10 @@ def empty_postgresql(archive_url: str, postgres: PostgresServer) -> Iterator[str
 def store(archive_url: str) -> Iterator[Store]:
     with closing(Store(archive_url)) as opened:
         opened.create()
+        yield opened
+
+
+@pytest.fixture
+def records(store: Store, archive_url: str) -> Iterator[RecordStore]:
+    with closing(RecordStore(archive_url)) as opened:
         yield opened

@@ -1,6 +1,5 @@
 """The record: what is saved, whatever the order, and what is found."""
 
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
@@ -43,12 +42,6 @@ def sent(id: str = "n-1", to: str = ADA, day: int = 0, **changes: Any) -> Notifi
         provider_id=f"p-{id}",
     )
     return replace(record, **changes)
-
-
-@pytest.fixture
-def records(store: Store, archive_url: str) -> Iterator[RecordStore]:
-    with closing(RecordStore(archive_url)) as opened:
-        yield opened
 
 
 def found(records: RecordStore, **wanted: Any) -> list[tuple[str, str]]:

@@ -17,7 +17,7 @@ from sqlalchemy import Connection, func, inspect, select, text
 
 from notify.errors import StoreUnavailable
 
-NEWEST: Final = 12
+NEWEST: Final = 13
 _OF_4202B41: Final = 7
 _VERSIONS: Final = "alembic_version"
 _LOCK: Final = 0x6E6F7469  # any number that is only ours

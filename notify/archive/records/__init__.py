@@ -6,6 +6,7 @@ converts between records and rows.
 
 from notify.archive.records.rows import STATES
 from notify.archive.records.search import RecordFilter, RecordPage
-from notify.archive.records.store import ActivityCount, RecordStore
+from notify.archive.records.store import RecordStore
+from notify.archive.records.sums import ActivityCount
 
 __all__ = ["STATES", "ActivityCount", "RecordFilter", "RecordPage", "RecordStore"]

@@ -1,10 +1,9 @@
 """Finds records by a filter, one page at a time."""
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from itertools import product
 from typing import Any, Final
 
 from sqlalchemy import (
@@ -19,7 +18,8 @@ from sqlalchemy import (
     union_all,
 )
 
-from notify.archive.columns import clean, micros
+from notify.archive.columns import clean, instant, micros
+from notify.archive.records.listing import Criterion, Listing, Position, select_positions
 from notify.archive.records.rows import CHANGES, MAX_TEXT, STATES, label_key, record_from_row
 from notify.archive.schema import (
     META,
@@ -39,7 +39,6 @@ _EXACT_FIELDS: Final = (
     "channel",
     "template",
 )
-_MAX_COUNTED: Final = 5000
 # Written like this, it fits none of the indexes for lists, for a query that needs another one.
 _LATEST_UNINDEXED: Final = func.coalesce(NOTIFICATIONS.c.latest, false())
 _PAGE_CURSOR: Final = re.compile(r"(-?[0-9]{1,18})_([0-9]{1,18})")
@@ -73,6 +72,10 @@ class RecordFilter:
     changed_after: str | None = None
     limit: int = 50
     cursor: str | None = None
+    hide_internal: bool = False
+    """Leaves Notify's own callbacks and heartbeats out of a list. Lookups ignore it."""
+    bounded: bool = False
+    """Limits the work for one page of a list, which may then be short although more follow."""
 
     @property
     def states(self) -> list[State]:
@@ -86,66 +89,79 @@ class RecordPage:
 
     records: list[NotificationRecord] = field(default_factory=list)
     next: str | None = None
+    searched_to: datetime | None = None
+    """Where a bounded search stopped, if it did so before the page was full."""
 
 
 def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
     """Return one page. Raises ``InvalidInput`` for a cursor that no page has given."""
     if wanted.changed_after is not None:
         return _changes(connection, wanted)
-    rows = connection.execute(_select_newest(connection, wanted)).all()
-    page, more = rows[: wanted.limit], len(rows) > wanted.limit
-    return RecordPage(
-        records=[*map(record_from_row, page)],
-        next=f"{page[-1].created_at}_{page[-1].seq}" if more else None,
+    horizon = None
+    if _is_lookup(wanted):
+        parts = [_select_lookup(wanted)]
+    else:
+        parts, horizon = select_positions(
+            connection, _listing(wanted), limit=wanted.limit + 1, bounded=wanted.bounded
+        )
+    rows = connection.execute(_select_newest(parts, wanted.limit + 1)).all() if parts else []
+    records = [*map(record_from_row, rows[: wanted.limit])]
+    if len(rows) > wanted.limit:
+        last = rows[wanted.limit - 1]
+        return RecordPage(records=records, next=f"{last.created_at}_{last.seq}")
+    if horizon:
+        following = f"{horizon[0]}_{horizon[1]}"
+        return RecordPage(records=records, next=following, searched_to=instant(horizon[0]))
+    return RecordPage(records=records)
+
+
+def _cursor_position(wanted: RecordFilter) -> Position | None:
+    if wanted.cursor is None:
+        return None
+    if not (last := _PAGE_CURSOR.fullmatch(wanted.cursor)):
+        raise InvalidInput("cursor: must be what the previous page gave as next")
+    return int(last[1]), int(last[2])
+
+
+def _select_lookup(wanted: RecordFilter) -> Select[Any]:
+    """Select the positions of a page, and of one row more."""
+    columns = NOTIFICATIONS.c
+    query = select(columns.created_at, columns.seq)
+    query = query.where(*_conditions(wanted), *_within(columns.created_at, wanted))
+    if position := _cursor_position(wanted):
+        query = query.where(tuple_(columns.created_at, columns.seq) < position)
+    return query.order_by(columns.created_at.desc(), columns.seq.desc()).limit(wanted.limit + 1)
+
+
+def _listing(wanted: RecordFilter) -> Listing:
+    criteria: list[Criterion] = [
+        (name, clean(value, MAX_TEXT))
+        for name in ("application", "template", "provider")
+        if (value := getattr(wanted, name)) is not None
+    ]
+    # No record has the number -1, so these positions lie just before all records of their time.
+    since, until = (each and (micros(each), -1) for each in (wanted.since, wanted.until))
+    return Listing(
+        states=wanted.states or STATES,
+        channels=CHANNELS if wanted.channel is None else [clean(wanted.channel, MAX_TEXT)],
+        criteria=[*criteria, *(("label", key) for key in _label_keys(wanted))],
+        hide_internal=wanted.hide_internal,
+        after=since,
+        before=min(filter(None, (until, _cursor_position(wanted))), default=None),
     )
 
 
-def _select_newest(connection: Connection, wanted: RecordFilter) -> Select[Any]:
-    """Build the query for a page, and for one row more.
-
-    Indexes for lists are in the order of state, channel and time. We take the newest of each state
-    and channel and merge them, so that a rare combination is found as quickly as a common one.
-    """
-    columns, labels = NOTIFICATIONS.c, NOTIFICATION_LABELS.c
-    keys = [label_key(*each) for each in dict(wanted.labels).items()]
-    index = columns
-    if _is_lookup(wanted):
-        query = select(index.created_at, index.seq).where(*_conditions(wanted, keys))
-    elif keys:
-
-        def frequency(key: int) -> int:
-            some = select(labels.seq).where(labels.label == key).limit(_MAX_COUNTED).subquery()
-            return connection.execute(select(func.count()).select_from(some)).scalar_one()
-
-        index, (rarest, *others) = labels, sorted(keys, key=frequency)
-        matching = select(columns.seq).where(columns.seq == labels.seq)
-        query = select(index.created_at, index.seq).where(
-            labels.label == rarest,
-            # Unlike a join, this leaves the database no other index to begin with.
-            matching.where(*_conditions(wanted, others)).scalar_subquery().is_not(None),
-        )
-    else:
-        query = select(index.created_at, index.seq).where(columns.latest, *_conditions(wanted, ()))
-
-    query = query.where(*_within(index.created_at, wanted))
-    if wanted.cursor is not None:
-        if not (last := _PAGE_CURSOR.fullmatch(wanted.cursor)):
-            raise InvalidInput("cursor: must be what the previous page gave as next")
-        query = query.where(tuple_(index.created_at, index.seq) < (int(last[1]), int(last[2])))
-    query = query.order_by(index.created_at.desc(), index.seq.desc()).limit(wanted.limit + 1)
-
-    parts = [query]
-    if not _is_lookup(wanted):
-        states = wanted.states or STATES
-        channels = [clean(wanted.channel)] if wanted.channel else CHANNELS
-        parts = [
-            query.where(index.state == state, index.channel == channel)
-            for state, channel in product(states, channels)
-        ]
+def _select_newest(parts: Sequence[Select[Any]], limit: int) -> Select[Any]:
+    """Merge queries for positions, and select the records at the newest of them."""
+    columns = NOTIFICATIONS.c
     merged = union_all(*(part.subquery().select() for part in parts)).subquery().c
     newest = select(merged.seq).order_by(merged.created_at.desc(), merged.seq.desc())
-    page = select(NOTIFICATIONS).where(columns.seq.in_(newest.limit(wanted.limit + 1)))
+    page = select(NOTIFICATIONS).where(columns.seq.in_(newest.limit(limit)))
     return page.order_by(columns.created_at.desc(), columns.seq.desc())
+
+
+def _label_keys(wanted: RecordFilter) -> list[int]:
+    return [label_key(*each) for each in dict(wanted.labels).items()]
 
 
 def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
@@ -157,7 +173,7 @@ def _changes(connection: Connection, wanted: RecordFilter) -> RecordPage:
         raise InvalidInput("changed_after: must be 0, or what the previous page gave as next")
     query = select(NOTIFICATIONS).where(
         columns.change.between(int(after) + 1, last),
-        *_conditions(wanted, [label_key(*each) for each in dict(wanted.labels).items()]),
+        *_conditions(wanted),
         *_within(columns.created_at, wanted),
     )
     if not _is_lookup(wanted):
@@ -174,7 +190,7 @@ def _is_lookup(wanted: RecordFilter) -> bool:
     return {wanted.id, wanted.recipient, wanted.recipient_key, wanted.provider_id} != {None}
 
 
-def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnElement[bool]]:
+def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
     """Return the filter's conditions on a row, except those on its time."""
     columns = NOTIFICATIONS.c
     found = [
@@ -199,7 +215,7 @@ def _conditions(wanted: RecordFilter, label_keys: Iterable[int]) -> list[ColumnE
         if not wanted.id:
             later = later.where(other.recipient_key + "" == columns.recipient_key)
         found.append(_LATEST_UNINDEXED | (later.scalar_subquery() == 0))
-    for key in label_keys:
+    for key in _label_keys(wanted):
         labels = NOTIFICATION_LABELS.alias().c
         found.append(exists().where(labels.seq == columns.seq, labels.label == key))
     return found

@@ -3,8 +3,7 @@
 import json
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
 from itertools import product
 from typing import Final
 
@@ -23,11 +22,12 @@ from notify.archive.receipts import (
     match_receipts,
     receipt_from_row,
 )
-from notify.archive.records.rows import QUARTER_HOUR, STATES, record_from_row
+from notify.archive.records import sums
+from notify.archive.records.rows import STATES, record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
+from notify.archive.records.sums import ActivityCount, ApplicationCount, Periods
 from notify.archive.records.writing import delete_records, lock_records, save_records
 from notify.archive.schema import (
-    ACTIVITY,
     CALLBACKS,
     DEAD_LETTERS,
     NOTIFICATIONS,
@@ -41,24 +41,6 @@ from notify.core.settlement import apply_receipt
 from notify.core.status import DEAD_STATES
 
 _IDS_PER_QUERY: Final = 2000
-# The sums name nobody and are small, so they stay that much longer than the records.
-_ACTIVITY_OUTLIVES: Final = timedelta(days=90)
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ActivityCount:
-    """How many notifications reached ``state`` in the quarter of an hour that begins ``at``.
-
-    One that was sent and then delivered counts in both states. ``seconds`` is the sum of the times
-    that they took since they were accepted. ``provider`` is empty if none was tried.
-    """
-
-    at: datetime
-    channel: str
-    provider: str
-    state: State
-    count: int
-    seconds: float
 
 
 class RecordStore(Database):
@@ -172,13 +154,29 @@ class RecordStore(Database):
 
     def activity(self, since: datetime, until: datetime) -> list[ActivityCount]:
         """Return the counts of the quarters of an hour that overlap this time, oldest first."""
-        at = ACTIVITY.c.at
-        query = select(ACTIVITY).where(at > micros(since) - QUARTER_HOUR, at < micros(until))
+        return self.activity_by_period(sums.quarters(since, until))
+
+    def activity_by_period(self, periods: Periods) -> list[ActivityCount]:
+        """Return the counts of each period, oldest first."""
         with self.reading() as connection:
-            return [
-                ActivityCount(**row._asdict() | {"at": instant(row.at), "state": State(row.state)})
-                for row in connection.execute(query.order_by(*ACTIVITY.primary_key))
-            ]
+            return sums.read_activity(connection, periods)
+
+    def application_activity(
+        self, periods: Periods, names: Collection[str], states: Collection[State]
+    ) -> list[ApplicationCount]:
+        """Return how many notifications of these applications reached these states."""
+        with self.reading() as connection:
+            return sums.read_application_activity(connection, periods, names, states)
+
+    def provider_errors(self, periods: Periods) -> dict[tuple[str, str], int]:
+        """Return the number of failed attempts, by channel and provider."""
+        with self.reading() as connection:
+            return sums.read_provider_errors(connection, periods)
+
+    def recent_prefixes(self) -> dict[str, int]:
+        """Return the prefixes of recent ids, each with a measure of its use, the busiest first."""
+        with self.reading() as connection:
+            return sums.recent_prefixes(connection)
 
     def purge(self, before: datetime, stop: Callable[[], bool] = lambda: False) -> int:
         """Delete the records that last changed before that time, and return their number.
@@ -187,9 +185,7 @@ class RecordStore(Database):
         been sent again. ``stop`` is called between two transactions, as in ``Store.purge``.
         """
         with self.writing() as connection:
-            connection.execute(
-                delete(ACTIVITY).where(ACTIVITY.c.at < micros(before - _ACTIVITY_OUTLIVES))
-            )
+            sums.purge_sums(connection, before)
         columns, deleted = NOTIFICATIONS.c, 0
         expired = select(columns.id, columns.created_at).where(
             columns.latest,

@@ -8,12 +8,12 @@ counter. The numbers therefore follow the order of the commits, and a reader tha
 last number misses nothing.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import product
-from typing import Any, Final
+from typing import Final
 
 from sqlalchemy import (
     ColumnElement,
@@ -23,10 +23,8 @@ from sqlalchemy import (
     select,
     update,
 )
-from sqlalchemy.dialects import postgresql, sqlite
 
 from notify.archive.callbacks import insert_callbacks
-from notify.archive.columns import clean, micros
 from notify.archive.database import among, chunks, insert_rows
 from notify.archive.receipts import (
     match_receipts,
@@ -34,15 +32,13 @@ from notify.archive.receipts import (
 )
 from notify.archive.records.rows import (
     CHANGES,
-    MAX_TEXT,
-    QUARTER_HOUR,
     STATES,
     label_row,
     record_from_row,
     record_row,
 )
+from notify.archive.records.sums import count_changes, count_failures, new_failures
 from notify.archive.schema import (
-    ACTIVITY,
     CALLBACKS,
     DEAD_LETTERS,
     META,
@@ -86,7 +82,7 @@ def save_records(
         numbers[row.id, row.generation] = row.seq, row.change
     stored = dict(numbers)
 
-    news, counted = [], []
+    news, counted, failures = [], [], []
     for record in records:
         if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
             # A publisher's word must not keep a record at the top of all lists, and from expiring.
@@ -110,6 +106,8 @@ def save_records(
             continue
         if old is None or old.state != record.state:
             counted.append(record)
+        if record.attempts:
+            failures += new_failures(record, old)
         change += 1
         numbers[key] = numbers[key][0] if key in numbers else change, change
 
@@ -125,7 +123,8 @@ def save_records(
     _delete_rows(connection, [seq for (id, _), (seq, _) in stored.items() if id in changed])
     insert_rows(connection, NOTIFICATIONS, rows)
     insert_rows(connection, NOTIFICATION_LABELS, labels)
-    _count_activity(connection, counted)
+    count_changes(connection, counted)
+    count_failures(connection, failures)
     connection.execute(update(META).where(CHANGES).values(value=change))
     named = [each for each in counted if each.callback]
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
@@ -149,25 +148,6 @@ def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool
         record.generation <= other.generation
         and accepted > max(other.created_at, other.sent_at or other.changed_at)
         and (record.state not in DEAD_STATES or bool(record.attempts))
-    )
-
-
-def _count_activity(connection: Connection, records: Iterable[NotificationRecord]) -> None:
-    counts: Counter[tuple[Any, ...]] = Counter()
-    seconds: dict[tuple[Any, ...], float] = defaultdict(float)
-    for record in records:
-        at = micros(record.changed_at) // QUARTER_HOUR * QUARTER_HOUR
-        key = at, record.channel, clean(record.provider or "", MAX_TEXT), record.state.value
-        counts[key] += 1
-        seconds[key] += max(0.0, (record.changed_at - record.created_at).total_seconds())
-    if not counts:
-        return
-    insert = (sqlite if connection.dialect.name == "sqlite" else postgresql).insert(ACTIVITY)
-    sums = {name: ACTIVITY.c[name] + insert.excluded[name] for name in ("count", "seconds")}
-    rows = [(*key, count, seconds[key]) for key, count in counts.items()]
-    connection.execute(
-        insert.on_conflict_do_update(index_elements=ACTIVITY.primary_key, set_=sums),
-        [dict(zip(ACTIVITY.c.keys(), row, strict=True)) for row in rows],
     )
 
 

@@ -1,0 +1,219 @@
+"""Sums by quarter hour, from which charts are drawn without reading any record."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from sqlalchemy import Connection, Table, delete, func, select
+from sqlalchemy.dialects import postgresql, sqlite
+
+from notify.archive.columns import clean, instant, micros
+from notify.archive.records.rows import MAX_TEXT, QUARTER_HOUR
+from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
+from notify.core.callbacks import CALLBACK_PREFIX
+from notify.core.record import NotificationRecord, State
+from notify.core.times import read_time
+
+_APPLICATION: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")
+_FAILED_OUTCOMES: Final = ("temporary", "permanent", "unknown")
+# How much longer than the records each table is kept. An id's prefix may be unique to one
+# notification, so the sums by application can be many, and are kept only as long as charts need.
+_OUTLIVES: Final = {
+    ACTIVITY: timedelta(days=90),
+    PROVIDER_ERRORS: timedelta(days=90),
+    APPLICATION_ACTIVITY: timedelta(days=8),
+}
+_SAMPLED_ROWS: Final = 2000
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ActivityCount:
+    """How many notifications reached ``state`` in the period that begins ``at``.
+
+    One that was sent and then delivered counts in both states. ``seconds`` is the sum of the times
+    that they took since they were accepted. ``provider`` is empty if none was tried.
+    """
+
+    at: datetime
+    channel: str
+    provider: str
+    state: State
+    count: int
+    seconds: float
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ApplicationCount:
+    """Like ``ActivityCount``, for the ids that begin with "APPLICATION:"."""
+
+    at: datetime
+    application: str
+    state: State
+    count: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Periods:
+    """``number`` consecutive periods. ``start`` and ``length`` are whole quarter hours."""
+
+    start: datetime
+    length: timedelta
+    number: int
+
+    @property
+    def starts(self) -> list[datetime]:
+        return [self.start + each * self.length for each in range(self.number)]
+
+    @property
+    def end(self) -> datetime:
+        return self.start + self.number * self.length
+
+    def start_of(self, time: datetime) -> datetime:
+        return time - (time - self.start) % self.length
+
+
+def count_changes(connection: Connection, records: Iterable[NotificationRecord]) -> None:
+    """Adds records that have reached a new state."""
+    totals: dict[tuple[Any, ...], list[float]] = defaultdict(lambda: [0, 0.0])
+    by_prefix: Counter[tuple[int, str, str]] = Counter()
+    for record in records:
+        at, state = _quarter(record.changed_at), record.state.value
+        total = totals[at, record.channel, clean(record.provider or "", MAX_TEXT), state]
+        total[0] += 1
+        total[1] += max(0.0, (record.changed_at - record.created_at).total_seconds())
+        prefix, colon, _ = record.id.partition(":")
+        if colon and not record.id.startswith(CALLBACK_PREFIX):
+            by_prefix[at, prefix, state] += 1
+    _add(connection, ACTIVITY, totals)
+    named = {key: [count] for key, count in by_prefix.items() if _APPLICATION.fullmatch(key[1])}
+    _add(connection, APPLICATION_ACTIVITY, named)
+
+
+def new_failures(
+    record: NotificationRecord, old: NotificationRecord | None
+) -> list[tuple[int, str, str]]:
+    """Returns the quarter hour, channel and provider of each failed attempt that ``old`` lacks.
+
+    The attempts of a dead letter may come from any publisher, and so may be malformed.
+    """
+    known = [_identity(each) for each in old.attempts] if old else []
+    return [
+        (
+            _quarter(min(read_time(each.get("at")) or record.changed_at, record.changed_at)),
+            record.channel,
+            clean(each["provider"], MAX_TEXT),
+        )
+        for each in record.attempts
+        if each.get("outcome") in _FAILED_OUTCOMES
+        and isinstance(each.get("provider"), str)
+        and _identity(each) not in known
+    ]
+
+
+def count_failures(connection: Connection, failures: Iterable[tuple[int, str, str]]) -> None:
+    """Adds results of ``new_failures``."""
+    _add(connection, PROVIDER_ERRORS, {key: [count] for key, count in Counter(failures).items()})
+
+
+def purge_sums(connection: Connection, before: datetime) -> None:
+    """Deletes the sums that have outlived the records from before that time."""
+    for table, longer in _OUTLIVES.items():
+        connection.execute(delete(table).where(table.c.at < micros(before - longer)))
+
+
+def read_activity(connection: Connection, periods: Periods) -> list[ActivityCount]:
+    """Returns the sums of each period, oldest first."""
+    columns = ACTIVITY.c
+    keys = _period(ACTIVITY, periods), columns.channel, columns.provider, columns.state
+    query = select(*keys, func.sum(columns.count), func.sum(columns.seconds))
+    query = query.where(columns.at >= micros(periods.start), columns.at < micros(periods.end))
+    starts = periods.starts
+    return [
+        ActivityCount(
+            at=starts[period],
+            channel=channel,
+            provider=provider,
+            state=State(state),
+            count=int(count),
+            seconds=seconds,
+        )
+        for period, channel, provider, state, count, seconds in connection.execute(
+            query.group_by(*keys).order_by(*keys)
+        )
+    ]
+
+
+def read_application_activity(
+    connection: Connection, periods: Periods, names: Collection[str], states: Collection[State]
+) -> list[ApplicationCount]:
+    """Returns the sums of these applications in each period."""
+    columns = APPLICATION_ACTIVITY.c
+    keys = _period(APPLICATION_ACTIVITY, periods), columns.application, columns.state
+    query = select(*keys, func.sum(columns.count)).where(
+        # Unlike a range, a list lets the database seek past the rows of all other prefixes.
+        columns.at.in_(range(micros(periods.start), micros(periods.end), QUARTER_HOUR)),
+        columns.application.in_(names),
+        columns.state.in_(states),
+    )
+    starts = periods.starts
+    return [
+        ApplicationCount(at=starts[period], application=name, state=State(state), count=int(count))
+        for period, name, state, count in connection.execute(query.group_by(*keys))
+    ]
+
+
+def read_provider_errors(connection: Connection, periods: Periods) -> dict[tuple[str, str], int]:
+    """Returns the failed attempts of all periods together, by channel and provider."""
+    columns = PROVIDER_ERRORS.c
+    query = select(columns.channel, columns.provider, func.sum(columns.count))
+    query = query.where(columns.at >= micros(periods.start), columns.at < micros(periods.end))
+    rows = connection.execute(query.group_by(columns.channel, columns.provider))
+    return {(channel, provider): int(count) for channel, provider, count in rows}
+
+
+def recent_prefixes(connection: Connection) -> dict[str, int]:
+    """Returns the id prefixes in the latest sums, each with its count, the busiest first."""
+    columns = APPLICATION_ACTIVITY.c
+    query = select(columns.application, columns.count).order_by(columns.at.desc())
+    counts: Counter[str] = Counter()
+    for name, count in connection.execute(query.limit(_SAMPLED_ROWS)):
+        counts[name] += count
+    return dict(counts.most_common())
+
+
+def quarters(since: datetime, until: datetime) -> Periods:
+    """Returns the quarter hours that overlap this time."""
+    start = _quarter(since)
+    number = max(0, -((start - micros(until)) // QUARTER_HOUR))
+    return Periods(start=instant(start), length=timedelta(microseconds=QUARTER_HOUR), number=number)
+
+
+def _quarter(time: datetime) -> int:
+    return micros(time) // QUARTER_HOUR * QUARTER_HOUR
+
+
+def _period(table: Table, periods: Periods) -> Any:
+    length = periods.length // timedelta(microseconds=1)
+    return ((table.c.at - micros(periods.start)) // length).label("period")
+
+
+def _identity(attempt: Mapping[str, Any]) -> tuple[Any, ...]:
+    return attempt.get("attempt"), attempt.get("provider"), attempt.get("at")
+
+
+def _add(connection: Connection, table: Table, sums: Mapping[Any, Sequence[float]]) -> None:
+    """Adds to the rows with these primary keys. The values are those of the remaining columns."""
+    if not sums:
+        return
+    insert = (sqlite if connection.dialect.name == "sqlite" else postgresql).insert(table)
+    added = {
+        each.name: each + insert.excluded[each.name] for each in table.c if not each.primary_key
+    }
+    names = table.c.keys()
+    connection.execute(
+        insert.on_conflict_do_update(index_elements=table.primary_key, set_=added),
+        [dict(zip(names, (*key, *values), strict=True)) for key, values in sums.items()],
+    )

@@ -7,6 +7,7 @@ from typing import Final
 
 from notify.archiver.archiver import CONNECTING, RECEIPTS_QUEUE, Archiver
 from notify.archiver.callbacks import CallbackRelay
+from notify.archiver.consent import consent_jobs
 from notify.archiver.jobs import Job, Jobs, repeating
 from notify.archiver.letters import CountedArchive, Redriver
 from notify.archiver.mover import moving
@@ -49,6 +50,7 @@ def run_archiver(settings: Settings) -> None:
         receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
         relay = CallbackRelay(stores.database, publisher, metrics)
         jobs: dict[str, Job] = {
+            **consent_jobs(stores.consent_sync, stores.database, stop),
             "records": moving(stores.stream, store, stop, metrics.records_moved.inc),
             "receipts": lambda on_alive: Archiver(
                 settings.broker, receipts, stop=stop, queue=RECEIPTS_QUEUE, on_alive=on_alive

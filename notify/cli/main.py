@@ -46,6 +46,7 @@ _SECTIONS: Final = {
         "batch": ("batch", "Follow, pause and resume batches."),
         "person": ("person", "Manage stored people, their preferences and devices."),
         "suppression": ("suppression", "Manage the recipients to whom nothing is sent."),
+        "consent": ("consent", "Restore people and suppressions after Redis has lost them."),
         "privacy": ("privacy", "Show or erase what is stored about one person."),
     },
     "Setting up": {

@@ -1,9 +1,8 @@
 """``notify suppression``: recipients that get nothing."""
 
-from contextlib import suppress
-
 import click
 
+from notify.archive.columns import instant
 from notify.cli.context import (
     Context,
     by_option,
@@ -15,11 +14,14 @@ from notify.cli.context import (
 from notify.cli.suppression_files import export, import_
 from notify.cli.tables import show_rows
 from notify.core.channels import CHANNELS
+from notify.core.consent import Scope, suppression_subject
 from notify.core.times import utc
-from notify.errors import InvalidNotification, NotFound
-from notify.recipients import canonical, mask, read_recipient
+from notify.errors import NotFound
+from notify.operations import consent
+from notify.operations.consent import listed_recipient
+from notify.recipients import canonical, digest, mask, read_recipient
 
-_COLUMNS = ("since", "channel", "recipient", "key", "reason", "source", "by")
+_COLUMNS = ("since", "channel", "recipient", "key", "reason", "scope", "source", "by")
 
 
 @click.group()
@@ -58,6 +60,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
             "recipient": each.recipient if reveal else mask(each.recipient),
             "key": each.digest[:12],
             "reason": each.reason,
+            "scope": each.scope,
             "source": each.source,
             "by": each.by,
             "since": utc(each.since),
@@ -75,13 +78,20 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
 @click.option(
     "--reason", default="requested", show_default=True, help="Record this word as the reason."
 )
+@click.option(
+    "--scope",
+    type=click.Choice(["all", "optional"]),
+    default="all",
+    show_default=True,
+    help='With "optional", the address still gets urgent email and that of required categories.',
+)
 @by_option
 @pass_context
-def add(context: Context, channel: str, recipient: str, reason: str) -> None:
+def add(context: Context, channel: str, recipient: str, reason: str, scope: Scope) -> None:
     """Stop sending to a recipient on one channel."""
     recipient = read_recipient(channel, recipient, context.settings.texts.default_region)
     new = context.stores.suppressions.add(
-        channel, recipient, reason=reason, source="operator", by=context.by
+        channel, recipient, reason=reason, source="operator", by=context.by, scope=scope
     )
     echo(f"{channel} {mask(recipient)}: {'suppressed' if new else 'was suppressed before'}")
 
@@ -97,12 +107,34 @@ def remove(context: Context, channel: str, recipient: str) -> None:
     Providers keep their own suppression lists. Use "notify dead replay" to send the notifications
     that were archived in the meantime.
     """
-    # A number that is no longer valid may still be on the list.
-    with suppress(InvalidNotification):
-        recipient = read_recipient(channel, recipient, context.settings.texts.default_region)
-    if not context.stores.suppressions.remove(channel, recipient):
+    recipient = listed_recipient(channel, recipient, context.settings.texts.default_region)
+    if not context.stores.suppressions.remove(channel, recipient, by=context.by):
         raise NotFound(f"{channel} {mask(recipient)} is not suppressed")
     echo(f"{channel} {mask(recipient)}: no longer suppressed")
+
+
+@suppression.command()
+@click.argument("channel", type=click.Choice(CHANNELS))
+@click.argument("recipient")
+@json_option
+@pass_context
+def history(context: Context, channel: str, recipient: str, as_json: bool) -> None:
+    """Show when and by whom a recipient was suppressed or removed, oldest first."""
+    recipient = listed_recipient(channel, recipient, context.settings.texts.default_region)
+    subject = suppression_subject(channel, digest(channel, recipient))
+    rows = [
+        {
+            "at": utc(each.at),
+            "change": each.action,
+            "by": each.by,
+            "reason": each.set.get("reason"),
+            "scope": each.set.get("scope", "all") if "reason" in each.set else None,
+            "source": each.set.get("source"),
+            "since": utc(instant(int(each.set["since"]))) if "since" in each.set else None,
+        }
+        for each in consent.history(context.stores, subject)
+    ]
+    show_rows(rows, ("at", "change", "by", "reason", "scope", "source", "since"), as_json=as_json)
 
 
 @suppression.command()

@@ -57,6 +57,15 @@ class Change:
     keep: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SubjectState:
+    """A subject's fields according to the archive, and the time of its last change."""
+
+    subject: str
+    fields: Mapping[str, str]
+    at: datetime | None = None
+
+
 def person_subject(key: str) -> str:
     return PEOPLE + key
 

@@ -4,20 +4,16 @@ import os
 import socket
 import threading
 from collections.abc import Callable
-from contextlib import suppress
-from typing import Final
 
 from notify.config import Settings
+from notify.delivery.consent import start_watching
 from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
-from notify.errors import LedgerUnavailable
 from notify.providers import Provider, build_provider
 from notify.stores import Stores
 from notify.telemetry.metrics import WorkerMetrics
-
-_WATCH_EVERY: Final = 1.0
 
 
 class PipelineFactory:
@@ -39,7 +35,7 @@ class PipelineFactory:
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
         self._closed = threading.Event()
-        threading.Thread(target=self._watch_consent, name="consent", daemon=True).start()
+        start_watching(self._stores, self._closed)
 
     def pipeline(self, name: str, concurrency: int = 1) -> Pipeline:
         """Makes the pipeline for one queue of a channel, for so many deliveries at once.
@@ -81,13 +77,6 @@ class PipelineFactory:
         )
         self._pipelines.append(pipeline)
         return pipeline
-
-    def _watch_consent(self) -> None:
-        """Keeps an idle worker informed, so that it can tell a loss from a new site."""
-        while not self._closed.is_set():
-            with suppress(LedgerUnavailable):
-                self.ledger.consent.check()
-            self._closed.wait(_WATCH_EVERY)
 
     def close(self) -> None:
         self._closed.set()

@@ -24,7 +24,7 @@ from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord
 from notify.core.replies import Reply
 from notify.core.runs import CATEGORY_LABEL
-from notify.errors import InvalidInput, LedgerUnavailable
+from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.ledger import suppression_scripts as scripts
 from notify.ledger.changes import log_key, state_key
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
@@ -520,11 +520,11 @@ class SuppressionList:
 
 
 def check_scope(channel: str, scope: str) -> None:
-    """Raises ``InvalidInput`` for a scope that the channel's suppressions cannot have."""
+    """Raises ``InvalidNotification`` for a scope that the channel's suppressions cannot have."""
     if scope not in ("all", "optional"):
-        raise InvalidInput("scope: must be all or optional")
+        raise InvalidNotification("scope", "must be all or optional")
     if scope == "optional" and channel != _EMAIL:
-        raise InvalidInput("scope: optional is only for email")
+        raise InvalidNotification("scope", "optional is only for email")
 
 
 def _scope(scope: Scope, reason: str, source: str, by: str) -> tuple[str, str]:

@@ -116,6 +116,9 @@ class Sampler:
         """Returns whether Redis answered."""
         try:
             health = self._ledger.health()
+            # Like a worker, the exporter remembers what Redis had, and so notices a loss.
+            self._ledger.consent.check()
+            consent = self._ledger.consent.state()
         except LedgerUnavailable as error:
             self._redis_down(error)
             return False
@@ -129,6 +132,9 @@ class Sampler:
         metrics.intact_since.set(intact.timestamp() if intact else 0)
         metrics.records_waiting.set(health.backlog)
         metrics.at_risk.set(health.at_risk)
+        metrics.consent_lost.set(consent.lost_at is not None)
+        waited = time.time() - consent.lost_at.timestamp() if consent.lost_at else 0.0
+        metrics.consent_wait.set(max(0.0, waited) if consent.waiting else 0.0)
         if self._intact_since is not None and intact != self._intact_since:
             metrics.losses.inc()
         if self._evicted is not None:

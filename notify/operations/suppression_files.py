@@ -4,19 +4,20 @@ import csv
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from typing import Final, TextIO
+from typing import Final, TextIO, cast
 
 from notify.batches import Row
 from notify.core.channels import CHANNELS, RECIPIENT_CHECKS
+from notify.core.consent import ERASED, Scope
 from notify.core.recipient_syntax import trim
 from notify.core.times import utc
 from notify.errors import InvalidInput, InvalidNotification
-from notify.ledger.suppressions import ERASED, ImportedSuppression, Suppression
+from notify.ledger.suppressions import ImportedSuppression, Suppression, check_scope
 from notify.operations.spreadsheets import csv_cell
 from notify.recipients import channel_of, digest, read_recipient
 from notify.tables import Columns, Table, TableRow, cell_text, plain_name
 
-COLUMNS: Final = ("channel", "recipient", "key", "reason", "source", "by", "since")
+COLUMNS: Final = ("channel", "recipient", "key", "reason", "source", "by", "since", "scope")
 # Our name for the recipients' column, and those in the exports of other services.
 _RECIPIENT_HEADINGS: Final = (
     "recipient",
@@ -78,6 +79,8 @@ def _entry(cells: dict[str, str], region: str | None) -> ImportedSuppression:
         key = digest(channel, recipient)
     else:
         recipient = ERASED
+    scope = cells.get("scope", "all").lower()
+    check_scope(channel, scope)
     # An opt-out is not refused because of a long comment, such as a whole SMTP reply.
     return ImportedSuppression(
         channel=channel,
@@ -86,6 +89,7 @@ def _entry(cells: dict[str, str], region: str | None) -> ImportedSuppression:
         reason=_one_line(cells["reason"])[:32],
         source=_one_line(cells["source"])[:32],
         by=_one_line(cells["by"])[:64],
+        scope=cast("Scope", scope),
     )
 
 
@@ -120,7 +124,7 @@ def write_suppressions(entries: Iterable[Suppression], file: TextIO) -> int:
         recipient = csv_cell(entry.recipient) if is_known else ""
         key = "" if _identifies(recipient, entry) else entry.digest
         notes = map(csv_cell, (entry.reason, entry.source, entry.by))
-        writer.writerow((entry.channel, recipient, key, *notes, utc(entry.since)))
+        writer.writerow((entry.channel, recipient, key, *notes, utc(entry.since), entry.scope))
         count += 1
     return count
 

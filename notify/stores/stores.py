@@ -10,6 +10,7 @@ from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
 from notify.ledger.changes import ChangeLog
+from notify.ledger.consent_sync import ConsentSync
 from notify.ledger.digests import DigestStore
 from notify.ledger.people import PersonStore
 from notify.ledger.runs import Runs
@@ -114,6 +115,10 @@ class Stores:
             required={name for name, each in settings.categories.items() if each.required},
             unsubscribe_scope=settings.suppressions.unsubscribe_scope,
         )
+
+    @_Once
+    def consent_sync(self) -> ConsentSync:
+        return ConsentSync(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def changes(self) -> ChangeLog:

@@ -399,6 +399,14 @@ class ExporterMetrics(ProcessMetrics):
             "notify_ledger_deliveries_at_risk",
             "Upper bound on the sends that may be duplicates since the ledger lost entries",
         )
+        self.consent_lost = self._gauge(
+            "notify_consent_lost",
+            "1 while Redis is known to lack people or suppressions that the archive has",
+        )
+        self.consent_wait = self._gauge(
+            "notify_consent_wait_seconds",
+            "How long notifications that are not urgent have waited for their restore, or 0",
+        )
         self.records_waiting = self._gauge(
             "notify_records_waiting", "Records waiting in Redis for the archiver"
         )

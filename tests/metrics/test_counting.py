@@ -35,6 +35,7 @@ from notify.errors import (
     Unroutable,
 )
 from notify.ledger import LedgerHealth
+from notify.ledger.consent_watch import ConsentState
 from notify.operations.exporter import Sampler
 from notify.operations.heartbeat import heartbeat
 from notify.schedules.beat import CountedClient
@@ -253,6 +254,7 @@ class Redis:
 
     def __init__(self, health: LedgerHealth) -> None:
         self.health_now: LedgerHealth | None = health
+        self.consent = SimpleNamespace(check=lambda: False, state=ConsentState)
 
     def health(self) -> LedgerHealth:
         if self.health_now is None:
@@ -316,6 +318,17 @@ def sampled() -> tuple[Look, Redis, Broker]:
         return shown(metrics)
 
     return look, redis, broker
+
+
+@pytest.mark.parametrize(("ended_by", "waiting"), [(None, True), ("eve", False)])
+def test_the_wait_for_consent_is_shown(sampled, ended_by, waiting):
+    look, redis, _ = sampled
+    assert value(look(), "notify_consent_lost") == 0
+    lost_at = datetime.now(UTC) - timedelta(seconds=90)
+    redis.consent.state = lambda: ConsentState(lost_at=lost_at, ended_by=ended_by)
+    assert value(look(), "notify_consent_lost") == 1
+    waited = value(look(), "notify_consent_wait_seconds")
+    assert waited >= 90 if waiting else waited == 0
 
 
 def test_queues_and_servers_are_shown(sampled: tuple[Look, Redis, Broker]) -> None:

@@ -71,6 +71,6 @@ def disable(context: Context, url: str) -> None:
 @pass_context
 def enable(context: Context, url: str) -> None:
     """Send webhooks to a URL again."""
-    if not context.stores.suppressions.remove("webhook", url):
+    if not context.stores.suppressions.remove("webhook", url, by=context.by):
         raise NotFound(f"{mask(url)} is not disabled")
     echo(f"{mask(url)}: enabled")

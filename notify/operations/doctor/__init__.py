@@ -14,7 +14,7 @@ from notify.config import Settings, load_settings, settings_directory
 from notify.config.secrets import secret_files
 from notify.config.types import is_loopback
 from notify.errors import ConfigError, NotifyError, Unavailable
-from notify.operations.doctor import api, archive, host, providers, rabbitmq, redis_server
+from notify.operations.doctor import api, archive, consent, host, providers, rabbitmq, redis_server
 from notify.operations.doctor.checks import (
     Finding,
     Severity,
@@ -116,6 +116,10 @@ def check_servers(settings: Settings, go_live: bool = False) -> Iterator[Finding
     yield from server("rabbitmq", rabbitmq.gather, rabbitmq.check, rabbitmq.check_go_live)
     yield from server("redis", redis_server.gather, redis_server.check, redis_server.check_go_live)
     yield from server("archive", archive.gather, archive.check, archive.check_go_live)
+    try:
+        yield from consent.check(consent.gather(settings))
+    except Unavailable as error:
+        yield note("consent-restored", f"not looked at: {error}")
     try:
         yield from providers.check(settings)
     except Unavailable as error:

@@ -321,6 +321,18 @@ ALL_CHECKS: Final = (
         causes=("archive-schema", "rabbitmq-consumers"),
     ),
     Check(
+        "consent-restored",
+        "consent-lost",
+        "notifications that are not urgent wait, or go to people who have opted out",
+        causes=("archive-answers", "archive-schema", "units"),
+    ),
+    Check(
+        "consent-backlog",
+        "records-wait",
+        "these changes would be lost with Redis, and they use its memory",
+        causes=("archive-answers", "archive-schema", "units"),
+    ),
+    Check(
         "archive-shared",
         "move-to-postgresql",
         "a SQLite archive is local to this host, so other hosts do not share its data",

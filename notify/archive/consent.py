@@ -1,0 +1,129 @@
+"""The history of people, preferences and suppressions in SQL. It is never purged, only erased.
+
+Writers take turns: each locks a counter until it commits, and numbers its rows from that counter.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from sqlalchemy import Connection, Row, delete, select, update
+
+from notify.archive.columns import clean, instant, micros
+from notify.archive.database import among, insert_rows
+from notify.archive.schema import CONSENT_CHANGES, META
+from notify.core.consent import Change, Mode, SubjectState, fold
+
+_COUNTER: Final = META.c.name == "consent"
+_COLUMNS: Final = CONSENT_CHANGES.c
+
+
+def last_change(connection: Connection, *, lock: bool = False) -> int:
+    """Returns the number of the last change. ``lock`` keeps other writers out until the commit."""
+    query = select(META.c.value).where(_COUNTER)
+    return int(connection.execute(query.with_for_update() if lock else query).scalar_one())
+
+
+def histories(connection: Connection, subjects: Collection[str]) -> dict[str, list[Change]]:
+    """Returns the changes of each subject, oldest first, and an empty list for any other."""
+    found: dict[str, list[Change]] = defaultdict(list)
+    query = select(CONSENT_CHANGES).where(among(connection, _COLUMNS.subject, subjects))
+    for row in sorted(connection.execute(query), key=lambda row: row.seq):
+        found[row.subject].append(_change(row))
+    return found
+
+
+def current_states(connection: Connection, subjects: Collection[str]) -> list[SubjectState]:
+    """Returns what each subject's changes add up to."""
+    found = histories(connection, subjects) if subjects else {}
+    return [
+        SubjectState(
+            subject=each, fields=fold(found[each]), at=found[each][-1].at if found[each] else None
+        )
+        for each in subjects
+    ]
+
+
+def has_others(connection: Connection, seq: int, changes: Collection[Change]) -> bool:
+    """Whether there is a change after number ``seq`` that is not among these."""
+    known = {(each.subject, each.entry) for each in changes}
+    later = changes_after(connection, seq, len(known) + 1)
+    return any((row.subject, row.entry) not in known for row in later)
+
+
+def changes_after(connection: Connection, seq: int, limit: int) -> Sequence[Row[int, str, str]]:
+    """Returns ``seq``, ``subject`` and ``entry`` of the next changes."""
+    query = select(_COLUMNS.seq, _COLUMNS.subject, _COLUMNS.entry).where(_COLUMNS.seq > seq)
+    return connection.execute(query.order_by(_COLUMNS.seq).limit(limit)).all()
+
+
+def save_changes(connection: Connection, changes: Sequence[Change], last: int) -> int:
+    """Adds the changes that are new, numbered after ``last``, and returns the last number.
+
+    An erasure replaces its subject's earlier rows with one row for what remains, if anything does.
+    """
+    known = histories(connection, {each.subject for each in changes})
+    new: dict[tuple[str, str], Change] = {}
+    for change in changes:
+        history = known[change.subject]
+        if not is_new(change, history):
+            continue
+        if change.mode is Mode.FORGET:
+            earlier = [each for each in history if _order(each) < _order(change)]
+            change = replace(change, set=fold([*earlier, change]), keep=())
+            for each in earlier:
+                history.remove(each)
+                new.pop((each.subject, each.entry), None)
+            entries = among(connection, _COLUMNS.entry, [each.entry for each in earlier])
+            connection.execute(
+                delete(CONSENT_CHANGES).where(_COLUMNS.subject == change.subject, entries)
+            )
+            if not change.set:
+                continue
+        history.append(change)
+        new[change.subject, change.entry] = change
+    rows = [_row(seq, change) for seq, change in enumerate(new.values(), last + 1)]
+    insert_rows(connection, CONSENT_CHANGES, rows)
+    connection.execute(update(META).where(_COUNTER).values(value=last + len(rows)))
+    return last + len(rows)
+
+
+def is_new(change: Change, history: Sequence[Change]) -> bool:
+    """Whether a change from the log is neither in its subject's history nor erased from it."""
+    return not any(
+        each.entry == change.entry or (each.mode is Mode.FORGET and _order(each) > _order(change))
+        for each in history
+    )
+
+
+def _order(change: Change) -> tuple[int, ...]:
+    return tuple(map(int, change.entry.split("-")))
+
+
+def _row(seq: int, change: Change) -> dict[str, Any]:
+    return {
+        "seq": seq,
+        "subject": change.subject,
+        "entry": change.entry,
+        "at": micros(change.at),
+        "action": clean(change.action),
+        "actor": clean(change.by),
+        "mode": change.mode.value,
+        "fields": json.dumps(dict(change.set), sort_keys=True),
+        "unset": json.dumps(change.unset),
+    }
+
+
+def _change(row: Row[Any]) -> Change:
+    return Change(
+        subject=row.subject,
+        entry=row.entry,
+        at=instant(int(row.at)),
+        action=row.action,
+        by=row.actor,
+        mode=Mode(row.mode),
+        set=json.loads(row.fields),
+        unset=tuple(json.loads(row.unset)),
+    )

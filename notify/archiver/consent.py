@@ -1,0 +1,154 @@
+"""Keeps people, preferences and suppressions the same in Redis and in the archive.
+
+``ConsentKeeper`` moves changes from the log to the archive, and restores what Redis has lost.
+``Copier`` finds what Redis has without a change in the log: suppressions that an earlier release
+has added, and everything that is newer than an archive that was restored from a backup.
+"""
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from notify.archive.consent import (
+    changes_after,
+    current_states,
+    has_others,
+    last_change,
+    save_changes,
+)
+from notify.archive.database import Database
+from notify.archiver.jobs import Job, repeating
+from notify.core.channels import CHANNELS
+from notify.ledger.consent_sync import PAGE, ConsentSync
+from notify.telemetry.logs import event
+
+log = logging.getLogger(__name__)
+
+_INTERVAL: Final = 0.25
+# SQLite has no queue of writers: the others must find the lock free now and then.
+_BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
+_COPY_RECENT_EVERY: Final = 10.0
+_COPY_ALL_EVERY: Final = 86400.0
+# Suppressions are dated by Redis's clock, which may be behind ours.
+_CLOCK_MARGIN: Final = timedelta(seconds=30)
+
+
+class ConsentKeeper:
+    """Several may run at once. ``archiver`` is false for a command, which will not be there to
+    restore a later loss. Methods raise ``Unavailable``."""
+
+    def __init__(self, redis: ConsentSync, archive: Database, *, archiver: bool) -> None:
+        self._redis = redis
+        self._archive = archive
+        self._archiver = archiver
+
+    def step(self) -> bool:
+        """Archives a page of changes and restores a page of subjects. Returns whether to go on."""
+        if self._is_idle():
+            return False
+        with self._archive.writing() as connection:
+            # Reading under the lock keeps us from saving what was erased since we read it.
+            last = last_change(connection, lock=True)
+            page = self._redis.read()
+            if restoring := has_others(connection, page.position, page.changes):
+                self._redis.mark_lost()
+                if not page.lost:
+                    log.error("Redis has lost people or suppressions; restoring", extra=event())
+            if last < page.position:
+                log.warning("the archive is older than Redis; copying consent", extra=event())
+                self._redis.request_recopy(True)
+            position = last = save_changes(connection, page.changes, max(last, page.position))
+            rows = changes_after(connection, page.position, PAGE) if restoring else []
+            if len(rows) == PAGE:
+                position = rows[-1].seq
+            restored = current_states(connection, {row.subject for row in rows})
+        complete = position == last
+        settled = self._redis.settle(
+            page, restored, position=position, complete=complete, archiver=self._archiver
+        )
+        if settled and complete and (restoring or page.lost):
+            log.warning("people and suppressions are restored", extra=event(position=position))
+        return not settled or not complete or len(page.changes) == PAGE
+
+    def catch_up(self) -> None:
+        """Returns when the archive has every earlier change, and Redis lacks nothing."""
+        while self.step():
+            time.sleep(_BACKLOG_PAUSE[self._archive.dialect])
+
+    def _is_idle(self) -> bool:
+        page = self._redis.read(limit=1)
+        unannounced = self._archiver and page.position and not page.has_archiver
+        if page.changes or page.lost or unannounced:
+            return False
+        with self._archive.reading() as connection:
+            return last_change(connection) == page.position
+
+
+class Copier:
+    """Compares Redis with the archive, a page at a time, and logs what differs as a change.
+
+    It reads all suppressions at its start and once a day, and the recent ones in between.
+    """
+
+    def __init__(
+        self, redis: ConsentSync, archive: Database, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._redis = redis
+        self._archive = archive
+        self._clock = clock
+        self._pages: Iterator[list[str]] | None = None
+        self._page: list[str] | None = None
+        self._next_recent = self._next_all = clock()
+        self._compared_until: datetime | None = None
+
+    def step(self) -> bool:
+        """Compares one page, and returns whether the next is ready. Raises ``Unavailable``."""
+        if self._page is None:
+            # A generator that has raised is finished, so the pass then begins again.
+            pages, self._pages = self._pages or self._pass(), None
+            self._page = next(pages, None)
+            if self._page is None:
+                return False
+            self._pages = pages
+        if self._page:
+            with self._archive.writing() as connection:
+                # Under the lock, every change is either in the archive or still in the log.
+                last = last_change(connection, lock=True)
+                if not self._redis.copy(current_states(connection, self._page), position=last):
+                    return False
+        self._page = None
+        return True
+
+    def _pass(self) -> Iterator[list[str]]:
+        now, began = self._clock(), datetime.now(UTC)
+        if now < self._next_recent:
+            return
+        recopy = self._redis.read(limit=1).recopy
+        everything = recopy or now >= self._next_all
+        for channel in CHANNELS:
+            yield from self._redis.suppressions(
+                channel, None if everything else self._compared_until
+            )
+        if recopy:
+            yield from self._redis.people()
+            self._redis.request_recopy(False)
+        if everything:
+            self._next_all = now + _COPY_ALL_EVERY
+        self._next_recent = self._clock() + _COPY_RECENT_EVERY
+        self._compared_until = began - _CLOCK_MARGIN
+
+
+def consent_jobs(redis: ConsentSync, archive: Database, stop: threading.Event) -> dict[str, Job]:
+    """Returns the archiver's jobs, which go on through outages of Redis and of the archive."""
+
+    def job(step: Callable[[], bool]) -> Job:
+        pause = _BACKLOG_PAUSE[archive.dialect]
+        return repeating(lambda: step() and not stop.wait(pause), _INTERVAL, stop)
+
+    return {
+        "consent": job(ConsentKeeper(redis, archive, archiver=True).step),
+        "copies of consent": job(Copier(redis, archive).step),
+    }

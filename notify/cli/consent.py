@@ -1,0 +1,48 @@
+"""``notify consent``: what to do when Redis has lost people, preferences or suppressions."""
+
+import click
+
+from notify.cli.context import Context, by_option, echo, pass_context
+from notify.operations import consent as operations
+
+
+@click.group()
+def consent() -> None:
+    """Restore people and suppressions after Redis has lost them.
+
+    The archiver does so by itself, and notifications that are not urgent wait until then. "notify
+    doctor" shows whether they are waiting.
+    """
+
+
+@consent.command()
+@by_option
+@pass_context
+def restore(context: Context) -> None:
+    """Write all people and suppressions from the archive to Redis.
+
+    This needs no archiver, and also repairs keys that were deleted by hand. Notifications that are
+    not urgent wait while it runs. It is safe to repeat.
+    """
+    operations.restore(context.stores)
+    echo("Redis has all people, preferences and suppressions of the archive")
+
+
+@consent.command("end-wait")
+@click.option("--yes", is_flag=True, help="End the wait, instead of only saying what that does.")
+@by_option
+@pass_context
+def end_wait(context: Context, yes: bool) -> None:
+    """Send waiting notifications although opt-outs are not restored.
+
+    Until the restore, people who have opted out get notifications, and stored people are unknown.
+    The archiver still restores them as soon as it can.
+    """
+    watch = context.stores.ledger.consent
+    if not watch.state().waiting:
+        echo("nothing is waiting for a restore")
+    elif yes:
+        watch.end_wait(context.by)
+        echo("the wait is over; lost opt-outs are ignored until they are restored")
+    else:
+        echo("this would send notifications to people who have opted out; add --yes to do so")

@@ -1,0 +1,59 @@
+"""Keeps a worker informed of how much consent Redis should have, so that it notices a loss.
+
+A claim compares Redis's position with the highest that its worker has seen. An idle worker makes no
+claims, so a thread reads the position every second. A worker that has just started has seen
+nothing, so it takes the number from the archive if that is a file on this host.
+"""
+
+import threading
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+from notify.errors import LedgerUnavailable
+from notify.stores import Stores
+
+_EVERY: Final = 1.0
+# A worker does not depend on the archive, so a dead disk delays its start by no more than this.
+_START_TIMEOUT: Final = 2.0
+
+
+def start_watching(stores: Stores, stop: threading.Event) -> None:
+    """Starts the thread, and waits for its first look."""
+    watch, changes, looked = stores.ledger.consent, stores.changes, threading.Event()
+
+    def run() -> None:
+        archived = _last_archived(stores.settings.archive.url)
+        while not stop.is_set():
+            with suppress(LedgerUnavailable):
+                if archived:
+                    # Changes that are still in the log may be archived without being counted yet.
+                    watch.note(1 if len(changes) else archived, watch.waiting)
+                    archived = 0
+                watch.check()
+            looked.set()
+            stop.wait(_EVERY)
+
+    threading.Thread(target=run, name="consent", daemon=True).start()
+    looked.wait(_START_TIMEOUT)
+
+
+def _last_archived(url: str) -> int:
+    """Returns the number of the last change in an SQLite archive, or 0 if it cannot be read.
+
+    This does without ``notify.archive``, whose libraries a worker does not load.
+    """
+    scheme, _, name = url.partition(":///")
+    with suppress(OSError):
+        if scheme == "sqlite" and (path := Path(name).absolute()).is_file():
+            import sqlite3
+
+            # Without "immutable", reading a closed database would have to create its WAL files.
+            mode = "mode=ro" if Path(f"{path}-wal").exists() else "immutable=1"
+            with (
+                suppress(sqlite3.Error),
+                closing(sqlite3.connect(f"{path.as_uri()}?{mode}", uri=True, timeout=1)) as archive,
+            ):
+                row = archive.execute("SELECT value FROM meta WHERE name = 'consent'").fetchone()
+                return int(row[0]) if row else 0
+    return 0

@@ -1,0 +1,60 @@
+"""The history of people, preferences and suppressions, and what operators do about a loss.
+
+Functions raise ``Unavailable`` unless both Redis and the archive answer.
+"""
+
+from contextlib import suppress
+
+from notify.archive.consent import has_others, histories, is_new, last_change
+from notify.archiver.consent import ConsentKeeper
+from notify.core.consent import Change
+from notify.errors import InvalidNotification, LedgerUnavailable
+from notify.recipients import read_recipient
+from notify.stores import Stores
+
+
+def listed_recipient(channel: str, text: str, region: str | None) -> str:
+    """Reads a recipient that is looked up. A number that is no longer valid may still be listed."""
+    with suppress(InvalidNotification):
+        return read_recipient(channel, text, region)
+    return text
+
+
+def history(stores: Stores, subject: str) -> list[Change]:
+    """Returns a subject's changes, oldest first, with those that still wait for the archiver."""
+    # In this order, a change that moves meanwhile is read twice rather than missed.
+    pending = [each for each in stores.changes if each.subject == subject]
+    with stores.database.reading() as connection:
+        archived = histories(connection, [subject])[subject]
+    return archived + [each for each in pending if is_new(each, archived)]
+
+
+def erase_history(stores: Stores) -> None:
+    """Completes the erasures in the change log: afterwards no store has an earlier change."""
+    ConsentKeeper(stores.consent_sync, stores.database, archiver=False).catch_up()
+
+
+def needs_restore(stores: Stores) -> bool:
+    """Whether Redis lacks changes that the archive has, noticed by a worker or not."""
+    with stores.database.snapshot() as connection:
+        # This fixes the snapshot before Redis is read, so a working archiver causes no alarm.
+        last_change(connection)
+        page = stores.consent_sync.read()
+        return has_others(connection, page.position, page.changes)
+
+
+def require_restored(stores: Stores) -> None:
+    """Raises ``LedgerUnavailable`` if Redis has lost people or suppressions."""
+    if needs_restore(stores):
+        raise LedgerUnavailable(
+            "Redis has lost people or suppressions: see notify runbook consent-lost"
+        )
+
+
+def restore(stores: Stores) -> None:
+    """Writes every person and suppression in the archive to Redis, and ends the wait."""
+    keeper = ConsentKeeper(stores.consent_sync, stores.database, archiver=False)
+    # Nothing starts to wait unless the archive answers.
+    keeper.catch_up()
+    stores.consent_sync.mark_lost(everything=True)
+    keeper.catch_up()

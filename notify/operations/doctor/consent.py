@@ -1,0 +1,60 @@
+"""Checks that Redis has the people and suppressions of the archive. The check itself is pure."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from notify.archive import SCHEMA
+from notify.config import Settings
+from notify.core.times import utc
+from notify.errors import StoreUnavailable
+from notify.ledger.consent_watch import ConsentState
+from notify.operations.consent import needs_restore
+from notify.operations.doctor.archive import sqlite_path
+from notify.operations.doctor.checks import Finding, critical, fine, note, warning
+from notify.stores import Stores
+
+_MAX_BACKLOG: Final = 10_000
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ConsentFacts:
+    """``lacking`` says whether Redis lacks archived changes; None if the archive cannot tell.
+    ``backlog`` counts the changes that wait for the archiver."""
+
+    state: ConsentState
+    lacking: bool | None
+    backlog: int
+
+
+def gather(settings: Settings) -> ConsentFacts:
+    """Raises ``LedgerUnavailable``. Makes neither tables nor a file."""
+    path, lacking = sqlite_path(settings), None
+    with Stores(settings, create_tables=False) as stores:
+        with suppress(StoreUnavailable):
+            if path is not None and not path.exists():
+                lacking = False
+            elif (version := stores.dead_letters.version()) in (None, SCHEMA):
+                lacking = version is not None and needs_restore(stores)
+        state = stores.ledger.consent.state()
+        return ConsentFacts(state=state, lacking=lacking, backlog=len(stores.changes))
+
+
+def check(facts: ConsentFacts) -> Iterator[Finding]:
+    state, lost = facts.state, "Redis has lost people or suppressions"
+    if state.lost_at and state.waiting:
+        waiting = f"notifications that are not urgent have waited since {utc(state.lost_at)}"
+        yield critical("consent-restored", f"{lost}; {waiting} for the archiver to restore them")
+    elif state.lost_at:
+        ended = f"{state.ended_by} has ended the wait"
+        yield critical("consent-restored", f"{lost}, and {ended}: opt-outs are being ignored")
+    elif facts.lacking:
+        unnoticed = "no worker or archiver has noticed it"
+        yield critical("consent-restored", f"{lost}, and {unnoticed}: opt-outs are being ignored")
+    elif facts.lacking is None:
+        yield note("consent-restored", "no loss was noticed; not compared with the archive")
+    else:
+        yield fine("consent-restored", "Redis has every archived change to people and suppressions")
+    backlog = f"{facts.backlog} changes to people and suppressions wait for the archiver"
+    yield (warning if facts.backlog > _MAX_BACKLOG else fine)("consent-backlog", backlog)

@@ -1,0 +1,1 @@
+"""Opt-outs, their history in the archive, and restoring Redis from it."""

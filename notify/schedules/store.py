@@ -242,7 +242,7 @@ class Schedules:
         self.ledger = Ledger(
             self._shared, prefix=settings.redis.prefix, replicas=settings.redis.replicas
         )
-        self._due_key = f"{self.prefix}:schedule"
+        self.due_key = f"{self.prefix}:schedule"
 
     def close(self) -> None:
         self.redis.close()
@@ -378,7 +378,7 @@ class Schedules:
         if name.startswith(":"):  # These are the store's own keys, such as the sorted set.
             raise _not_found(name)
         note = admission_keys(self.settings.redis.prefix, name)
-        removed: Command[int] = _REMOVE.command((self._due_key, self.prefix + name, *note))
+        removed: Command[int] = _REMOVE.command((self.due_key, self.prefix + name, *note))
         self._replication.confirm(self.settings.redis.prefix, removed)
         if not removed.reply:
             raise _not_found(name)
@@ -433,7 +433,7 @@ class Schedules:
                 arguments += [each.meta, "" if moved else each.definition]
                 arguments += [definition if edited else "", meta]
                 arguments.append("" if each.score is None else repr(each.score))
-            keys = [self._due_key, *(self.prefix + each.name for each in chunk)]
+            keys = [self.due_key, *(self.prefix + each.name for each in chunk)]
             written: Command[list[int]] = _WRITE.command(keys, arguments)
             if replicated:
                 self._replication.confirm(self.settings.redis.prefix, written)
@@ -446,8 +446,8 @@ class Schedules:
         """Lists the due entries, soonest first."""
         at = now.timestamp()
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
-            pipe.zrangebyscore(self._due_key, 0, at, start=0, num=limit)
-            pipe.zrangebyscore(self._due_key, f"({at!r}", "+inf", start=0, num=1, withscores=True)
+            pipe.zrangebyscore(self.due_key, 0, at, start=0, num=limit)
+            pipe.zrangebyscore(self.due_key, f"({at!r}", "+inf", start=0, num=1, withscores=True)
             pipe.time()
             due, following, (seconds, micros) = pipe.execute()
         return DueEntries(
@@ -462,7 +462,7 @@ class Schedules:
             return []
         keys = [self.prefix + name for name in names]
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
-            pipe.zmscore(self._due_key, keys)
+            pipe.zmscore(self.due_key, keys)
             for key in keys:
                 pipe.hmget(key, "definition", "meta", WATERMARK)
             # A key of the wrong type is an error of that entry only.
@@ -475,14 +475,14 @@ class Schedules:
         """Returns the names of all schedules, sorted."""
         with translated(self.redis):
             return sorted(
-                {self._name(key) for key, _ in self.redis.zscan_iter(self._due_key, count=1000)}
+                {self._name(key) for key, _ in self.redis.zscan_iter(self.due_key, count=1000)}
             )
 
     def entries(self) -> Iterator[Entry]:
         """Yields all entries: the active ones, soonest first, then the inactive ones."""
         for low, high in ((0, "+inf"), ("-inf", "(0")):
             with translated(self.redis):
-                keys = self.redis.zrangebyscore(self._due_key, low, high)
+                keys = self.redis.zrangebyscore(self.due_key, low, high)
             for chunk in chunks(map(self._name, keys)):
                 yield from (each for each in self.read(chunk) if each.score is not None)
 
@@ -494,12 +494,12 @@ class Schedules:
         scores["active"] = (0, float("inf"))
         with translated(self.redis), self.redis.pipeline() as pipe:
             for low, high in scores.values():
-                pipe.zcount(self._due_key, low, high)
-            pipe.zcount(self._due_key, "-inf", f"({scores[state][0]}")
+                pipe.zcount(self.due_key, low, high)
+            pipe.zcount(self.due_key, "-inf", f"({scores[state][0]}")
             *numbers, below = pipe.execute()
             counts = dict(zip(scores, numbers, strict=True))
             end = min(start + limit, counts[state])
-            keys = self.redis.zrange(self._due_key, below + start, below + end - 1) if end else []
+            keys = self.redis.zrange(self.due_key, below + start, below + end - 1) if end else []
         entries = self.read([self._name(key) for key in keys])
         return [each for each in entries if each.score is not None], counts
 
@@ -507,7 +507,7 @@ class Schedules:
         """Deletes up to ``CHUNK`` cancelled entries whose time has passed."""
         with translated(self.redis):
             keys = self.redis.zrangebyscore(
-                self._due_key, -now.timestamp(), _CANCELLED_BELOW, start=0, num=CHUNK
+                self.due_key, -now.timestamp(), _CANCELLED_BELOW, start=0, num=CHUNK
             )
         entries = self.read([self._name(key) for key in keys])
         self.write(replace(each, score=None) for each in entries if each.state == "cancelled")
@@ -515,9 +515,9 @@ class Schedules:
     def counts(self) -> dict[str, int]:
         """Counts the ``stored`` schedules, and among them the ``paused`` and ``quarantined``."""
         with translated(self.redis), self.redis.pipeline(transaction=False) as pipe:
-            pipe.zcard(self._due_key)
+            pipe.zcard(self.due_key)
             for score in (PAUSED, QUARANTINED):
-                pipe.zcount(self._due_key, score, score)
+                pipe.zcount(self.due_key, score, score)
             return dict(zip(("stored", "paused", "quarantined"), pipe.execute(), strict=True))
 
     def _check_audience(self, schedule: Schedule) -> None:

@@ -16,6 +16,7 @@ from notify.batches.store import BatchStore
 from notify.client import Client
 from notify.config import Settings
 from notify.errors import StoreUnavailable
+from notify.ledger.key_uses import KeyUses
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 from notify.telemetry.logs import recurring
@@ -43,6 +44,7 @@ class Services:
     templates: Templates
     schedules: Schedules
     """Has a Redis client of its own, which can write back a damaged entry's invalid UTF-8."""
+    key_uses: KeyUses
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
     )
@@ -84,6 +86,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
             client=Client(settings, publisher=stores.publisher),
             templates=Templates(settings.templates),
             schedules=stack.enter_context(Schedules(settings)),
+            key_uses=KeyUses(stores.redis, prefix=settings.redis.prefix),
         )
 
 

@@ -19,6 +19,7 @@ from notify.core.replies import Reply
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.key_uses import KeyUses
 from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
@@ -51,6 +52,7 @@ def stores(driver, redis_url):
             limits=Limits(redis, prefix=prefix),
             suppressions=SuppressionList(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
+            key_uses=KeyUses(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
         )
@@ -88,6 +90,7 @@ def fill_every_family(stores, driver):
     stores.admissions.for_test_keys.settle([(admission(OWNER), True)])
     stores.admissions.take_tokens(OWNER, 1, rate=0.001, burst=1)
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
+    stores.key_uses.write(OWNER)
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)
     stores.runs.fix(

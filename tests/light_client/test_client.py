@@ -50,6 +50,16 @@ def test_a_repeat_is_a_duplicate_and_other_content_is_refused(client):
     assert (raised.value.id, raised.value.retryable) == ("order-1", False)
 
 
+def test_scheduled_notifications_are_listed_soonest_first(client):
+    labels, tomorrow = {"run": uuid4().hex}, datetime.now(UTC) + timedelta(days=1)
+    times = [tomorrow.replace(microsecond=0) + timedelta(hours=hours) for hours in (2, 0, 1)]
+    ids = [client.send("sms", NUMBER, body="Later", send_at=at, labels=labels).id for at in times]
+    client.cancel(ids[2])
+    listed = client.notifications(state="scheduled", labels=labels, page_size=1)
+    assert [(each.id, each.send_at) for each in listed] == [(ids[n], times[n]) for n in (1, 0)]
+    assert [each for each in client.notifications(labels=labels) if each.id != ids[2]] == []
+
+
 def test_only_what_has_not_left_can_be_cancelled(client):
     later = client.send("sms", NUMBER, body="Later", send_at=datetime.now(UTC) + timedelta(days=1))
     assert later.state == "scheduled"

@@ -1,5 +1,6 @@
 """What a request to /v1 must pass before its handler: the key, its scope, then the body."""
 
+import asyncio
 from collections.abc import Callable, Coroutine
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
@@ -99,11 +100,15 @@ def _authenticate(request: Request) -> ApiKey:
     scheme, _, token = request.headers.get("authorization", "").partition(" ")
     if scheme.lower() != "bearer":
         raise ProblemError("no-key", "The request has no API key")
-    key = find_key(request.app.state.services.settings.api_keys, token.strip())
+    services, token = request.app.state.services, token.strip()
+    key = find_key(services.settings.api_keys, token)
     if key is None:
         raise ProblemError("no-key", "The API key is invalid or was revoked")
     if key.expired(datetime.now(UTC)):
         raise ProblemError("no-key", f"The key expired at {key.expires}")
+    if services.key_uses.is_due(id := token.split("_")[2]):  # notify_live_ID_SECRET
+        # The request does not wait for Redis, which may be down.
+        asyncio.get_running_loop().run_in_executor(None, services.key_uses.write, id)
     return key
 
 

@@ -268,6 +268,8 @@ class NotificationSummary(_Answer):
     created_at: datetime | None = None
     sent_at: datetime | None = None
     changed_at: datetime | None = None
+    send_at: datetime | None = None
+    """Set while the notification is scheduled."""
     run: str | None = None
     """The id of the run that has produced this message."""
 
@@ -327,8 +329,6 @@ class NotificationStatus(NotificationSummary):
 
     explanation: str
     """The state in words, for people."""
-    send_at: datetime | None = None
-    """Set while the notification is scheduled."""
     attempts: list[AttemptSummary]
     receipt: ReceiptSummary | None = None
     """The receipt that decided the state, or else the latest."""

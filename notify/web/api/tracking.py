@@ -14,6 +14,7 @@ from notify.core.record import State
 from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
+from notify.operations import listing
 from notify.operations.cancel import cancel_one
 from notify.operations.find import record_facts
 from notify.operations.status import look_up
@@ -33,7 +34,6 @@ from notify.web.services import ArchiveSlot, Services, ServicesDep
 router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=KeyedRoute)
 
 _LABEL: Final = "label."
-_UNLISTED: Final = (State.SCHEDULED, State.QUEUED, State.SENDING)
 _SINGLE_VALUED: Final = ListQuery.model_fields.keys() - {"state", "label"}
 _LOOKUP_PROBLEMS: Final = ("not-found", "ledger-unavailable", "archive-unavailable")
 NotificationId = Annotated[
@@ -51,11 +51,19 @@ class _IdConvertor(PathConvertor):
 register_url_convertor("notification_id", _IdConvertor())
 
 
-@router.get("", dependencies=[ArchiveSlot], responses=documented(["archive-unavailable"]))
+@router.get(
+    "",
+    dependencies=[ArchiveSlot],
+    responses=documented(["archive-unavailable", "ledger-unavailable"]),
+)
 def list_notifications(
     query: Annotated[ListQuery, Query()], key: ReadKey, services: ServicesDep, request: Request
 ) -> NotificationPage:
     """Lists the application's notifications that have had an outcome, newest first.
+
+    `state=waiting` lists those that wait for a retry. `state=scheduled` lists those with a
+    `send_at`, soonest first and before any others; such a page can be short or empty although
+    `next` is set. Queued notifications cannot be listed.
 
     With `changed_after` no change is ever missed, so polling can replace callbacks.
     """
@@ -64,9 +72,6 @@ def list_notifications(
             raise InvalidInput(f"Unknown parameter; use {', '.join(ListQuery.model_fields)}")
         if name in _SINGLE_VALUED and len(set(request.query_params.getlist(name))) > 1:
             raise InvalidInput(f"{name}: must be given only once")
-    for state in query.state:
-        if state in _UNLISTED:
-            raise InvalidInput(f"state: {state} notifications are not listed; look them up by id")
     if query.cursor is not None and query.changed_after is not None:
         raise InvalidInput("cursor: cannot be combined with changed_after")
     return _page(
@@ -105,10 +110,16 @@ def search_notifications(
 
 
 def _page(services: Services, key: ApiKey, **wanted: Any) -> NotificationPage:
+    own = RecordFilter(application=key.name, **wanted)
     if key.isolated:
-        return NotificationPage(notifications=[], next=wanted.get("changed_after"))
-    page = services.stores.records.find(RecordFilter(application=key.name, **wanted))
-    found = [NotificationSummary(**record_facts(record)) for record in page.records]
+        listing.check_states(own)
+        return NotificationPage(notifications=[], next=own.changed_after)
+    page = listing.list_notifications(own, services.stores.records, services.schedules)
+    found = [
+        NotificationSummary(**record_facts(each.record), send_at=each.send_at)
+        for each in page.scheduled
+    ]
+    found += [NotificationSummary(**record_facts(record)) for record in page.records]
     return NotificationPage(notifications=found, next=page.next)
 
 

@@ -57,8 +57,9 @@ class Status(_Outcome):
     changed_at: datetime | None = None
     run: str | None = None
     """The id of the run that has produced this message."""
-    explanation: str | None = None
     send_at: datetime | None = None
+    """Set while the notification is scheduled."""
+    explanation: str | None = None
     attempts: list[dict[str, Any]] = field(default_factory=list)
     receipt: dict[str, Any] | None = None
     timeline: list[dict[str, Any]] = field(default_factory=list)

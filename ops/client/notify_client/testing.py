@@ -108,6 +108,8 @@ class _FakeServer(Transport):
         now = datetime.now(UTC).isoformat()
         status = self._statuses.setdefault(id, {"id": id, "created_at": now})
         status.update(values, sequence=self._sequence, changed_at=now)
+        if status["state"] != "scheduled":
+            status["send_at"] = None
 
     def _full(self, id: str) -> str:
         return self._prefix + id.removeprefix(self._prefix)
@@ -126,6 +128,7 @@ class _FakeServer(Transport):
         if earlier is None:
             self.accepted[id] = new
             shown = {name: new.get(name) for name in ("channel", "recipient", "template", "labels")}
+            shown["send_at"] = new.get("send_at")
             self.change(id, state=state, priority=new.get("priority", "normal"), **shown)
         elif self._statuses[id]["state"] == "cancelled":
             state = "cancelled"
@@ -142,7 +145,12 @@ class _FakeServer(Transport):
             changed = [each for each in ordered if each["sequence"] > int(wanted["changed_after"])]
             return {"notifications": changed, "next": str(self._sequence)}
         found = [each for each in reversed(self._statuses.values()) if _matches(each, wanted)]
-        return {"notifications": found, "next": None}
+        scheduled = [each for each in found if each["state"] == "scheduled"]
+        scheduled.sort(key=lambda each: _time(each["send_at"]))
+        if "scheduled" not in wanted.get("state", ()):
+            scheduled = []
+        others = [each for each in found if each["state"] != "scheduled"]
+        return {"notifications": [*scheduled, *others], "next": None}
 
 
 def _matches(status: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:

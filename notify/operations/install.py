@@ -1,6 +1,6 @@
-"""What ops/install and ops/rollback ask of a version: ``python -m notify.operations.install STEP``.
+"""Steps for ops/install and ops/rollback: ``python -m notify.operations.install STEP``.
 
-The scripts of one version run these steps in other versions, so their names and arguments stay.
+One version's scripts run these steps in other versions, so their names and arguments never change.
 """
 
 import argparse
@@ -33,7 +33,7 @@ def back_up(archive: Database) -> None:
             partial.replace(backup)
         finally:
             partial.unlink(missing_ok=True)
-    sys.stdout.write(f"a copy of the archive is in {backup}\n")
+    sys.stdout.write(f"backed up the archive to {backup}\n")
 
 
 def run(options: argparse.Namespace, settings: Settings) -> list[str]:

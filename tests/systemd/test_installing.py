@@ -41,7 +41,7 @@ def last_shipped(tmp_path: Path, text: str, name: str = "sms.toml") -> None:
 
 
 def test_the_second_time_nothing_is_done(configure: Callable[..., str]) -> None:
-    assert "put channels/sms.toml into /etc/notify" in configure()
+    assert "install /etc/notify/channels/sms.toml" in configure()
     assert configure() == ""
 
 
@@ -53,7 +53,7 @@ def test_what_was_edited_stays_and_news_are_put_beside(
     sms.write_text("# mine\n")
     assert configure() == "", "the shipped one is the same as before"
     last_shipped(tmp_path, "# of the version before\n")
-    assert "put channels/sms.toml.new beside /etc/notify/channels/sms.toml" in configure()
+    assert "/channels/sms.toml, and save the new version as channels/sms.toml.new" in configure()
     assert sms.read_text() == "# mine\n"
     shipped = (ROOT / "config/channels/sms.toml").read_text()
     assert sms.with_name("sms.toml.new").read_text() == shipped
@@ -65,7 +65,7 @@ def test_what_was_not_edited_is_renewed(configure: Callable[..., str], tmp_path:
     sms = tmp_path / "etc/notify/channels/sms.toml"
     sms.write_text("# of the version before\n")
     last_shipped(tmp_path, "# of the version before\n")
-    assert "renew /etc/notify/channels/sms.toml, which was not edited" in configure()
+    assert "update /etc/notify/channels/sms.toml, which was not edited" in configure()
     assert sms.read_text() == (ROOT / "config/channels/sms.toml").read_text()
 
 
@@ -125,7 +125,7 @@ def test_the_login_to_redis_stays_whichever_version_comes(
     target = tmp_path / "etc/notify/notify.toml"
     last = tmp_path / "opt/notify/.shipped/notify.toml"
     (tmp_path / "opt/notify/.redis").touch()
-    assert "renew /etc/notify/notify.toml" in configure()
+    assert "update /etc/notify/notify.toml" in configure()
     login = {'url = "redis://default@127.0.0.1:6379/0"', 'password_file = "redis-password"'}
     assert login <= set(target.read_text().splitlines())
     assert configure() == ""
@@ -134,7 +134,7 @@ def test_the_login_to_redis_stays_whichever_version_comes(
     # What nobody has edited is renewed, and keeps it.
     for path in (last, target):
         path.write_text(path.read_text() + "# of the version before\n")
-    assert "renew /etc/notify/notify.toml" in configure()
+    assert "update /etc/notify/notify.toml" in configure()
     assert login <= set(target.read_text().splitlines())
     assert "of the version before" not in target.read_text()
 
@@ -212,9 +212,9 @@ def test_the_way_back_always_leads_to_a_version_that_worked(
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--fast"], "unknown: --fast"),
-        (["--without", "worker"], "--without: some of exporter,archiver,beat,api, not worker"),
-        (["--rabbitmq", "nearby"], "--rabbitmq: local or elsewhere, not nearby"),
+        (["--fast"], "unknown argument: --fast"),
+        (["--without", "worker"], "must list some of exporter,archiver,beat,api, not worker"),
+        (["--rabbitmq", "nearby"], "--rabbitmq: must be local or elsewhere, not nearby"),
         (["--python", "/bin/false"], "/bin/false is not Python 3.11 or later"),
     ],
 )
@@ -246,5 +246,5 @@ def test_a_dry_run_below_another_root_touches_nothing(tmp_path: Path) -> None:
     )
     assert ended.returncode == 0, ended.stderr
     assert "would: build /opt/notify/" in ended.stdout
-    assert ended.stdout.endswith("nothing was changed; with --yes it is\n")
+    assert ended.stdout.endswith("nothing was changed. Add --yes to make these changes.\n")
     assert list(tmp_path.iterdir()) == []

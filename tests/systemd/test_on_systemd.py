@@ -354,7 +354,7 @@ def test_an_upgrade_a_bad_one_and_a_way_back_under_load_lose_and_double_nothing(
     assert ended.returncode == 1, ended.stdout
     assert f"switch /opt/notify/current to {third}" in ended.stdout
     assert re.search(r"RuntimeError.* run_worker", ended.stdout)
-    assert f"went back to {second}; all that is enabled runs it" in ended.stdout
+    assert f"rolled back to {second}; all enabled units are running it" in ended.stdout
     assert (host.version(), host.version("previous")) == (second, first)
 
     for part in ("Diagnosis", "Mitigation", "Verify"):
@@ -382,7 +382,7 @@ def test_what_was_published_meanwhile_arrived_once(host: Host) -> None:
 
 def test_the_next_installation_removes_the_version_that_failed_and_no_other(host: Host) -> None:
     said = host.run("/opt/notify/current/share/ops/install", "--yes")
-    assert re.findall(r"remove the version ([\d.]+)", said) == ["0.1.2"]
+    assert re.findall(r"remove version ([\d.]+)", said) == ["0.1.2"]
 
 
 def test_a_reboot_comes_back_by_itself(host: Host) -> None:

@@ -110,7 +110,7 @@ def test_who_logs_in_before_is_never_locked_out(bare: Bare) -> None:
     [
         (["SET session:1 x"], "not all of its keys are Notify's: 1 in database 0"),
         (["SELECT 3", "SET x y"], "not all of its keys are Notify's: 1 in database 3"),
-        (["ACL SETUSER shop on >x ~shop:* +@all"], "it has users or rights of its own"),
+        (["ACL SETUSER shop on >x ~shop:* +@all"], "it has custom users or permissions"),
         (["CONFIG SET bind 0.0.0.0"], "other hosts can reach it (bind 0.0.0.0)"),
         (["REPLICAOF 127.0.0.1 1"], "it has replicas, or is one"),
     ],
@@ -133,7 +133,7 @@ def test_one_to_which_others_are_connected_stays_as_it_is(bare: Bare) -> None:
         stranger.ping()
         ran = bare.run("--yes")
         assert ran.returncode == 1
-        assert "others are connected to it: " in ran.stderr
+        assert "other users are connected to it: " in ran.stderr
     eventually(lambda: bare.run("--free").returncode == 0, "they have gone")
 
 
@@ -143,5 +143,5 @@ def test_one_that_cannot_keep_a_password_gets_none(bare: Bare) -> None:
     bare.config.mkdir()
     ran = bare.run("--yes")
     assert ran.returncode == 1
-    assert "Redis does not keep a password, and goes on without one" in ran.stderr
+    assert "Redis cannot save a password, and keeps running without one" in ran.stderr
     assert bare.client().ping()

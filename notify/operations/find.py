@@ -24,6 +24,8 @@ from notify.stores import Stores
 
 _LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
 _MAX_MESSAGES: Final = 50_000
+# A run has the time of its publisher, and a message that of the router.
+_CLOCK_DIFFERENCE: Final = timedelta(minutes=5)
 _NUMBER: Final = re.compile(r"[+(0][\d\s()./-]+")
 
 
@@ -146,13 +148,8 @@ def runs_of(key: str, records: RecordStore, base: RecordFilter) -> RecordPage:
     page = records.find(replace(base, recipient_key=key, channel=PERSON))
     if not page.records:
         return page
-    # A message has the creation time of its run.
-    wanted = RecordFilter(
-        labels={PERSON_LABEL: key},
-        since=page.records[-1].created_at,
-        until=page.records[0].created_at + timedelta(seconds=1),
-        limit=_MAX_MESSAGES,
-    )
+    since = page.records[-1].created_at - _CLOCK_DIFFERENCE
+    wanted = RecordFilter(labels={PERSON_LABEL: key}, since=since, limit=_MAX_MESSAGES)
     messages = defaultdict(list)
     for each in reversed(records.find(wanted).records):
         messages[each.labels.get(RUN_LABEL)].append(each)

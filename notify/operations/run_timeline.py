@@ -103,7 +103,9 @@ def _about(message_id: str, history: Sequence[_Entry]) -> Iterator[_Entry]:
 def _outcome(message: Story) -> str:
     """The state of a message, with the cause if it has not arrived."""
     state, record = message.state, message.record
-    if state in (None, State.SKIPPED):
+    if state is None:
+        return "queued; no worker has recorded it yet"
+    if state is State.SKIPPED:
         return message.headline
     cause = ""
     if state is State.UNDELIVERED:

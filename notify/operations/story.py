@@ -9,7 +9,7 @@ from notify.core.callbacks import CallbackEvent
 from notify.core.copies import CopyRecord
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import RUN_LABEL
+from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, PENDING_STATES
 from notify.ledger import Cancellation, Record
@@ -108,6 +108,13 @@ class Story:
     def run_id(self) -> str | None:
         """The id of the run that has produced this message."""
         return (self.details.labels or {}).get(RUN_LABEL)
+
+    @property
+    def person_key(self) -> str | None:
+        """The digest of the id of the person whom this run or message is for, if it is known."""
+        if self.record and self.record.channel == PERSON:
+            return self.record.recipient_key
+        return (self.details.labels or {}).get(PERSON_LABEL)
 
     @property
     def copies(self) -> list[CopyStatus]:

@@ -32,6 +32,7 @@ from notify.web.console import (
     login,
     notification,
     overview,
+    person,
     providers,
     replay,
     runbooks,
@@ -47,6 +48,7 @@ log = logging.getLogger(__name__)
 SCREENS: Final[tuple[APIRouter, ...]] = (
     find.router,
     notification.router,
+    person.router,
     suppressions.router,
     actions.router,
     runbooks.router,

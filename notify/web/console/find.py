@@ -14,7 +14,7 @@ from fastapi import APIRouter, Form, Request, Response
 from notify.archive import RecordFilter, RecordPage
 from notify.errors import InvalidInput, LedgerUnavailable
 from notify.operations import find as finding
-from notify.operations.find import Found, how_long_kept, recipients_meant
+from notify.operations.find import Found, how_long_kept, person_meant, recipients_meant
 from notify.recipients import channel_of
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
@@ -55,6 +55,8 @@ def results(
     text = unquote(request.cookies.get(_COOKIE, ""))
     if not text:
         return redirect("/", "A search link works for one hour, in one browser. Search again.")
+    if key := person_meant(text):
+        return redirect(url("/people", key))
     found, errors = Found(page=RecordPage()), {}
     try:
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from notify.client import Client, Sent
     from notify.config import Settings, load_settings
     from notify.core.attachments import Attachment
+    from notify.core.inbox import InboxItem, InboxPage
     from notify.core.notification import Notification
     from notify.core.person import Person
     from notify.errors import (
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
         UsageError,
     )
     from notify.intake.attachments import attach
+    from notify.operations.inbox import Inbox
     from notify.operations.people import People
     from notify.schedules.store import Schedules
     from notify.templates import Templates
@@ -40,6 +42,9 @@ __all__ = [
     "BrokerUnavailable",
     "Client",
     "ConfigError",
+    "Inbox",
+    "InboxItem",
+    "InboxPage",
     "InvalidNotification",
     "Notification",
     "NotifyError",
@@ -65,6 +70,9 @@ _HOMES: Final = {
     "Attachment": "notify.core.attachments",
     "attach": "notify.intake.attachments",
     "Client": "notify.client",
+    "Inbox": "notify.operations.inbox",
+    "InboxItem": "notify.core.inbox",
+    "InboxPage": "notify.core.inbox",
     "Notification": "notify.core.notification",
     "People": "notify.operations.people",
     "Person": "notify.core.person",

@@ -6,6 +6,7 @@
   Dead letters pass through ``letters`` on their way into the archive.
 - ``mover`` moves the workers' records from Redis.
 - ``settling`` stores receipts, and applies their effects to Redis.
+- ``inbox`` stores the items of the in-app inbox, which ``archiver`` takes from their queue.
 - ``callbacks`` publishes the outbox of status callbacks.
 - ``retention`` purges old data.
 

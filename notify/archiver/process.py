@@ -8,12 +8,14 @@ from typing import Final
 from notify.archiver.archiver import CONNECTING, RECEIPTS_QUEUE, Archiver
 from notify.archiver.callbacks import CallbackRelay
 from notify.archiver.consent import consent_jobs
+from notify.archiver.inbox import inbox_jobs
 from notify.archiver.jobs import Job, Jobs, repeating
 from notify.archiver.letters import CountedArchive, Redriver
 from notify.archiver.mover import moving
 from notify.archiver.retention import purging
 from notify.archiver.settling import ReceiptArchive
 from notify.config import Settings
+from notify.core.inbox import INBOX_CHANNEL
 from notify.stores import Stores
 from notify.telemetry.logs import set_up_logging
 from notify.telemetry.memory import tune_garbage_collector
@@ -21,7 +23,7 @@ from notify.telemetry.metrics import ArchiverMetrics
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter
 
-_CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "redis", "log")
+_CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "channels.inbox", "redis", "log")
 _OUTBOX_SECONDS: Final = 0.25
 _SWEEP_SECONDS: Final = 30.0
 
@@ -51,6 +53,7 @@ def run_archiver(settings: Settings) -> None:
         relay = CallbackRelay(stores.database, publisher, metrics)
         jobs: dict[str, Job] = {
             **consent_jobs(stores.consent_sync, stores.database, stop),
+            **inbox_jobs(stores, metrics, stop),
             "records": moving(stores.stream, store, stop, metrics.records_moved.inc),
             "receipts": lambda on_alive: Archiver(
                 settings.broker, receipts, stop=stop, queue=RECEIPTS_QUEUE, on_alive=on_alive
@@ -63,10 +66,9 @@ def run_archiver(settings: Settings) -> None:
         tune_garbage_collector()
         # If a channel's file is invalid, we cannot tell how long that channel needs its letters.
         valid = not settings.problems
-        with (
-            purging(store, settings.archive, stop, metrics.purged.inc) if valid else nullcontext(),
-            Jobs(jobs, stop) as running,
-        ):
+        keep_inbox = settings.inbox.keep if INBOX_CHANNEL in settings.channels else None
+        purge = purging(store, settings.archive, stop, metrics.purged.inc, keep_inbox)
+        with purge if valid else nullcontext(), Jobs(jobs, stop) as running:
             Archiver(
                 settings.broker,
                 CountedArchive(Redriver(store, publisher), metrics),

@@ -297,6 +297,11 @@ class ArchiverMetrics(ProcessMetrics):
         )
         for reason in ("repeated", "unreadable", "stray"):
             self.receipts_unused.labels(reason)
+        self.inbox_items = self._counter(
+            "notify_inbox_items",
+            "Inbox items taken from RabbitMQ: stored, duplicate, erased (its person) or unreadable",
+            "outcome",
+        )
         self.callback_seconds = self._gauge(
             "notify_callbacks_oldest_waiting_seconds",
             "Age of the oldest unpublished callback, or 0",
@@ -350,7 +355,8 @@ class BeatMetrics(ProcessMetrics):
 class ExporterMetrics(ProcessMetrics):
     """The metrics of the exporter: queues, RabbitMQ, Redis and heartbeats.
 
-    ``role`` is ``work``, ``delay`` or ``dead``. A value that could not be read is absent, not zero.
+    ``role`` is ``work``, ``delay``, ``dead``, ``receipts`` or ``inbox``. A value that could not be
+    read is absent, not zero.
     """
 
     def __init__(self) -> None:

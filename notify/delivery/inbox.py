@@ -1,0 +1,46 @@
+"""The provider of the channel inbox: it publishes each item for the archiver to store.
+
+Workers do not load SQL, and an outage of the archive must not delay them. An item therefore counts
+as sent once RabbitMQ has confirmed it on the queue ``notify.inbox``.
+"""
+
+from datetime import UTC, datetime
+
+from notify.broker import Publisher
+from notify.broker.topology import INBOX
+from notify.core.inbox import InboxItem, NewItem, encode_item
+from notify.core.notification import Notification
+from notify.core.outcomes import Reason, Receipt, TemporaryFailure, UnknownOutcome
+from notify.core.person import person_key
+from notify.core.runs import CATEGORY_LABEL, RUN_LABEL
+from notify.errors import PublishError, Unavailable, Unconfirmed
+
+
+class InboxProvider:
+    """Thread-safe. ``send`` blocks, so the worker calls it in a thread."""
+
+    def __init__(self, name: str, publisher: Publisher) -> None:
+        self.name = name
+        self._publisher = publisher
+
+    def send(self, notification: Notification, *, deadline: float) -> Receipt:
+        item = InboxItem(
+            id=notification.id,
+            at=datetime.now(UTC),
+            title=notification.subject,
+            body=notification.body or "",
+            link=notification.link,
+            data=notification.data,
+            category=notification.labels.get(CATEGORY_LABEL),
+            run=notification.labels.get(RUN_LABEL),
+        )
+        new = NewItem(person_key(notification.recipient), notification.created_at, item)
+        try:
+            self._publisher.publish(INBOX, encode_item(new), timeout=deadline)
+        except Unconfirmed as error:
+            raise UnknownOutcome(Reason.DEADLINE_PASSED, str(error)) from error
+        except PublishError as error:
+            raise TemporaryFailure(Reason.PROVIDER_ERROR, str(error)) from error
+        except Unavailable as error:
+            raise TemporaryFailure(Reason.CONNECTION_FAILED, str(error)) from error
+        return Receipt(provider=self.name)

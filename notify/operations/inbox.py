@@ -1,0 +1,143 @@
+"""``Inbox``: lists and marks the items in people's inboxes."""
+
+import time
+from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
+from typing import Final, Self
+
+from notify.config import Settings
+from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage
+from notify.core.notification import ID_PATTERN
+from notify.core.person import person_id_problem, person_key
+from notify.errors import ConfigError, InvalidInput
+from notify.stores import Stores
+
+_MARKED_AT_ONCE: Final = 1000
+
+
+class PersonInbox:
+    """The inbox of the person whose id has the digest ``key``. ``Inbox`` describes the methods."""
+
+    def __init__(self, stores: Stores, key: str) -> None:
+        self._stores = stores
+        self._key = key
+
+    def page(self, *, cursor: str | None, limit: int, unread: bool, archived: bool) -> InboxPage:
+        if type(limit) is not int or not 0 <= limit <= MAX_PAGE_SIZE:
+            raise InvalidInput(f"limit: must be a whole number from 0 to {MAX_PAGE_SIZE}")
+        if unread and archived:
+            raise InvalidInput("unread: cannot be combined with archived; archived items are read")
+        return self._stores.inbox.page(
+            self._key,
+            "unread" if unread else "archived" if archived else "current",
+            limit=limit,
+            cursor=cursor,
+        )
+
+    def unread_count(self) -> int:
+        return self._stores.inbox.page(self._key, "unread", limit=0).unread
+
+    def mark(self, ids: Iterable[str], *, archive: bool = False) -> int:
+        wanted = [ids] if isinstance(ids, str) else list(ids)
+        if not all(isinstance(each, str) for each in wanted):
+            raise InvalidInput("ids: must be a list of strings")
+        found = self._stores.inbox.runs_of(self._key, [*filter(ID_PATTERN.fullmatch, wanted)])
+        return self._mark(found, archive=archive)
+
+    def mark_all_read(self) -> int:
+        total = 0
+        while True:
+            found = self._stores.inbox.unread(self._key, _MARKED_AT_ONCE)
+            total += self._mark(found)
+            if len(found) < _MARKED_AT_ONCE:
+                return total
+
+    def _mark(self, runs_by_id: Mapping[str, str | None], *, archive: bool = False) -> int:
+        # The runs come first. If SQL then fails, the item stays unread and is marked again. In the
+        # other order, an item could look read while its workflow goes on to the next step.
+        if runs := {*filter(None, runs_by_id.values())}:
+            self._stores.runs.mark_read(runs)
+        if not runs_by_id:
+            return 0
+        return self._stores.inbox.mark(self._key, runs_by_id, datetime.now(UTC), archive=archive)
+
+
+class Inbox:
+    """People's inboxes, for a program that can reach the archive and Redis. Thread-safe.
+
+        with Inbox(settings) as inbox:
+            page = inbox.list("u42")
+            inbox.mark_read("u42", [item.id for item in page.items])
+
+    ``person`` is always the person's id; an inbox that has received nothing is empty. Methods raise
+    ``InvalidInput`` and ``Unavailable``, and can safely be repeated.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self._stores = Stores(settings)
+
+    def list(
+        self,
+        person: str,
+        *,
+        cursor: str | None = None,
+        limit: int = DEFAULT_PAGE_SIZE,
+        unread: bool = False,
+        archived: bool = False,
+    ) -> InboxPage:
+        """Returns the newest items that are not archived, or only unread or archived ones.
+
+        ``cursor`` is the ``next`` of the previous page.
+        """
+        return self._of(person).page(cursor=cursor, limit=limit, unread=unread, archived=archived)
+
+    def unread_count(self, person: str) -> int:
+        return self._of(person).unread_count()
+
+    def mark_read(self, person: str, ids: Iterable[str]) -> int:
+        """Marks items as read, and returns how many were unread. Unknown ids are ignored.
+
+        A workflow that waits for one of them to be read ends.
+        """
+        return self._of(person).mark(ids)
+
+    def mark_all_read(self, person: str) -> int:
+        """Like ``mark_read``, for all of the person's items."""
+        return self._of(person).mark_all_read()
+
+    def archive(self, person: str, ids: Iterable[str]) -> int:
+        """Marks items as read, and moves them to the archived list. Returns how many were moved."""
+        return self._of(person).mark(ids, archive=True)
+
+    def url(self, person: str) -> str:
+        """Returns the URL at which the person's browser can use the inbox for a limited time.
+
+        It needs no server. Raises ``ConfigError`` if ``[links]`` is not configured.
+        """
+        settings = self._stores.settings
+        url = settings.links.inbox_url(
+            inbox_key(person), time.time() + settings.inbox.token_lifetime
+        )
+        if url is None:
+            raise ConfigError(["notify.toml: links.url: is required for the URL of an inbox"])
+        return url
+
+    def close(self) -> None:
+        self._stores.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _of(self, person: str) -> PersonInbox:
+        return PersonInbox(self._stores, inbox_key(person))
+
+
+def inbox_key(person: str) -> str:
+    """Returns the digest of a person's id. Raises ``InvalidInput``."""
+    problem = person_id_problem(person) if isinstance(person, str) else "must be text"
+    if problem:
+        raise InvalidInput(f"person: {problem}")
+    return person_key(person)

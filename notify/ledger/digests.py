@@ -148,6 +148,8 @@ class Digest:
     """A digest, as Redis had it at ``read_at``. All times but ``due`` are by Redis's clock."""
 
     id: str
+    person: str
+    """The digest of the person's id."""
     workflow: str
     priority: str
     """That of the item that opened it."""
@@ -263,6 +265,7 @@ def _read_digest(reply: Sequence[str] | None) -> Digest | None:
     fields = dict(zip(flat[::2], flat[1::2], strict=True))
     return Digest(
         id=id,
+        person=fields["person"],
         workflow=fields["workflow"],
         priority=fields["priority"],
         count=int(fields["count"]),

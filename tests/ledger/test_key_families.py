@@ -19,6 +19,7 @@ from notify.core.replies import Reply
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.digests import DigestStore
 from notify.ledger.key_uses import KeyUses
 from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.sessions import Sessions
@@ -52,6 +53,7 @@ def stores(driver, redis_url):
             limits=Limits(redis, prefix=prefix),
             suppressions=SuppressionList(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
+            digests=DigestStore(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
@@ -96,6 +98,8 @@ def fill_every_family(stores, driver):
     stores.runs.fix(
         OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
     )
+    item = Notification(id=OWNER, channel="person", recipient=OWNER, template="comments")
+    stores.digests.join(item, OWNER, new_id=OWNER, due=now, max_items=1, retention=600)
     schedule(stores, OWNER)
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
@@ -143,6 +147,8 @@ def use_everywhere(text, stores, driver):
         stores.schedules.remove(text)
     stores.runs.mark_read([text])
     stores.runs.erase([text])
+    stores.digests.mark_published(text)
+    stores.digests.close(text, retention=600)
     stores.sessions.end(text)
     stores.sessions.forget_guesses(text)
 

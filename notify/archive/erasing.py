@@ -18,7 +18,18 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, TypeAlias
 
-from sqlalchemy import ColumnElement, Connection, Row, Select, Table, delete, insert, select, update
+from sqlalchemy import (
+    ColumnElement,
+    Connection,
+    Row,
+    Select,
+    Table,
+    delete,
+    insert,
+    select,
+    union,
+    update,
+)
 from sqlalchemy.dialects import postgresql, sqlite
 from sqlalchemy.types import String
 
@@ -45,8 +56,9 @@ from notify.archive.schema import (
     REPLAY_LETTERS,
 )
 from notify.compat.archive.tables import kept_tables
-from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.record import NotificationRecord
+from notify.core.runs import PERSON, PERSON_LABEL
 from notify.recipients import digest
 
 NameTest: TypeAlias = Callable[[str], bool]
@@ -78,6 +90,12 @@ _CODE: Final = re.compile(r"[A-Za-z_]{0,32}[0-9]{0,6}(?:\.[0-9]{1,3}){0,2}")
 # A name needs a letter, so that a phone number does not pass as one.
 _NAME: Final = re.compile(r"(?=.*[A-Za-z])[\w.\-]{1,96}")
 _TIME: Final = re.compile(r"[0-9]{4}-[0-9T:.+Z\-]{6,40}")
+# Almost any word is a valid id of a person, including a phone number in an invalid spelling.
+_ADDRESS_CHECKS: Final = {
+    name: spec.recipient.problem
+    for name, spec in CHANNEL_SPECS.items()
+    if spec.recipient is not PERSON_ID
+}
 _STUB: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("id", "digest", "recipient", "recipient_key", "notification", "raw", "trace")),
     "words": None,
@@ -92,8 +110,8 @@ _STUB: Final[Mapping[str, Any]] = {
 class Mention:
     """A letter that names the person without having their recipient digest.
 
-    ``theirs`` is true if it is addressed to them in an invalid spelling, or if it is an unreadable
-    message without a valid recipient.
+    ``theirs`` is true if it is addressed to them in an invalid spelling or in a run's ``to``, or
+    if it is an unreadable message without a valid recipient.
     """
 
     seq: int
@@ -118,16 +136,34 @@ class PrivacyStore(Database):
     whether a text names them.
     """
 
-    def letters(self, keys: Sequence[str]) -> Iterator[ArchivedLetter]:
-        """Yield the letters addressed to the person, oldest first."""
-        query = select(DEAD_LETTERS).where(DEAD_LETTERS.c.recipient_key.in_(keys))
-        return (from_row(row._asdict()) for row in self._pages(query))
+    def letters(self, keys: Sequence[str], people: Sequence[str] = ()) -> Iterator[ArchivedLetter]:
+        """Yield the letters addressed to the person, oldest first.
 
-    def records(self, keys: Sequence[str]) -> list[NotificationRecord]:
-        """Return the records of what was addressed to the person, oldest first."""
-        query = select(NOTIFICATIONS).where(NOTIFICATIONS.c.recipient_key.in_(keys))
+        With the digests of ``people``, also the messages of their runs, to whatever address.
+        """
+        columns = DEAD_LETTERS.c
+        theirs: ColumnElement[bool] = columns.recipient_key.in_(keys)
+        if people:
+            labelled = LABELS.c.name == PERSON_LABEL, LABELS.c.value.in_(people)
+            seqs = select(columns.seq).where(theirs), select(LABELS.c.dead_seq).where(*labelled)
+            theirs = columns.seq.in_(union(*seqs))
+        return (from_row(row._asdict()) for row in self._pages(select(DEAD_LETTERS).where(theirs)))
+
+    def records(self, keys: Sequence[str], people: Sequence[str] = ()) -> list[NotificationRecord]:
+        """Return the records of what was addressed to the person, oldest first. ``people`` is as
+        for ``letters``."""
+        columns, listed = NOTIFICATIONS.c, NOTIFICATION_LABELS.c
+        theirs: ColumnElement[bool] = columns.recipient_key.in_(keys)
+        if people:
+            labelled = listed.label.in_([label_key(PERSON_LABEL, each) for each in people])
+            # Only the latest generation of an id is listed by its labels.
+            latest = select(columns.id).where(columns.seq.in_(select(listed.seq).where(labelled)))
+            seqs = (select(columns.seq).where(each) for each in (theirs, columns.id.in_(latest)))
+            theirs = columns.seq.in_(union(*seqs))
+        query = select(NOTIFICATIONS).where(theirs).order_by("created_at")
         with self.reading() as connection:
-            return [*map(record_from_row, connection.execute(query.order_by("created_at")))]
+            found = map(record_from_row, connection.execute(query))
+            return [each for each in found if is_record_of(each, keys, people)]
 
     def copied_records(self, keys: Sequence[str]) -> list[NotificationRecord]:
         """Return the records of emails of which the person has a copy, oldest first."""
@@ -155,7 +191,9 @@ class PrivacyStore(Database):
         """Yield the other letters that name the person. This reads the whole archive."""
         columns = DEAD_LETTERS.c
         texts = [columns[name] for name in _TEXTS]
-        for row in self._pages(select(columns.seq, columns.recipient_key, columns.raw, *texts)):
+        for row in self._pages(
+            select(columns.seq, columns.channel, columns.recipient_key, columns.raw, *texts)
+        ):
             if row.recipient_key in keys:
                 continue
             stored = row._asdict()
@@ -307,15 +345,22 @@ class PrivacyStore(Database):
         ).hex()
 
 
+def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequence[str]) -> bool:
+    """Whether the record is addressed to one of ``keys``, or is a message to one of ``people``."""
+    return record.recipient_key in keys or record.labels.get(PERSON_LABEL) in people
+
+
 def _is_row(table: Table, key: Sequence[Any]) -> list[ColumnElement[bool]]:
     return [column == value for column, value in zip(table.primary_key.columns, key, strict=True)]
 
 
 def _is_theirs(row: Row[Any], keys: Sequence[str], names: NameTest) -> bool:
     """A letter to another valid recipient is not the person's, even if it contains their name."""
+    if row.channel == PERSON and row.notification is not None:
+        return names(json.dumps(json.loads(row.notification).get("to"), ensure_ascii=False))
     recipient = (row.recipient or "").strip()
-    if any(problem(recipient) is None for problem in RECIPIENT_CHECKS.values()):
-        return any(digest(channel, recipient) in keys for channel in RECIPIENT_CHECKS)
+    if any(problem(recipient) is None for problem in _ADDRESS_CHECKS.values()):
+        return any(digest(channel, recipient) in keys for channel in _ADDRESS_CHECKS)
     return row.notification is None or names(recipient)
 
 

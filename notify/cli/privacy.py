@@ -40,6 +40,18 @@ _COUNT_LABELS: Final = {
     "mentions": "dead letters to others that name them",
     "ledger": "records of the ledger, with what providers said",
 }
+# Shown only if there are any: most sites store no people.
+_PEOPLE_LABELS: Final = {
+    "people": "stored people",
+    "addresses": "stored addresses",
+    "devices": "devices",
+    "preferences": "preferences; opt-outs are kept as digests",
+    "sharing": "stored people who lose only this address; use person:ID to erase one of them",
+    "steps": "runs in progress",
+    "digests": "digests",
+    "inbox": "inbox items",
+    "history": "changes in the history of consent",
+}
 _person_arguments = options(
     click.argument("recipient"),
     click.option(
@@ -71,6 +83,9 @@ def show_person(
     context: Context, recipient: str, channel: str | None, reveal: bool, as_json: bool
 ) -> None:
     """Show what is stored about a recipient, and where.
+
+    RECIPIENT is an address, or person:ID. An email address, phone number or device also covers the
+    person who has it, with their other addresses, unless several stored people share it.
 
     This reads the whole archive, which takes about a minute per million dead letters.
     """
@@ -108,9 +123,12 @@ def erase(
 ) -> None:
     """Erase a person permanently, and list what could not be erased.
 
+    RECIPIENT is an address, or person:ID, as for "notify privacy show".
+
     The person's records, schedules that send only to them, and their copies of other people's
-    emails are removed. Each dead letter leaves a stub without recipient or content, for statistics.
-    A suppression is kept as a digest, so that an opt-out still applies. Later notifications are
+    emails are removed. So are their stored addresses and devices, runs, digests, inbox and history
+    of consent. Each dead letter leaves a stub without recipient or content, for statistics.
+    Suppressions and opt-outs are kept as digests, so that they still apply. Later notifications are
     stored as usual. A SQLite archive is rewritten at the end, while the archiver waits.
 
     The exit code is 5 if something is left to do.
@@ -141,13 +159,17 @@ def _report_lines(report: PersonReport) -> Iterator[str]:
     for name, label in _COUNT_LABELS.items():
         number = facts[name]
         yield f"  {number if isinstance(number, int) else len(number):>7}  {label}"
+    for name, label in _PEOPLE_LABELS.items():
+        if facts[name]:
+            yield f"  {facts[name]:>7}  {label}"
     for table, number in report.texts.items():
         yield f"  {number:>7}  rows of {table} that name them"
     for entry in report.schedules:
         yield f"  schedule {entry.name} {schedule_remark(report.person, entry)}"
-    if suppression := report.suppression:
+    for suppression in report.suppressions:
         since = f"{suppression.since:%Y-%m-%d}"
-        yield f"  suppressed since {since} ({suppression.reason}): kept as a digest"
+        where = "" if suppression.digest == report.person.key else f"{suppression.channel}: "
+        yield f"  {where}suppressed since {since} ({suppression.reason}): kept as a digest"
     for each in report.erasures:
         yield f"  erased before, at {utc(each.at)} UTC"
     yield "cannot be reached:"

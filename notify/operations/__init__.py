@@ -8,7 +8,7 @@
 - ``doctor``: checks of the configuration, the servers and this machine
 - ``exporter``, ``heartbeat``: the process that measures what belongs to no worker
 - ``people``, ``people_files``: the stored people, and their import and export
-- ``privacy``, ``person``: finding, exporting and erasing one person's data
+- ``privacy``, ``privacy_people``, ``person``: finding, exporting and erasing one person's data
 
 Touches RabbitMQ, Redis and the archive through their packages. The doctor also reads file
 modes and runs ``systemctl show``. Only cancelling, retrying, erasing and heartbeats change

@@ -113,6 +113,21 @@ class People:
             self._stores.people.update(update, by=self._by)
         return device_key(found) in owned
 
+    def erase(self, id: str) -> None:
+        """Erases the person, and everything that was sent to them. Also needs the archive.
+
+        Opt-outs stay, as digests. Unlike ``notify privacy erase``, this does not read the whole
+        archive for texts that mention the person. Raises ``StoreUnavailable``.
+        """
+        # Imported late: nothing else here needs the database's libraries.
+        from notify.operations.person import parse_person
+        from notify.operations.privacy import PersonalData
+
+        subject = parse_person(read_person_id(id), channel="person")
+        if not self._dry_run:
+            with PersonalData(self._settings) as data:
+                data.erase(data.find(subject, search=False), actor=self._by)
+
     def __iter__(self) -> Iterator[Person]:
         """Yields everybody in no order, including those of whom only preferences are known."""
         rest = (each for each in self._stores.people.scan() if each.stored or each.preferences)

@@ -1,14 +1,23 @@
-"""Recognises one recipient in any text, however the number, address or URL is spelt. Pure."""
+"""The subject of a privacy request, and how to recognise them in a text, in any spelling. Pure."""
 
 import re
 import unicodedata
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 from urllib.parse import urlsplit
 
-from notify.core.channels import EMAIL_ADDRESS, PHONE_NUMBER, RECIPIENT_CHECKS, URL, recipient_kind
+from notify.core.channels import (
+    EMAIL_ADDRESS,
+    PERSON_ID,
+    PHONE_NUMBER,
+    RECIPIENT_CHECKS,
+    URL,
+    recipient_kind,
+)
+from notify.core.runs import PERSON
 from notify.errors import InvalidInput, InvalidNotification
 from notify.recipients import (
     canonical,
@@ -19,6 +28,7 @@ from notify.recipients import (
 )
 
 ERASED: Final = "[erased]"
+_PERSON_PREFIX: Final = f"{PERSON}:"
 # Separators between the digits of a number: too few to join two numbers into one.
 _SEPARATORS: Final = r"[ \u00a0().\-/]{0,3}"
 _DROP_SEPARATORS: Final = dict.fromkeys(map(ord, " \u00a0().-/"))
@@ -27,18 +37,23 @@ _HINT_DIGITS: Final = 6
 _WORD: Final = r"[\w.+\-]"
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, kw_only=True)
 class DataSubject:
-    """One recipient of one channel.
+    """One recipient of one channel, with the ``others`` that belong to the same person.
 
     ``patterns`` find the recipient in a text. ``hint`` is a cheap test that comes first: a text
     without it cannot match. For a number, the hint is looked for with the separators removed.
+    ``people`` are the digests of the people who are covered as a whole, and ``sharing`` those of
+    the stored people of whom only this address is covered.
     """
 
     channel: str
     recipient: str
     patterns: tuple[re.Pattern[str], ...]
     hint: str
+    others: tuple["DataSubject", ...] = ()
+    people: tuple[str, ...] = ()
+    sharing: tuple[str, ...] = ()
 
     @property
     def key(self) -> str:
@@ -46,13 +61,21 @@ class DataSubject:
         return digest(self.channel, self.recipient)
 
     @property
+    def parts(self) -> tuple["DataSubject", ...]:
+        return (self, *self.others)
+
+    @cached_property
     def keys(self) -> list[str]:
-        """``key``, and the digest for letters whose channel is not known."""
-        return [self.key, digest("", self.recipient)]
+        """The digests of all parts and people, and those for letters whose channel is not known."""
+        unknown = (digest("", each.recipient) for each in self.parts if each.patterns)
+        return [*dict.fromkeys((*(each.key for each in self.parts), *self.people, *unknown))]
 
     def is_in(self, text: str) -> bool:
         """Whether a text names them, in any spelling."""
         folded = text if text.isascii() else unicodedata.normalize("NFC", text)
+        return self._matches(folded) or any(each._matches(folded) for each in self.others)
+
+    def _matches(self, folded: str) -> bool:
         number = recipient_kind(self.channel) is PHONE_NUMBER
         if self.hint not in (folded.translate(_DROP_SEPARATORS) if number else folded.casefold()):
             return False
@@ -61,7 +84,7 @@ class DataSubject:
     def without(self, text: str) -> str:
         """The text with each mention of them replaced."""
         folded = unicodedata.normalize("NFC", text)
-        for pattern in self.patterns:
+        for pattern in (pattern for part in self.parts for pattern in part.patterns):
             folded = pattern.sub(ERASED, folded)
         return folded
 
@@ -69,17 +92,28 @@ class DataSubject:
 def parse_person(
     recipient: str, region: str | None = None, channel: str | None = None
 ) -> DataSubject:
-    """Reads a recipient as an operator typed it. ``region`` is assumed for a number without a
-    country code. Raises ``InvalidInput``."""
+    """Reads a recipient, or ``person:ID``, as an operator typed it. ``region`` is assumed for a
+    number without a country code. Raises ``InvalidInput``."""
+    if channel is None and recipient.startswith(_PERSON_PREFIX):
+        channel, recipient = PERSON, recipient.removeprefix(_PERSON_PREFIX)
     channel = channel or channel_of(recipient)
+    if recipient_kind(channel) is PERSON_ID:
+        channel = PERSON
     try:
         recipient = canonical(channel, read_recipient(channel, recipient, region))
     except InvalidNotification as error:
         raise InvalidInput(f"recipient: {error.problem}") from None
     if problem := RECIPIENT_CHECKS[channel](recipient):
         raise InvalidInput(f"recipient: {problem}")
+    return subject_for(channel, recipient)
 
-    kind = recipient_kind(channel)
+
+def subject_for(channel: str, recipient: str) -> DataSubject:
+    """Like ``parse_person``, for a recipient that was checked when it was stored."""
+    kind, recipient = recipient_kind(channel), canonical(channel, recipient)
+    if kind is PERSON_ID:
+        # An id such as 42 appears in many texts that have nothing to do with the person.
+        return DataSubject(channel=channel, recipient=recipient, patterns=(), hint=recipient)
     if kind is PHONE_NUMBER:
         patterns, hint = _number_patterns(recipient), recipient[-_HINT_DIGITS:]
     elif kind is EMAIL_ADDRESS:

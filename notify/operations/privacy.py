@@ -5,23 +5,31 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, replace
+from itertools import starmap
 from typing import Any, Final, Self
 
 from notify.archive import Erasure, Mention, PrivacyStore
 from notify.archive.database import chunks
+from notify.archive.erasing import is_record_of
 from notify.archiver.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
+from notify.core.consent import ERASED, Change, person_subject, suppression_subject
+from notify.core.deadletter import DeadLetter
 from notify.core.email_fields import COPY_FIELDS
+from notify.core.person import ADDRESS_CHANNELS
 from notify.core.receipts import AppliedReceipt
 from notify.core.record import NotificationRecord
+from notify.core.runs import PERSON
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
 from notify.ledger.stream import BATCH_SIZE
 from notify.ledger.suppressions import Suppression
+from notify.operations.consent import erase_history, history
 from notify.operations.dead_letters import export_facts
 from notify.operations.find import record_facts
 from notify.operations.person import DataSubject
+from notify.operations.privacy_people import PeopleData, PeopleReport, own_runs
 from notify.operations.story import copy_status
 from notify.recipients import digest
 from notify.recipients.copies import without_copies
@@ -64,12 +72,23 @@ class PersonReport:
     """Schedules that name them, or that could not be searched."""
     records: Sequence[Record]
     """The ledger's records of their archived notifications."""
-    suppression: Suppression | None
+    suppressions: Sequence[Suppression]
+    """Those of every address that is theirs, or that one of their runs used."""
+    history: Sequence[Change]
+    """The changes to their stored data, preferences and suppressions."""
+    by_id: PeopleReport
     files: Sequence[str]
     """Recipient files of batches and schedules; these are not searched."""
     queues: Mapping[str, int] | None
     """Waiting messages by queue, which cannot be searched; None if RabbitMQ does not answer."""
     erasures: Sequence[Erasure]
+    searched: bool
+    """Whether the history was read, and the whole archive for texts that name them."""
+
+    @property
+    def suppression(self) -> Suppression | None:
+        """That of the recipient whom the request names."""
+        return next((each for each in self.suppressions if each.digest == self.person.key), None)
 
     @property
     def facts(self) -> dict[str, Any]:
@@ -93,6 +112,9 @@ class PersonReport:
                 "source": suppressed.source,
                 "since": suppressed.since.isoformat(),
             },
+            "suppressions": len(self.suppressions),
+            **self.by_id.facts,
+            "history": len(self.history),
             "erased_before": [each.at.isoformat() for each in self.erasures],
             "queues": self.queues,
             "files": self.files,
@@ -112,7 +134,7 @@ class ErasureResult:
 
 class PersonalData:
     """The stores that hold personal data: the archive, and in Redis the ledger, the suppression
-    list and the schedules.
+    list, the schedules and the people.
 
     Methods raise ``StoreUnavailable`` and ``LedgerUnavailable``. ``archive`` has the erasure log.
     """
@@ -124,6 +146,7 @@ class PersonalData:
         self._ledger = stores.ledger
         self._stream = stores.stream
         self._suppressions = stores.suppressions
+        self._people = PeopleData(stores)
         self._schedules = Schedules(settings)
 
     def __enter__(self) -> Self:
@@ -134,63 +157,92 @@ class PersonalData:
         self._schedules.close()
         self._stores.close()
 
-    def find(self, person: DataSubject) -> PersonReport:
-        """Reads the whole archive, and all schedules."""
-        # The stream comes first, so that a record that is being moved is not missed.
-        waiting, copied = [], []
-        for record in self._stream:
-            if record.recipient_key in person.keys:
-                waiting.append(record)
-            elif any(each.recipient_key == person.key for each in record.copies):
-                copied.append(record)
-        copied += self.archive.copied_records([person.key])
-        notifications = {
-            (each.id, each.generation): each for each in self.archive.records(person.keys) + waiting
-        }
-        ids: dict[str | None, None] = {id: None for id, _ in notifications}
+    def find(self, person: DataSubject, *, search: bool = True) -> PersonReport:
+        """Reads all schedules and, with ``search``, the whole archive.
+
+        The report's ``person`` also has the people and addresses that belong to the given one.
+        """
+        own = [] if person.channel == PERSON else self._addressed(person)
+        person = self._people.widen(person, (each.labels for each in own))
+        copied = self._copied(person)
+        addressed = self._addressed(person)
+        notifications = [each for each in addressed if isinstance(each, NotificationRecord)]
+        labels = [each.labels for each in addressed]
+        ids = dict.fromkeys([*(each.id for each in addressed), *own_runs(person, labels)])
         letters: dict[str, Counter[str]] = {
             name: Counter() for name in ("channel", "reason", "state")
         }
-        for row in self.archive.letters(person.keys):
-            ids[row.letter.id] = None
+        seqs = set()
+        for row in self.archive.letters(person.keys, person.people):
+            seqs.add(row.seq)
             letters["channel"][row.letter.channel or ""] += 1
             letters["reason"][row.letter.reason] += 1
             letters["state"][row.state] += 1
-        mentions = list(self.archive.mentions(person.keys, person.is_in))
+        named = self.archive.mentions(person.keys, person.is_in) if search else ()
+        mentions = [each for each in named if each.seq not in seqs]
         ids |= dict.fromkeys(each.id for each in mentions if each.theirs)
         schedules = list(self._schedules.entries())
         files = {each.schedule.file for each in schedules if each.schedule and each.schedule.file}
+        recipients = sorted(_recipient_keys(person, addressed))
         return PersonReport(
             person=person,
-            notifications=list(notifications.values()),
+            notifications=notifications,
             letters=letters,
-            copies=list({(each.id, each.generation): each for each in copied}.values()),
-            copied_letters=self.archive.copied_letters([person.key]),
+            copies=copied,
+            copied_letters=self.archive.copied_letters(person.keys),
             mentions=mentions,
-            texts=self.archive.texts(person.keys, person.is_in),
+            texts=self.archive.texts(person.keys, person.is_in) if search else {},
             schedules=[
-                each for each in schedules if _may_name(person, each) or _without_copy(person, each)
+                each
+                for each in schedules
+                if _may_name(person, each)
+                or _is_only_to(person, each)
+                or _without_copy(person, each)
             ],
             records=[
                 found
                 for id in ids
                 if id is not None and (found := self._ledger.record(id)) is not None
             ],
-            suppression=self._suppressions.get(person.channel, person.recipient),
+            suppressions=[*filter(None, starmap(self._suppressions.get_by_key, recipients))],
+            history=self._history(person, recipients) if search else (),
+            by_id=self._people.find(person, labels),
             files=sorted({*self.archive.files(), *files}),
-            queues=self._waiting_messages(person.channel),
+            queues=self._waiting_messages(person) if search else None,
             erasures=self.archive.erasures(person=person.key),
+            searched=search,
         )
 
-    def _waiting_messages(self, channel: str) -> dict[str, int] | None:
-        """Counts the messages in the channel's queues, and in the delay and dead-letter queues,
-        which all channels share."""
+    def _addressed(self, person: DataSubject) -> list[NotificationRecord | DeadLetter]:
+        """The records of what was sent to the person, and then their dead letters."""
+        keys, people = person.keys, person.people
+        # The stream comes first, so that a record that is being moved is not missed.
+        waiting = [each for each in self._stream if is_record_of(each, keys, people)]
+        records = _distinct(self.archive.records(keys, people) + waiting)
+        return [*records, *(row.letter for row in self.archive.letters(keys, people))]
+
+    def _history(self, person: DataSubject, recipients: Iterable[tuple[str, str]]) -> list[Change]:
+        subjects = [*map(person_subject, person.people), *starmap(suppression_subject, recipients)]
+        return [change for each in subjects for change in history(self._stores, each)]
+
+    def _copied(self, person: DataSubject) -> list[NotificationRecord]:
+        keys = person.keys
+        waiting = [
+            each for each in self._stream if any(c.recipient_key in keys for c in each.copies)
+        ]
+        found = _distinct(waiting + self.archive.copied_records(keys))
+        return [each for each in found if not is_record_of(each, keys, person.people)]
+
+    def _waiting_messages(self, person: DataSubject) -> dict[str, int] | None:
+        """Counts the messages in the queues of their channels, and in the delay and dead-letter
+        queues, which all channels share."""
         try:
             with closing(Management(self._settings.broker)) as api:
                 queues = api.queues()
         except ManagementUnavailable:
             return None
-        others = tuple(f"notify.{name}." for name in self._settings.channels if name != channel)
+        channels = () if person.people else self._settings.channels
+        others = tuple(f"notify.{name}." for name in channels if name != person.channel)
         counts = {
             name: status.ready + status.unacknowledged + status.held_back
             for name, status in queues.items()
@@ -215,7 +267,10 @@ class PersonalData:
             for each in found
             if (id, each.generation) in theirs and each.of_recipient
         ]
-        letters = [export_facts(row, True) for row in self.archive.letters(report.person.keys)]
+        person = report.person
+        letters = [
+            export_facts(row, True) for row in self.archive.letters(person.keys, person.people)
+        ]
         for letter in letters:
             (letter["notification"] or {}).pop("bcc", None)
         return report.facts | {
@@ -226,6 +281,9 @@ class PersonalData:
             "receipts": receipts,
             "ledger_records": records,
             "suppression": report.suppression and asdict(report.suppression),
+            "all_suppressions": [*map(asdict, report.suppressions)],
+            "changes": [*map(asdict, report.history)],
+            **self._people.export(person, report.by_id),
         }
 
     def _export_copies(self, report: PersonReport) -> list[dict[str, Any]]:
@@ -234,7 +292,7 @@ class PersonalData:
             applied |= self._stores.records.receipts(ids)
         exported = []
         for record in report.copies:
-            copy = next(each for each in record.copies if each.recipient_key == report.person.key)
+            copy = next(each for each in record.copies if each.recipient_key in report.person.keys)
             receipts = [
                 each.receipt
                 for each in applied.get(record.id, ())
@@ -251,11 +309,12 @@ class PersonalData:
         With ``mentions``, letters to others that name the person lose their content too, and cannot
         be replayed.
         """
-        person, suppressed = report.person, report.suppression
+        person, by_id = self._people.begin_erasure(report.person, report.by_id, actor)
         theirs = {each.seq: each.id for each in report.mentions if each.theirs}
         others = [each.seq for each in report.mentions if not each.theirs]
         schedules = self._remove_schedules(person)
         copies = self._remove_copies_from_schedules(person)
+        self._erase_suppressions(person, actor)
         # What still waits in Redis would bring the person back, so it is moved first.
         for _ in range(0, len(self._stream), BATCH_SIZE):
             move_batch(self._stream, self.archive)
@@ -267,17 +326,19 @@ class PersonalData:
             "letters": letters,
             "messages": self.archive.erase(list(theirs)),
             "mentions": self.archive.erase(others) if mentions else 0,
-            "copies": copies + self.archive.erase_copies([person.key]),
+            "copies": copies + self.archive.erase_copies(person.keys),
             "records": records,
-            "suppressions": int(suppressed is not None and suppressed.recipient != "erased"),
+            "suppressions": sum(each.recipient != ERASED for each in report.suppressions),
         }
-        texts = self.archive.scrub(person.is_in, person.without)
+        counts |= {name: number for name, number in by_id.items() if number}
+        # The search must also see the changes that still wait in Redis.
+        erase_history(self._stores)
+        texts = self.archive.scrub(person.is_in, person.without) if report.searched else {}
         counts |= {f"texts: {name}": number for name, number in texts.items()}
-        self._ledger.holds.erase(person.channel, person.recipient)
-        self._suppressions.erase(person.channel, person.recipient)
-        shredded = self.archive.vacuum()
+        self._people.finish_erasure(person, actor)
+        shredded = report.searched and self.archive.vacuum()
         if any(counts.values()) or not report.erasures:
-            self.archive.note_erasure(person.key, actor, letters, counts)
+            self._note_erasure(person, actor, letters, counts)
         left = [
             f"schedule {each.name} {schedule_remark(person, each)}"
             for each in self._schedules.entries()
@@ -289,6 +350,22 @@ class PersonalData:
                 f"{len(others)} letters to others name them ({numbers}): --mentions erases them"
             )
         return ErasureResult(counts=counts, shredded=shredded, left=left)
+
+    def _erase_suppressions(self, person: DataSubject, actor: str) -> None:
+        """Also forgets failures, and the history of suppressions that were lifted."""
+        for part in person.parts:
+            self._ledger.holds.erase(part.channel, part.recipient)
+        for channel, key in sorted(_recipient_keys(person, self._addressed(person))):
+            self._suppressions.erase_by_key(channel, key, by=actor)
+
+    def _note_erasure(
+        self, person: DataSubject, actor: str, letters: int, counts: Mapping[str, int]
+    ) -> None:
+        """Adds an entry for each id and address, so that any of them finds the proof."""
+        self.archive.note_erasure(person.key, actor, letters, counts)
+        addresses = {each.key for each in person.others if each.channel in ADDRESS_CHANNELS}
+        for key in sorted({*person.people, *addresses} - {person.key}):
+            self.archive.note_erasure(key, actor, 0, {})
 
     def _remove_schedules(self, person: DataSubject) -> int:
         """Removes the schedules that send only to the person. A schedule that is fired or edited
@@ -316,18 +393,42 @@ class PersonalData:
         """Returns how many records of the archive, letters and ledger records were erased."""
         notifications = letters = records = 0
         for _ in range(_MAX_ROUNDS):
-            ids = {row.seq: row.letter.id for row in self.archive.letters(person.keys)}
-            recorded = [each.id for each in self.archive.records(person.keys)]
-            if not ids and not recorded:
+            rows = [*self.archive.letters(person.keys, person.people)]
+            recorded = self.archive.records(person.keys, person.people)
+            if not rows and not recorded:
                 return notifications, letters, records
+            ids = {row.seq: row.letter.id for row in rows}
             # The ledger comes first: once the archive is erased, the ids are lost.
-            records += self._erase_in_ledger([*ids.values(), *recorded])
-            notifications += self.archive.erase_records(person.keys, recorded)
+            found: list[NotificationRecord | DeadLetter] = [
+                *recorded,
+                *(row.letter for row in rows),
+            ]
+            runs = own_runs(person, (each.labels for each in found))
+            records += self._erase_in_ledger([*(each.id for each in found), *runs])
+            keys = sorted({each.recipient_key for each in recorded})
+            notifications += self.archive.erase_records(keys, [each.id for each in recorded])
             letters += self.archive.erase(list(ids))
         raise StoreUnavailable("letters to this recipient keep arriving: stop sending, then retry")
 
     def _erase_in_ledger(self, ids: Iterable[str | None]) -> int:
         return sum(self._ledger.erase(id) for id in set(ids) if id is not None)
+
+
+def _distinct(records: Iterable[NotificationRecord]) -> list[NotificationRecord]:
+    return [*{(each.id, each.generation): each for each in records}.values()]
+
+
+def _recipient_keys(
+    person: DataSubject, addressed: Iterable[NotificationRecord | DeadLetter]
+) -> set[tuple[str, str]]:
+    """The channel and digest of each address, with the former and inline ones that runs used."""
+    found = {(each.channel, each.key) for each in person.parts}
+    for each in addressed:
+        if isinstance(each, NotificationRecord):
+            found.add((each.channel, each.recipient_key))
+        elif each.channel and each.recipient:
+            found.add((each.channel, digest(each.channel, each.recipient)))
+    return found
 
 
 def schedule_remark(person: DataSubject, entry: Entry) -> str:
@@ -350,7 +451,7 @@ def _without_copy(person: DataSubject, entry: Entry) -> Schedule | None:
     if schedule is None or schedule.origin == "file" or not (schedule.cc or schedule.bcc):
         return None
     copies = {name: getattr(schedule, name) for name in COPY_FIELDS}
-    kept = without_copies(copies, [person.key])
+    kept = without_copies(copies, person.keys)
     changes = {name: tuple(kept.get(name, ())) for name in COPY_FIELDS}
     return None if changes == copies else schedule.evolve(**changes)
 
@@ -370,4 +471,4 @@ def _is_only_to(person: DataSubject, entry: Entry) -> bool:
     schedule = entry.schedule
     if schedule is None or schedule.recipient is None or schedule.origin == "file":
         return False
-    return digest(schedule.channel or "", schedule.recipient) == person.key
+    return digest(schedule.channel or "", schedule.recipient) in person.keys

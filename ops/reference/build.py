@@ -51,6 +51,11 @@ _PROCESSES: Final = {
 _METHODS_FOR_APPLICATIONS: Final = {
     "Attachment": (),
     "Notification": ("evolve", "to_dict", "from_dict"),
+    "People": (
+        *("get", "put", "update", "set_preferences", "add_device", "remove_device"),
+        *("erase", "close"),
+    ),
+    "Person": ("preference", "recipients"),
     "Schedules": (
         *("send_at", "scheduled", "cancel", "add", "get", "names"),
         *("edit", "pause", "resume", "remove", "close"),

@@ -44,6 +44,7 @@ def shell(
     deployment = deploy(providers={"sms": GATEWAYS})
     config = Path(deployment.environ["NOTIFY_CONFIG"])
     shutil.copytree(ROOT / "config" / "templates", config / "templates")
+    shutil.copy(ROOT / "config" / "categories.toml", config)
     (tmp_path / "invoices").mkdir()
     (tmp_path / "invoices" / "7.pdf").write_bytes(b"%PDF-1.7")
     with (config / "channels" / "email.toml").open("a") as email:

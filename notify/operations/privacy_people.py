@@ -1,0 +1,167 @@
+"""The part of ``privacy`` that concerns people: who belongs to a request, and their data outside
+the records and dead letters."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from notify.core.inbox import InboxItem
+from notify.core.person import Person
+from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
+from notify.ledger.digests import Digest
+from notify.ledger.people import PersonUpdate
+from notify.ledger.runs import RunState
+from notify.operations.consent import erase_history, require_restored
+from notify.operations.people import person_facts
+from notify.operations.person import DataSubject, subject_for
+from notify.recipients import digest
+from notify.stores import Stores
+
+Labels = Mapping[str, str]
+# A team's endpoint says nothing about who a person is.
+_SHARED_CHANNEL: Final = "webhook"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PeopleReport:
+    """What is stored under the ids of the people who are covered as a whole."""
+
+    people: Sequence[Person]
+    sharing: Sequence[Person]
+    """Stored people who have the address, and lose only that."""
+    steps: Mapping[str, RunState]
+    """By the id of the run."""
+    own_runs: Collection[str]
+    """Other runs belong to somebody else, and only sent a message to the address."""
+    digests: Sequence[Digest]
+    inbox: Sequence[InboxItem]
+
+    @property
+    def facts(self) -> dict[str, int]:
+        return {
+            "people": sum(each.exists for each in self.people),
+            "addresses": sum(len(each.addresses) for each in self.people),
+            "devices": sum(len(each.devices) for each in self.people),
+            "preferences": sum(len(each.preferences) for each in self.people),
+            "sharing": len(self.sharing),
+            "steps": len(self.steps),
+            "digests": len(self.digests),
+            "inbox": len(self.inbox),
+        }
+
+
+class PeopleData:
+    """Methods raise ``StoreUnavailable`` and ``LedgerUnavailable``."""
+
+    def __init__(self, stores: Stores) -> None:
+        self._stores = stores
+
+    def widen(self, subject: DataSubject, labels: Iterable[Labels]) -> DataSubject:
+        """Adds the people to an address, and their addresses to the people.
+
+        ``labels`` are those of the notifications to the address. An address leads to the stored
+        person who has it, unless several have it, and to the people who are not stored and got a
+        message there. Finding the stored ones reads all people.
+        """
+        store = self._stores.people
+        if subject.channel == PERSON:
+            return _with_people(subject, [store.get_whole(subject.key)])
+        owners = [each for each in store.scan(whole=True) if _has_address(each, subject)]
+        whole = owners if len(owners) == 1 else []
+        keys = {each[PERSON_LABEL] for each in labels if PERSON_LABEL in each}
+        whole += [each for each in map(store.get_by_key, sorted(keys)) if not each.stored]
+        whole = [] if subject.channel == _SHARED_CHANNEL else whole
+        sharing = tuple(each.key for each in owners if each not in whole)
+        return _with_people(replace(subject, sharing=sharing), whole)
+
+    def find(self, subject: DataSubject, labels: Sequence[Labels]) -> PeopleReport:
+        """``labels`` are those of all the subject's notifications."""
+        stores, keys = self._stores, subject.people
+        runs = {id: stores.runs.get(id) for id in _run_ids(labels)}
+        return PeopleReport(
+            people=[*map(stores.people.get_whole, keys)],
+            sharing=[*map(stores.people.get_whole, subject.sharing)],
+            steps={id: state for id, state in runs.items() if state.always or state.steps},
+            own_runs=own_runs(subject, labels),
+            digests=[each for key in keys for each in stores.digests.of_person(key)],
+            inbox=[each for key in keys for each in stores.inbox.all_items(key)],
+        )
+
+    def export(self, subject: DataSubject, report: PeopleReport) -> dict[str, Any]:
+        """Of another person's run, this shows only the messages to the subject's addresses."""
+        steps = [
+            {"run": run, "id": id, "channel": channel, "recipient": recipient}
+            for run, state in report.steps.items()
+            for step in filter(None, (state.always, *state.steps))
+            for id, (channel, recipient) in step.messages.items()
+            if run in report.own_runs or digest(channel, recipient) in subject.keys
+        ]
+        return {
+            "stored_people": [person_facts(each, reveal=True) for each in report.people],
+            "run_messages": steps,
+            "digest_items": [
+                {"workflow": each.workflow, "due": each.due, "variables": variables}
+                for each in report.digests
+                for variables in self._stores.digests.items(each.id)
+            ],
+            "inbox_items": [each.to_json() for each in report.inbox],
+        }
+
+    def begin_erasure(
+        self, subject: DataSubject, report: PeopleReport, actor: str
+    ) -> tuple[DataSubject, dict[str, int]]:
+        """Marks the people as erased, so that workers add nothing, then erases what is kept under
+        their ids. Returns the subject with the addresses that they have now, and the counts."""
+        stores, keys = self._stores, subject.people
+        # Until then, a person's addresses and opt-outs may be only in the archive.
+        require_restored(stores)
+        marked = [stores.people.mark_erased(key, by=actor) for key in keys]
+        for person in report.sharing:
+            stores.people.update(_without_address(person, subject), by=actor)
+        return _with_people(subject, marked), {
+            "people": report.facts["people"],
+            "addresses of others": len(report.sharing),
+            "steps": stores.runs.erase(report.steps),
+            "digests": sum(map(stores.digests.erase, keys)),
+            "inbox": sum(map(stores.inbox.erase, keys)),
+        }
+
+    def finish_erasure(self, subject: DataSubject, actor: str) -> None:
+        """Deletes the stored people and their history. This comes last, so that an interrupted
+        erasure still has the addresses by which it finds everything else."""
+        for key in subject.people:
+            self._stores.people.erase(key, by=actor)
+        erase_history(self._stores)
+
+
+def own_runs(subject: DataSubject, labels: Iterable[Labels]) -> list[str]:
+    """The runs that the people's messages name. One that still waits has no record of its own."""
+    return _run_ids(each for each in labels if each.get(PERSON_LABEL) in subject.people)
+
+
+def _run_ids(labels: Iterable[Labels]) -> list[str]:
+    return sorted({each[RUN_LABEL] for each in labels if RUN_LABEL in each})
+
+
+def _without_address(person: Person, subject: DataSubject) -> PersonUpdate:
+    update = PersonUpdate(key=person.key, action="address erased")
+    if subject.channel == "push":
+        return replace(update, unregister=[subject.recipient])
+    return replace(update, fields={subject.channel: None})
+
+
+def _has_address(person: Person, subject: DataSubject) -> bool:
+    channel = subject.channel
+    return any(digest(channel, each) == subject.key for each in person.recipients(channel))
+
+
+def _with_people(subject: DataSubject, people: Sequence[Person]) -> DataSubject:
+    found = {each.key: each for each in subject.others}
+    for person in people:
+        id = subject.recipient if person.key == subject.key else person.id
+        recipients = [*person.addresses.items(), *(("push", d.address) for d in person.devices)]
+        recipients += [(PERSON, id), ("inbox", id)] if id else []
+        found |= {digest(*each): subject_for(*each) for each in recipients}
+    found.pop(subject.key, None)
+    keys = dict.fromkeys((*subject.people, *(each.key for each in people)))
+    return replace(subject, others=tuple(found.values()), people=tuple(keys))

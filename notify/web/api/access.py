@@ -132,4 +132,5 @@ def require_scope(key: ApiKey, *scopes: Scope) -> None:
 SendKey = Annotated[ApiKey, Security(KeyWithScope("send"), scopes=["send"])]
 ReadKey = Annotated[ApiKey, Security(KeyWithScope("read"), scopes=["read"])]
 SuppressKey = Annotated[ApiKey, Security(KeyWithScope("suppress"), scopes=["suppress"])]
+PeopleKey = Annotated[ApiKey, Security(KeyWithScope("people"), scopes=["people"])]
 SendOrReadKey = Annotated[ApiKey, Security(KeyWithScope("send", "read"))]

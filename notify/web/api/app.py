@@ -8,6 +8,7 @@ from notify.web.api import (
     alertmanager,
     callback_schema,
     docs,
+    people,
     receipts,
     sending,
     suppressions,
@@ -53,6 +54,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(tracking.router)
     app.include_router(templates.router)
     app.include_router(suppressions.router)
+    app.include_router(people.router)
     app.include_router(health_router())
     app.include_router(receipts.router)
     app.include_router(preferences.router)

@@ -14,6 +14,7 @@ from notify.config import Settings
 from notify.core import deadletter
 from notify.core.message import Envelope, Message, check_id, encode
 from notify.core.notification import Notification
+from notify.core.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification, NotifyError
 from notify.intake import SendRequest, build, prepare
 from notify.intake.request import TIMING
@@ -68,6 +69,19 @@ class Client:
         To retry after an error, pass ``id=error.id``.
         """
         return self.send(self.render(name, variables, **fields))
+
+    def send_to(
+        self, person: str, workflow: str, variables: Mapping[str, Any] | None = None, **fields: Any
+    ) -> str:
+        """Sends a workflow to the person with this id, and returns the id of the run.
+
+        Notify chooses the channel, the language and the time. ``fields`` are as for ``render``.
+        ``to`` gives addresses, ``language``, ``zone`` or ``quiet`` hours for this run only, as in
+        ``to={"email": "bo@example.com"}``; the person then need not be stored. The variables are
+        checked here, and a worker renders them. Raises what ``send_template`` raises.
+        """
+        given = {} if variables is None else variables
+        return self.send_template(workflow, given, channel=PERSON, recipient=person, **fields)
 
     def render(self, name: str, variables: Mapping[str, Any], **fields: Any) -> Notification:
         """Renders a template into a notification for ``send`` or ``send_many``.

@@ -20,7 +20,7 @@ from notify.archive.schema import DEAD_LETTERS, RECEIPTS
 from notify.core.outcomes import Reason
 from notify.core.receipts import OPTIONAL_FIELDS, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
-from notify.core.settlement import generation_of, settle, whom_to_suppress
+from notify.core.settlement import awaiting_run, generation_of, settle, whom_to_suppress
 
 _IDENTITY: Final = ("channel", "provider", "id", "generation", "provider_id", "state", "code")
 _FIELDS: Final = tuple(each.name for each in fields(DeliveryReceipt))
@@ -104,8 +104,9 @@ def match_receipts(
             unsent = letters.state.in_((OPEN, DISMISSED))
             letter = letter.where(unsent, letters.reason != Reason.CONFLICT.value)
             connection.execute(letter.values(state=DELIVERED))
+        awaited = after.state != before.state and awaiting_run(after) is not None
         for identity, receipt in receipts.items():
-            due = closes or whom_to_suppress(receipt, after) is not None
+            due = closes or awaited or whom_to_suppress(receipt, after) is not None
             matches.append({"key": identity, "id": id, "generation": generation, "due": due})
     if matches:
         match = update(RECEIPTS).where(columns.identity == bindparam("key"))

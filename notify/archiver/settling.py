@@ -9,7 +9,7 @@ from notify.archive.columns import clean
 from notify.archive.records import RecordStore
 from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
 from notify.core.record import State
-from notify.core.settlement import is_of_recipient, whom_to_suppress
+from notify.core.settlement import awaiting_run, is_of_recipient, whom_to_suppress
 from notify.errors import MessageError
 from notify.ledger import Ledger
 from notify.ledger.suppressions import SuppressionList
@@ -70,8 +70,9 @@ class ReceiptArchive:
         return new
 
     def carry_out(self) -> bool:
-        """Change the ledger and the suppression list as is due; return whether more may be."""
+        """Apply what is due to the ledger, suppressions and runs; return whether more may be."""
         due = self._records.due_receipts(_EFFECTS_AT_ONCE)
+        for_runs = []
         for each in due:
             receipt, generations = each.receipt, self._records.get(each.id)
             record = next((one for one in generations if one.generation == each.generation), None)
@@ -80,11 +81,15 @@ class ReceiptArchive:
             fields = event(id=record.id, provider=receipt.provider)
             arrived = receipt.state is ReceiptState.DELIVERED and is_of_recipient(receipt, record)
             arrived &= not receipt.part or record.state is State.DELIVERED
+            if run := awaiting_run(record):
+                for_runs.append((run, record.id, record.state is State.DELIVERED))
+                arrived &= record.sent_at is None  # otherwise there is no dead letter to close
             if arrived and self._ledger.confirm_delivery(record):
                 log.info("dead letter closed by its receipt", extra=fields)
             named = whom_to_suppress(receipt, record)
             if named and self._suppressions.add_for(named, receipt):
                 log.info("recipient suppressed by a receipt", extra=fields)
+        self._ledger.runs.note_receipts(for_runs)
         if due:
             self._records.finish_receipts(due)
         return len(due) == _EFFECTS_AT_ONCE

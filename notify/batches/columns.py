@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from notify.batches.batch import Row
+from notify.batches.person_cells import read_to_cell
 from notify.config import Settings
 from notify.core.channels import CHANNELS
 from notify.core.recipient_syntax import trim
@@ -22,6 +23,7 @@ _MAPPINGS: Final = {
     "var": "variables",
     "header": "headers",
     "provider_variable": "provider_variables",
+    "to": "to",
 }
 _JSON_ONLY: Final = (*_MAPPINGS.values(), "var", "v", "attachments", "created_at")
 # A row is published at once, and its template is rendered here.
@@ -68,14 +70,14 @@ def file_columns(defaults: Mapping[str, str], *, ignore_extra: bool = False) -> 
 
 
 def _column_name(heading: str) -> str | None:
-    """Only the name of a template's variable is normalised; other names keep their case."""
+    """Only the names after ``var.`` and ``to.`` are normalised; others keep their case."""
     prefix, dot, name = heading.partition(".")
     prefix = plain_name(prefix)
     if not dot:
         return prefix if prefix in COLUMNS else None
     if prefix not in _MAPPINGS:
         return None
-    return f"{prefix}.{plain_name(name) if prefix == 'var' else trim(name)}"
+    return f"{prefix}.{plain_name(name) if prefix in ('var', 'to') else trim(name)}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -182,7 +184,7 @@ def _read_cells(cells: Mapping[str, Any]) -> dict[str, Any]:
                 values[column] = read_json(text)
             except ValueError as error:
                 raise InvalidNotification("data", f"is not valid JSON: {error}") from None
-        elif column not in _NEVER_TEXT or text not in _NULLS:
+        elif text not in _NULLS or not (column in _NEVER_TEXT or column.startswith("to.")):
             values[column] = text.lower() if column in _LOWER_CASE else text
     return values
 
@@ -221,5 +223,5 @@ def _nest(values: Mapping[str, Any]) -> dict[str, Any]:
             mapping = nested.setdefault(_MAPPINGS[prefix], {})
             if not isinstance(mapping, dict):
                 raise InvalidNotification(_MAPPINGS[prefix], "must be an object")
-            mapping[name] = value
+            mapping[name] = read_to_cell(column, value)
     return nested

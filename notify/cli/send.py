@@ -35,7 +35,9 @@ from notify.cli.send_options import (
     content_options,
     file_options,
     language_option,
+    read_to_option,
     time_options,
+    to_option,
 )
 from notify.client import Client
 from notify.config import ProfileProvider, SmtpProvider, candidates
@@ -45,6 +47,7 @@ from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import DeliveryFailure
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
+from notify.core.runs import PERSON
 from notify.core.times import utc
 from notify.core.untrusted_json import read_json
 from notify.errors import (
@@ -88,6 +91,7 @@ _READING: Final = ("default_channel", "sheet", "ignore_extra_columns", "decimal"
 @click.option("--callback", metavar="NAME", help="Report the result to this callback.")
 @content_options
 @language_option
+@to_option
 @click.option(
     "--preview",
     type=NamedFile(write=True),
@@ -118,6 +122,7 @@ def send(
     notify send email ada@example.com --subject Hello --body "How are you?"
     notify send webhook https://example.com/hook --data '{"order": 7}'
     notify send push android:TOKEN --subject Shipped --body "On its way" --link shop://orders/7
+    notify send person u42 --template shipped --var order=7 --to email=ada@example.com
     echo "Your code is 5521" | notify send sms +491701234567 --body -
     echo 552104 | notify send sms +491701234567 --template code --var code=-
     notify send sms +491701234567 --body "Today!" --at 2027-03-01T09:00 --zone Europe/Berlin
@@ -161,6 +166,7 @@ def _read_request(context: Context, given: dict[str, Any], content: ContentOptio
     if content.variables and content.template is None:
         raise UsageError("--var needs --template")
     values["labels"] = dict(pairs(values["labels"], "--label"))
+    values["to"] = read_to_option(values["to"])
     if "data" in values:
         values["data"] = read_data(values["data"])
     values |= {"template": content.template, "variables": dict(pairs(content.variables, "--var"))}
@@ -229,6 +235,7 @@ def _send_file(
     as_json: bool,
 ) -> None:
     from notify.batches.email_cells import email_cells
+    from notify.batches.person_cells import to_cells
     from notify.batches.provider_template_cells import provider_template_cells
     from notify.batches.recipient_file import STDIN, FileFormat
     from notify.cli.send_file import preview_file, send_file
@@ -240,7 +247,7 @@ def _send_file(
     if preview not in (None, _STDOUT):
         raise UsageError("--preview: a file's preview is printed, and takes no FILE")
     # Options that do not apply to a file are refused, not ignored.
-    allowed = {"template", "variables", "language", "callback", "preview", "as_json", "by"}
+    allowed = {"template", "variables", "language", "to", "callback", "preview", "as_json", "by"}
     allowed |= {*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *(each.name for each in fields(file))}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
@@ -259,6 +266,7 @@ def _send_file(
     cells |= {f"var.{key}": text for key, text in pairs(content.variables, "--var").items()}
     cells |= email_cells(read_email_options(command.params))
     cells |= provider_template_cells(read_provider_template_options(command.params))
+    cells |= to_cells(read_to_option(command.params["to"]))
     if file.default_channel:
         cells["channel"] = file.default_channel
     file_format = FileFormat(
@@ -291,10 +299,19 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
             raise UsageError("--preview: only an email can be written to a file")
         elif notification.channel == "sms":
             print_json(preview_sms(notification, context.settings))
+        elif notification.channel == PERSON:
+            _show_steps(context, notification)
         else:
             _show_request(context, notification)
     except DeliveryFailure as failure:
         raise InvalidInput(f"it would be refused: {failure}") from None
+
+
+def _show_steps(context: Context, run: Notification) -> None:
+    """The messages that the person would get if no step reached them."""
+    from notify.people.preview import preview_run
+
+    print_json(preview_run(run, context.settings, context.stores))
 
 
 def _show_request(context: Context, notification: Notification) -> None:

@@ -1,5 +1,6 @@
 """The groups of options of ``notify send``, each with the value that the command receives."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -9,10 +10,12 @@ from notify.cli.context import (
     NamedFile,
     PipedText,
     option_group,
+    pairs,
 )
 from notify.cli.table_options import notation_options, table_options
 from notify.config.limits import parse_rate
 from notify.core.channels import CHANNELS
+from notify.errors import UsageError
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -57,6 +60,25 @@ content_options = option_group(
 language_option = click.option(
     "--language", metavar="TAG", help="Render the template in this language, such as de or pt-BR."
 )
+to_option = click.option(
+    "--to",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="Use this email, sms, push, webhook, language, zone or quiet for a person, instead of"
+    " what is stored.",
+)
+
+
+def read_to_option(given: Sequence[str]) -> dict[str, Any]:
+    """Converts ``--to``. A person can have several devices and several spans of quiet hours."""
+    to: dict[str, Any] = {}
+    for each in given:
+        ((name, value),) = pairs([each], "--to").items()
+        if name in ("push", "quiet"):
+            to.setdefault(name, []).append(value)
+        elif to.setdefault(name, value) != value:
+            raise UsageError(f"--to: {name} is given twice")
+    return to
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

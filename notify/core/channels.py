@@ -125,7 +125,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         content={},
         required=(),
         metrics_port=12,
-        provider_types=(),
+        provider_types=("built-in",),
         extras=("data", "to"),
     ),
     "push": ChannelSpec(

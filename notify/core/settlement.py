@@ -8,6 +8,7 @@ from notify.core.copies import CopyRecord
 from notify.core.outcomes import PARTLY_ACCEPTED, Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt, ReceiptState
 from notify.core.record import NotificationRecord, State
+from notify.core.runs import RUN_LABEL, UNTIL_LABEL
 
 
 def generation_of(
@@ -128,6 +129,13 @@ def apply_receipt(receipt: DeliveryReceipt, record: NotificationRecord) -> Appli
         of_recipient=of_recipient,
         copy=named_copy(receipt, record),
     )
+
+
+def awaiting_run(record: NotificationRecord) -> str | None:
+    """Returns the id of the run that waits for the final receipt that this message now has."""
+    settled = record.state in (State.DELIVERED, State.UNDELIVERED)
+    awaited = settled and record.labels.get(UNTIL_LABEL) == "delivered"
+    return record.labels.get(RUN_LABEL) if awaited else None
 
 
 def whom_to_suppress(

@@ -27,6 +27,13 @@ def duration(seconds: float) -> str:
     return f"{whole / 3600:.1f} h" if whole < 172_800 else f"{whole / 86400:.1f} d"
 
 
+def duration_text(seconds: float) -> str:
+    """Formats a duration exactly, as the configuration writes it, like "90s" or "5m"."""
+    units = {"d": 86400, "h": 3600, "m": 60, "s": 1}
+    unit = next((unit for unit, length in units.items() if seconds % length == 0), "s")
+    return f"{seconds / units[unit]:g}{unit}"
+
+
 def in_words(seconds: float) -> str:
     """Formats a duration for a sentence, rounded down to its largest unit, like "3 days"."""
     for unit, length in (("day", 86400), ("hour", 3600), ("minute", 60)):

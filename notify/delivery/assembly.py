@@ -4,8 +4,13 @@ import os
 import socket
 import threading
 from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import NoReturn
 
 from notify.config import Settings
+from notify.core.notification import Notification
+from notify.core.runs import PERSON
 from notify.delivery.consent import start_watching
 from notify.delivery.health import ProviderHealth
 from notify.delivery.pipeline import Pipeline
@@ -14,6 +19,16 @@ from notify.delivery.providers import Providers
 from notify.providers import Provider, build_provider
 from notify.stores import Stores
 from notify.telemetry.metrics import WorkerMetrics
+
+
+@dataclass(slots=True)
+class RouterEntry:
+    """The router's place among the providers, through which operators can pause it."""
+
+    name: str
+
+    def send(self, notification: Notification, *, deadline: float) -> NoReturn:
+        raise NotImplementedError("a run is evaluated by RunPipeline")
 
 
 class PipelineFactory:
@@ -50,9 +65,7 @@ class PipelineFactory:
                 name, channel.providers, self._limits, owner=owner, lease=channel.send.lease
             )
             self._health[name].start()
-            self._providers[name] = {
-                each.name: build_provider(each, settings.attachments) for each in channel.providers
-            }
+            self._providers[name] = self._build_providers(name)
         providers = Providers(
             channel,
             self._providers[name],
@@ -63,7 +76,7 @@ class PipelineFactory:
             suppression_key=self._suppression_list.key,
             receipts=settings.receipts if settings.receipts.secret_file else None,
         )
-        pipeline = Pipeline(
+        pipeline = self._pipeline_type(name)(
             name,
             channel,
             ledger=self.ledger,
@@ -77,6 +90,21 @@ class PipelineFactory:
         )
         self._pipelines.append(pipeline)
         return pipeline
+
+    def _build_providers(self, name: str) -> dict[str, Provider]:
+        providers, attachments = self._settings.channel(name).providers, self._settings.attachments
+        if name == PERSON:
+            return {each.name: RouterEntry(each.name) for each in providers}
+        return {each.name: build_provider(each, attachments) for each in providers}
+
+    def _pipeline_type(self, name: str) -> Callable[..., Pipeline]:
+        if name != PERSON:
+            return Pipeline
+        # Imported late: only a worker that evaluates runs needs the templates.
+        from notify.delivery.runs import RunPipeline
+        from notify.people.router import Router
+
+        return partial(RunPipeline, router=Router(self._settings, self._stores))
 
     def close(self) -> None:
         self._closed.set()

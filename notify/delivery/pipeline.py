@@ -19,7 +19,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from notify.broker import Publisher
-from notify.config import ChannelSettings, EmailSettings
+from notify.config import ChannelSettings, EmailSettings, Settings
 from notify.config.senders import SenderList
 from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
@@ -166,13 +166,14 @@ class Pipeline:
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
                 return self.postpone(envelope, reserved)
-            claim, reserved = self._claim(envelope, reserved, redelivered, copies)
+            lookups = copies.lookups if copies else ()
+            claim, reserved = self._claim(envelope, reserved, redelivered, lookups)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         if not isinstance(claim, Claimed):  # duplicate, in flight, conflict, unpublished
             self._release(reserved)
             return self._without_sending(envelope, claim)
-        envelope = _as_claimed(envelope, claim)
+        envelope = as_claimed(envelope, claim)
 
         attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
@@ -208,6 +209,9 @@ class Pipeline:
         )
         self._policies = {priority: settings.policy(priority) for priority in PRIORITIES}
         self.providers.adopt(settings)
+
+    def follow(self, settings: Settings) -> None:
+        """Applies what the pipeline uses of the rest of the configuration, after a reload."""
 
     # Reserve a provider. A notification that must not be sent gets a ``PermanentFailure`` in place
     # of the reservation: it is claimed and recorded like any other, with that as its outcome.
@@ -287,7 +291,7 @@ class Pipeline:
         envelope: Envelope,
         reserved: Reservation | PermanentFailure,
         redelivered: bool,
-        copies: Copies | None,
+        lookups: Sequence[Command[Any]],
     ) -> tuple[Claim, Reservation | PermanentFailure]:
         """Claims the right to send. A reason not to send replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
@@ -295,7 +299,7 @@ class Pipeline:
         lookup = self._suppressions.get_command(
             notification.channel, notification.recipient, notification
         )
-        commands: list[Command[Any]] = [lookup, *copies.lookups] if copies else [lookup]
+        commands: list[Command[Any]] = [lookup, *lookups]
         if person := self._preferences.lookup(notification):
             commands.append(person)
         try:
@@ -341,7 +345,7 @@ class Pipeline:
             return self.postpone(envelope, Postponed(_CONSENT_HOLD, "awaiting consent"))
         self.metrics.claims_refused.labels(*envelope.queue, type(claim).__name__.lower()).inc()
         if isinstance(claim, Unpublished):
-            envelope, step = _as_claimed(envelope, claim), claim.step
+            envelope, step = as_claimed(envelope, claim), claim.step
             self._outbox.publish(envelope, step)
             self._log("step repeated", envelope, outcome=step.do, reason=step.reason)
             return step.do
@@ -404,7 +408,7 @@ class Pipeline:
         """Records the failed attempt and the next provider in the ledger."""
         self._log_attempt(envelope, failed, None)
         id, renewed_at = envelope.notification.id, time.monotonic()
-        entry = _history_entry(claim, failed)
+        entry = history_entry(claim, failed)
         write = partial(self.ledger.fail_over, failed=entry, provider=another.name)
         try:
             if not self._until_durable(
@@ -469,13 +473,13 @@ class Pipeline:
         notification = envelope.notification
         ledger, id, retention = self.ledger, notification.id, self.terms.retention
         if isinstance(attempt.outcome, Skipped):
-            entries = [_history_entry(claim, attempt)]
+            entries = [history_entry(claim, attempt)]
             write = partial(ledger.record_closed, state=State.SKIPPED, history=entries)
         elif step is None:
             assert isinstance(attempt.outcome, Receipt)
             write = partial(ledger.record_sent, digest=notification.digest, receipt=attempt.outcome)
         else:
-            entry = _history_entry(claim, attempt)
+            entry = history_entry(claim, attempt)
             write = partial(ledger.record_next_step, attempt=entry, step=step)
         history = ledger.attempts_command(id) if step and step.do == "dead" else None
         commands = (*attempt.commands, history) if history else attempt.commands
@@ -569,7 +573,7 @@ def _as_skipped(attempt: Attempt) -> Attempt:
     return attempt._replace(outcome=skipped)
 
 
-def _history_entry(claim: Claimed, attempt: Attempt) -> AttemptRecord:
+def history_entry(claim: Claimed, attempt: Attempt) -> AttemptRecord:
     failure = attempt.outcome
     assert isinstance(failure, DeliveryFailure)
     return AttemptRecord(
@@ -586,7 +590,7 @@ def _history_entry(claim: Claimed, attempt: Attempt) -> AttemptRecord:
     )
 
 
-def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:
+def as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:
     """Returns the envelope with the ledger's generation and attempt, which may differ."""
     if (envelope.generation, envelope.attempt) == (claim.generation, claim.attempt):
         return envelope

@@ -11,10 +11,12 @@ from notify.config.channels import MAX_MESSAGE_BYTES
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
 from notify.core.notification import Notification, check_size
+from notify.core.runs import PERSON
 from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
 from notify.intake.push import check_device
 from notify.intake.request import FIELDS, RENDERED, SendRequest
+from notify.intake.runs import check_run, run_content, run_fields
 from notify.intake.sms import prepare_sms
 from notify.recipients import read_recipient
 from notify.templates import Templates
@@ -38,6 +40,8 @@ def build(
         recipient = read_recipient(channel, recipient, settings.texts.default_region)
     values |= {"id": request.id, "channel": channel, "recipient": recipient}
     language = requested_language(request.language)
+    if channel == PERSON:
+        values |= run_fields(request, language, settings)
     if not request.needs_rendering:
         if request.variables and request.template is None:
             raise InvalidNotification("variables", "need a template")
@@ -65,6 +69,8 @@ def _render(
     if request.send_at is not None:
         tz = zone(request.zone) if request.zone else UTC
         variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
+    if request.channel == PERSON:
+        return run_content(template, template.numbers_as_text(variables))
     rendered = template.render(
         request.channel, template.numbers_as_text(variables), language=language
     )
@@ -108,6 +114,8 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
         check_sender(notification.sender, settings)
     if notification.channel == "push":
         check_device(notification.recipient, settings)
+    if notification.channel == PERSON:
+        check_run(notification)
     return prepare_sms(notification, settings)
 
 

@@ -12,6 +12,7 @@ from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, read_mailbox
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, MAX_ID, check_encodable
+from notify.core.runs import CATEGORY_LABEL, MESSAGE_LABELS
 from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.request import SendRequest
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
@@ -19,6 +20,8 @@ from notify.recipients import canonical, read_recipient
 
 # Operators cancel and replay by these labels, and trust that Notify has set them.
 _RESERVED_LABELS: Final = (BATCH, IN_BATCH, REPLAY, SCHEDULE, "planned", "callback")
+# These tie a message to a run and a person. Any notification may name its category.
+_RUN_LABELS: Final = tuple(name for name in MESSAGE_LABELS if name != CATEGORY_LABEL)
 
 
 def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequest:
@@ -34,9 +37,12 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         own = tuple(name for name in settings.callbacks if name in (key.callback, key.name))
         require_listed("callback", request.callback, own)
     _authorize_email_fields(request, key)
+    # Otherwise any sender could have another person's preference link mailed to itself.
+    if request.to and "people" not in key.scopes:
+        raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
-    for name in _RESERVED_LABELS:
+    for name in (*_RESERVED_LABELS, *_RUN_LABELS):
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     return replace(

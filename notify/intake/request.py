@@ -50,6 +50,8 @@ class SendRequest:
     provider_template: str | None = None
     provider_variables: Mapping[str, str] | Sequence[str] = field(default_factory=dict)
     provider_language: str | None = None
+    to: Mapping[str, Any] = field(default_factory=dict)
+    """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
     template: str | None = None
     template_version: str | None = None
     variables: Mapping[str, Any] = field(default_factory=dict)
@@ -118,7 +120,8 @@ _JSON_KEYS: Final = frozenset(FIELDS) - frozenset(TIMING)
 _HASHED: Final = tuple(_JSON_KEYS - DELIVERY_FIELDS)
 
 
-def _json_form(value: object) -> Any:
+def json_form(value: object) -> Any:
+    """Converts a field or variable that JSON has no type for. Raises ``TypeError``."""
     if isinstance(value, Attachment):
         return value.summary()
     if isinstance(value, Mapping):
@@ -131,5 +134,5 @@ def _json_form(value: object) -> Any:
 
 
 _canonical_json: Final = json.JSONEncoder(
-    sort_keys=True, separators=(",", ":"), default=_json_form
+    sort_keys=True, separators=(",", ":"), default=json_form
 ).encode

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from typing import Final, Self
 
 from notify.core.message import Envelope
+from notify.core.runs import RUN_LABEL
 
 ID: Final = "id"
 BATCH: Final = "batch"
@@ -54,6 +55,8 @@ class Cancellation:
         if envelope.generation > 1:  # somebody has replayed it since
             return False
         notification, labels = envelope.notification, envelope.notification.labels
+        if RUN_LABEL in labels:  # a run's message is as old as the run
+            return notification.created_at < self.before
         if labels.get(SCHEDULE) == notification.id:  # stored by send_at
             return not self.keep_scheduled and notification.created_at < self.before
         # A firing that had begun goes on publishing for a moment. Its label is in UTC, too.

@@ -54,8 +54,10 @@ from notify.ledger.records import (
     RecordSummary,
     read_health,
     read_record,
+    read_run_messages,
     read_summary,
 )
+from notify.ledger.runs import Runs
 from notify.recipients import digest as recipient_key
 from notify.recipients import mask
 from notify.recipients.copies import copy_records
@@ -192,6 +194,7 @@ class Ledger:
         max_backlog: int = 0,
     ) -> None:
         self.consent = ConsentWatch(redis, prefix=prefix)
+        self.runs = Runs(redis, prefix=prefix, replicas=replicas)
         self.holds = ThrottleHolds(redis, prefix=prefix)
         self._redis = redis
         self._replication = Replication(redis, replicas)
@@ -338,12 +341,19 @@ class Ledger:
         history: Sequence[AttemptRecord],
         retention: float,
         envelope: Envelope,
+        messages: Sequence[str] = (),
         commands: Sequence[Command[Any]] = (),
     ) -> bool:
-        """Like ``record_sent``, for a notification that ends as ``routed`` or ``skipped``."""
+        """Like ``record_sent``, for a notification that ends as ``routed`` or ``skipped``.
+
+        ``messages`` are the ids of a run's messages. The labels of an erased person are dropped.
+        """
+        if history and history[-1].reason == Reason.ERASED:
+            envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
         notification = envelope.notification
         parts = claim.generation, claim.attempt, notification.digest, "%.0f", scripts.CLOSED + state
-        text = f"v1|{'|'.join(map(str, parts))}|"
+        suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
+        text = f"v1|{'|'.join(map(str, parts))}|{suffixes}"
         provider = ROUTER if notification.channel == PERSON else ""
         entry = self._stream_entry(envelope, state, provider, "")
         outcome = ("sent", _lines(history), "", _ms(retention), text, *entry)
@@ -472,6 +482,10 @@ class Ledger:
     def record(self, id: str) -> Record | None:
         """Returns the record of a notification, or None if there is none."""
         return read_record(id, self._run(scripts.READ, id))
+
+    def run_messages(self, id: str) -> list[str]:
+        """Returns the ids of the messages of a run that has finished."""
+        return read_run_messages(id, self._run(scripts.READ, id))
 
     def records(self, ids: Collection[str]) -> dict[str, Record]:
         """Returns the records that exist, by id, in one round trip."""

@@ -121,6 +121,14 @@ def _final_state(provider: str) -> str:
     return provider.removeprefix(CLOSED) if provider.startswith(CLOSED) else "sent"
 
 
+def read_run_messages(id: str, reply: Sequence[str]) -> list[str]:
+    """Reads the ids of a finished run's messages from the reply of the script ``READ``."""
+    parts = reply[1].split("|") if reply[0] == "string" else ()
+    if not parts or _final_state(parts[5]) == "sent":
+        return []
+    return [f"{id}:{suffix}" for suffix in parts[6].split(",") if suffix]
+
+
 def read_record(id: str, reply: Sequence[str]) -> Record | None:
     """Reads the reply of the script ``READ``."""
     form, *values = reply
@@ -137,7 +145,7 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
             digest=digest,
             changed_at=_instant(ms),
             provider=provider if state == "sent" else "",
-            provider_id=provider_id,
+            provider_id=provider_id if state == "sent" else "",
         )
 
     stored = dict(zip(values[::2], values[1::2], strict=True))

@@ -35,6 +35,11 @@ redis.call('EXPIRE', key, ARGV[1])
 return redis.call('HGETALL', key)
 """)
 
+# Deletes a run's hash if its record has ended. KEYS: the hash and the record
+_DELETE_ENDED: Final = Script("""
+return redis.call('TYPE', KEYS[2])['ok'] == 'string' and redis.call('DEL', KEYS[1]) or 0
+""")
+
 # Writes one mark to each run that is in progress. ARGV: a field and a value for each key
 _MARK: Final = Script("""
 for i, key in ipairs(KEYS) do
@@ -59,6 +64,8 @@ class FixedStep:
     expires: bool = False
     language: str | None = None
     zone: str | None = None
+    events: Sequence[Sequence[str]] = ()
+    """What led to this step, for the run's history."""
 
     def to_json(self) -> str:
         return _encode({name: getattr(self, name) for name in _STEP_FIELDS})
@@ -134,12 +141,13 @@ class Runs:
         self._mark([(run, _READ, 1) for run in run_ids])
 
     def delete_command(self, run_id: str) -> Command[int]:
-        """The command that deletes a run's hash, for the round trip that ends the run."""
-        return Command("DEL", self._key(run_id))
+        """Deletes a run's hash, in the round trip that ends the run, and only if it has ended."""
+        keys = self._key(run_id), f"{self._prefix}:n:{run_id}"
+        return _DELETE_ENDED.command(keys, read_only=True)  # it is safe to repeat
 
     def erase(self, run_ids: Iterable[str]) -> int:
         """Deletes the steps of these runs, which hold addresses. Returns how many runs had any."""
-        commands = [self.delete_command(each) for each in run_ids]
+        commands = [Command[int]("DEL", self._key(each)) for each in run_ids]
         if commands:
             self._replication.confirm(self._prefix, *commands)
         return sum(each.reply for each in commands)

@@ -20,9 +20,10 @@ from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
+from notify.core.runs import PERSON
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.errors import NotFound, Unavailable, UsageError
-from notify.ledger import Cancellation, Ledger
+from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
 from notify.ledger.ledger import selectors
 from notify.operations.queues import read_queues
@@ -43,6 +44,8 @@ _VALUES: Final = {
 # In seconds: how far a cancellation may reach ahead, how long it outlasts what it covers, and how
 # long the ledger is searched.
 _MAX_AHEAD: Final = 12 * 3600
+# A run that is routed may have messages that are not sent yet.
+_CANCELLABLE: Final = (State.SENDING, State.WAITING, State.ROUTED)
 _KEPT: Final = 30 * 86400
 _SEARCH_TIMEOUT: Final = 10.0
 
@@ -153,15 +156,16 @@ def cancel(
 def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_run: bool) -> bool:
     """Cancels one notification, and returns whether that keeps it from its recipient for certain.
 
-    It needs only Redis, and stores nothing for an id that has ended. Raises ``NotFound`` if Redis
-    does not know the id, and ``LedgerUnavailable``.
+    For a run, it returns whether that stops a later step or a message. It needs only Redis, and
+    stores nothing for an id that has ended, unless it is a run. Raises ``NotFound`` if Redis does
+    not know the id, and ``LedgerUnavailable``.
     """
     scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
     if not (scheduled or admission or record or ledger.holds.get(id)):
         raise NotFound(f"nothing is known of {id}")
     # One that a label has cancelled is still stored, and must not come back if that is lifted.
     stored = [e for e in schedules.read([id]) if e.schedule and e.schedule.origin == "once"]
-    if not dry_run and (stored or record is None or record.state in ("sending", "waiting")):
+    if not dry_run and (stored or record is None or record.state in _CANCELLABLE):
         now = datetime.now(UTC)
         due = max(now, scheduled["at"]) if scheduled else now
         until = int(due.timestamp() + _seconds_kept(schedules.settings))
@@ -170,6 +174,17 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         end_cancelled(schedules, stored, cancellation)
         # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
         record = ledger.record(id)
+    if record is not None and record.state == State.ROUTED:
+        messages = ledger.run_messages(id)
+        found = ledger.records(messages)
+        return any(_is_stopped(found.get(each)) for each in messages)
+    if record and record.queue.startswith(f"{PERSON}.") and record.state in _CANCELLABLE:
+        return True  # even if it is being evaluated, because the cancellation covers its messages
+    return _is_stopped(record)
+
+
+def _is_stopped(record: Record | None) -> bool:
+    """Whether a cancellation that covers a notification keeps it from its recipient for certain."""
     if record is None:
         return True
     evidence = StatusEvidence(ledger=record.progress, cancelled=True)

@@ -23,6 +23,7 @@ from notify.batches import Batch, Options, Row, open_batches
 from notify.batches.batch import CANCELLED, RUNNING
 from notify.batches.email_cells import email_cells
 from notify.batches.engine import run
+from notify.batches.person_cells import to_cells
 from notify.batches.preview import preview
 from notify.batches.provider_template_cells import provider_template_cells
 from notify.batches.publishing import publish_with
@@ -79,7 +80,7 @@ class Audience(RecipientFile):
         given = {name: getattr(schedule, name) for name in _CELLS}
         cells = {name: str(value) for name, value in given.items() if value is not None}
         cells |= email_cells({name: getattr(schedule, name) for name in EMAIL_FIELDS})
-        cells |= provider_template_cells(dict(schedule))
+        cells |= provider_template_cells(dict(schedule)) | to_cells(schedule.to)
         if schedule.template is not None:
             texts = template_texts(schedule, planned, templates)
             cells |= {f"var.{name}": text for name, text in texts.items()}

@@ -34,6 +34,7 @@ from notify.core.provider_templates import read_provider_template, read_provider
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.intake import SendRequest, build, prepare
 from notify.intake.building import check_callback, check_sender, occurrence_variables
+from notify.intake.person_fields import read_to
 from notify.intake.request import FIELDS
 from notify.recipients import mask, read_recipient
 from notify.schedules.recurrence import Recurrence
@@ -51,6 +52,7 @@ _PRIVATE: Final = (
     "recipient_name",
     "reply_to",
     "headers",
+    "to",
 )
 _LABELS: Final = ("schedule", "planned")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
@@ -141,6 +143,7 @@ class Schedule(Recurrence):
     provider_template: str | None = Field(default=None, coerce_numbers_to_str=True)
     provider_variables: dict[str, str] = Field(default_factory=dict)
     provider_language: str | None = None
+    to: dict[str, Any] = Field(default_factory=dict)
     template: str | None = None
     variables: dict[str, Any] = Field(default_factory=dict)
     language: Annotated[str, AfterValidator(read_language)] | None = None
@@ -335,6 +338,7 @@ def read_schedule(
                     schedule.channel, schedule.recipient, settings.texts.default_region
                 )
             )
+        schedule = schedule.evolve(to=read_to(schedule.to, settings.texts.default_region))
         problems = [*schedule.problems(now)] or [*_problems(schedule, settings, templates, now)]
     except ValidationError as error:
         problems = [*validation_problems(error)]

@@ -13,6 +13,7 @@ from notify.templates.formats import find_locale
 from notify.templates.languages import read_language
 
 DECLARATION: Final = "template.toml"
+WORKFLOW: Final = "workflow.toml"
 CONTENT: Final = sorted({file for spec in CHANNEL_SPECS.values() for file in spec.content.values()})
 # What editors, archivers and file managers leave behind.
 _LEFTOVER: Final = re.compile(
@@ -84,7 +85,7 @@ def read_text(path: Path) -> str:
 
 def _read_entries(root: Path, folder: TemplateFolder, subfolder: str = "") -> Iterator[str]:
     """Adds the files and translations in a directory to ``folder``, and yields problems."""
-    known = CONTENT if subfolder else [DECLARATION, *CONTENT]
+    known = CONTENT if subfolder else [DECLARATION, WORKFLOW, *CONTENT]
     for path in entries(root / subfolder):
         try:
             if path.name in known:

@@ -9,7 +9,7 @@ from datetime import tzinfo
 from decimal import Decimal
 from itertools import product
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_validator
 
@@ -20,7 +20,7 @@ from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import TemplateEnvironment
 from notify.templates.finishing import finish
-from notify.templates.folder import DECLARATION, entries, read_folder, read_text
+from notify.templates.folder import DECLARATION, WORKFLOW, entries, read_folder, read_text
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
 from notify.templates.languages import (
     fallbacks,
@@ -29,13 +29,16 @@ from notify.templates.languages import (
     requested_language,
 )
 from notify.templates.variables import (
+    CheckedUrl,
     Variable,
     check_names,
     describe_value_error,
     numbers_as_text,
     values_type,
 )
+from notify.templates.workflow import PREFERENCES_URL, Workflow
 
+_Model = TypeVar("_Model", bound=Strict)
 _SHARED: Final = "_shared"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
 _ONE_LINE_FILES: Final = ("subject.txt", "title.txt")
@@ -92,7 +95,7 @@ class Template:
         self._folder = read_folder(folder)
         self._texts = self._folder.texts
         path = folder / DECLARATION
-        declaration = _read_declaration(path, self._texts[DECLARATION])
+        declaration = _read_toml(TemplateDeclaration, path, self._texts[DECLARATION])
         self.description = declaration.description
         self.variables = declaration.variables
         self.channels = self._folder.channels()
@@ -102,6 +105,14 @@ class Template:
         self.samples = {name: variable.sample for name, variable in self.variables.items()}
         self._values = TypeAdapter[Any](values_type(self.variables))
         problems: list[str] = []
+        self.workflow: Workflow | None = None
+        """How the template reaches a person, if it has a ``workflow.toml``."""
+        if WORKFLOW in self._texts:
+            self.workflow = _read_toml(Workflow, folder / WORKFLOW, self._texts[WORKFLOW])
+            found = self.workflow.problems(self.channels)
+            problems.extend(f"{folder / WORKFLOW}: {problem}" for problem in found)
+            if PREFERENCES_URL in self.variables:
+                problems.append(f"{path}: variables.{PREFERENCES_URL}: is set by Notify; remove it")
         try:
             self._values.validate_python(self.samples)
         except ValidationError as error:
@@ -140,6 +151,18 @@ class Template:
         converted: Mapping[str, Any] = numbers_as_text(self.variables, variables)
         return converted
 
+    def check_variables(self, variables: Mapping[str, Any]) -> dict[str, Any]:
+        """Returns the checked values. Raises ``InvalidNotification``, naming the variable."""
+        try:
+            return vars(self._values.validate_python(variables))
+        except ValidationError as error:
+            item = root_causes(error.errors())[0]
+            # A numeric key may be somebody's phone number, so the error leaves it out.
+            location = item["loc"][:-1] if item["type"] == "invalid_key" else item["loc"]
+            raise InvalidNotification(
+                _key(("variables", *location)), describe_value_error(item)
+            ) from None
+
     def render(
         self,
         channel: str,
@@ -147,6 +170,7 @@ class Template:
         *,
         language: str | None = None,
         zone: tzinfo | None = None,
+        preferences_url: str = "",
     ) -> RenderedContent:
         """Render one channel's content, for a recipient with this ``language`` and time ``zone``.
 
@@ -157,15 +181,7 @@ class Template:
             problem = f"{self.name} has nothing for channel {channel}; it has {channels}"
             raise InvalidNotification("template", problem)
         language = requested_language(language)
-        try:
-            values = vars(self._values.validate_python(variables))
-        except ValidationError as error:
-            item = root_causes(error.errors())[0]
-            # A numeric key may be somebody's phone number, so the error leaves it out.
-            location = item["loc"][:-1] if item["type"] == "invalid_key" else item["loc"]
-            raise InvalidNotification(
-                _key(("variables", *location)), describe_value_error(item)
-            ) from None
+        values = self.check_variables(variables)
         files, written_in = self._choose_files(channel, language)
         options = FormatOptions(
             language=_format_language(language, written_in), zone=zone, sms=channel == "sms"
@@ -173,6 +189,7 @@ class Template:
         values = {
             "language": options.language or DEFAULT_LANGUAGE,
             "text_direction": text_direction(options.language),
+            PREFERENCES_URL: CheckedUrl(preferences_url),
             **values,
         }
         try:
@@ -211,7 +228,8 @@ class Template:
         variables."""
         used: set[str] = set()
         valid = True
-        pending = sorted(self._texts.keys() - {DECLARATION})
+        pending = sorted(self._texts.keys() - {DECLARATION, WORKFLOW})
+        built_in = (*_BUILT_IN, PREFERENCES_URL) if self.workflow else _BUILT_IN
         for name in pending:
             shared = name.startswith(f"{_SHARED}/")
             path = folder.parent / name if shared else folder / name
@@ -226,7 +244,7 @@ class Template:
             problems = parsed.problems
             for variable, line in parsed.variables.items():
                 declared = self.variables.get(variable)
-                if declared is None and variable not in _BUILT_IN:
+                if declared is None and variable not in built_in:
                     problems.append((line, f"variable {variable!r} is not declared"))
                 elif declared and declared.type == "text" and path.name in _ONE_LINE_FILES:
                     problem = f'{variable!r} can contain line breaks; give it the type "line"'
@@ -297,7 +315,8 @@ def _try_samples(template: Template) -> Iterator[str]:
             (required, "the required samples"),
         ):
             try:
-                rendered = template.render(channel, values, language=language)
+                url = "https://example.com/p/token" if values is template.samples else ""
+                rendered = template.render(channel, values, language=language, preferences_url=url)
                 Notification(
                     channel=channel,
                     recipient=CHANNEL_SPECS[channel].recipient.example,
@@ -326,10 +345,11 @@ def _format_language(requested: str | None, written_in: str | None) -> str | Non
     return written_in
 
 
-def _read_declaration(path: Path, text: str) -> TemplateDeclaration:
-    """Parse and validate ``template.toml``. Raises ``ConfigError``."""
+def _read_toml(model: type[_Model], path: Path, text: str) -> _Model:
+    """Parse and validate ``template.toml`` or ``workflow.toml``. Raises ``ConfigError``."""
     try:
-        return TemplateDeclaration.model_validate(tomllib.loads(text, parse_float=Decimal))
+        number = Decimal if model is TemplateDeclaration else float
+        return model.model_validate(tomllib.loads(text, parse_float=number))
     except (tomllib.TOMLDecodeError, RecursionError, ArithmeticError) as error:
         raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
     except ValidationError as error:

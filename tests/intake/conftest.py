@@ -46,6 +46,11 @@ def site(servers, tmp_path_factory):
         (config / "channels/push.toml").write_text(
             '[[providers]]\nname = "ios"\ntype = "profile"\nprofile = "relay"\n'
         )
+        (config / "channels/person.toml").touch()
+        (config / "categories.toml").write_text('[account]\ntitle = "Account"\nrequired = true\n')
+        (config / "templates/order/workflow.toml").write_text(
+            'category = "account"\nsteps = [{ send = ["sms"] }]\n'
+        )
         site.settings = load_settings(environ=site.environ)
         provision.declare_all(site.settings)
         yield site

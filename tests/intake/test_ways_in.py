@@ -17,6 +17,7 @@ from notify import (
     attach,
     run_batch,
 )
+from notify.batches.person_cells import to_cells
 from notify.core.message import decode
 from notify.intake import SendRequest
 from notify.intake.request import FIELDS
@@ -54,6 +55,8 @@ AT_PROVIDER = {
 }
 PUSH = {"channel": "push", "recipient": f"ios:{'ab' * 32}", "priority": "urgent"}
 FOR_APP = {"link": "shop://orders/7", "data": {"order": 7}, "collapse_key": "order-7"}
+RUN = {"channel": "person", "recipient": "u42", "priority": "urgent"} | ORDER
+INLINE = {"sms": "+49 170 1234567", "zone": "Europe/Berlin", "quiet": ["22:00-07:00"]}
 NUMBER = {"recipient": "+491701234567"}
 # Each request, and what is different in its notification.
 CASES = [
@@ -70,6 +73,11 @@ CASES = [
     (EMAIL | ORDER | {"attachments": b"%PDF\x00\xff"}, RENDERED_ORDER),
     (EMAIL | ORDER | ADDRESSED, RENDERED_ORDER),
     (PUSH | {"subject": "Shipped", "body": "On its way"} | FOR_APP, {}),
+    (RUN, {"data": ORDER["variables"]}),
+    (
+        RUN | {"to": INLINE, "language": "de"},
+        {"data": ORDER["variables"], "to": INLINE | {"sms": "+491701234567", "language": "de"}},
+    ),
 ]
 
 
@@ -79,7 +87,8 @@ def shop(site):
         to = json.dumps(PHONE["recipient"])
         file.write(f'[alertmanager.oncall]\nto = [{{ channel = "sms", recipient = {to} }}]\n')
         file.write('template = "fixed"\n')
-    key = site.api_key("shop", "--priority", "urgent", "--sender", "shop@example.com")
+    scopes = ("--scope", "send", "--scope", "people")
+    key = site.api_key("shop", "--priority", "urgent", "--sender", "shop@example.com", *scopes)
     application = Application(site.api_url, key)
     site.api()
     return application
@@ -125,6 +134,8 @@ def options_of(request):
     for name, value in as_json(request).items():
         if option := REPEATED_OPTIONS.get(name):
             options += [f"{option}={key}={text}" for key, text in value.items()]
+        elif name == "to":
+            options += [f"--to={column[3:]}={text}" for column, text in to_cells(value).items()]
         elif name in ("cc", "bcc"):
             options += [f"--{name}={each}" for each in value]
         elif name == "attachments":
@@ -173,6 +184,7 @@ def by_csv(site, shop, requests):
         row |= {f"label.{name}": value for name, value in row.pop("labels", {}).items()}
         row |= {f"var.{name}": value for name, value in row.pop("variables", {}).items()}
         row |= {f"header.{name}": value for name, value in row.pop("headers", {}).items()}
+        row |= to_cells(row.pop("to", {}))
         variables = row.pop("provider_variables", {})
         row |= {f"provider_variable.{name}": value for name, value in variables.items()}
         row |= {name: "; ".join(row[name]) for name in ("cc", "bcc") if name in row}
@@ -233,9 +245,9 @@ WAYS = {
     "JSON Lines": Way(by_json_lines),
     "CSV": Way(by_csv, ("file", "content")),
     "schedule": Way(by_schedule),
-    "HTTP": Way(by_http, ("file",)),
-    "HTTP batch": Way(by_http_batch, ("file",)),
-    "HTTP send_at": Way(by_http_later, ("file",)),
+    "HTTP": Way(by_http, ("file", "to")),
+    "HTTP batch": Way(by_http_batch, ("file", "to")),
+    "HTTP send_at": Way(by_http_later, ("file", "to")),
     "Alertmanager": Way(by_alertmanager, ("body", "data", "variables", "provider_template")),
 }
 

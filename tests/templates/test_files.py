@@ -16,7 +16,7 @@ def test_the_shipped_templates_are_valid() -> None:
     directory = SHIPPED / "templates"
     assert check_templates(directory) == []
     templates = Templates(directory)
-    assert templates.names() == ["code", "welcome"]
+    assert {"code", "login", "shipped", "welcome"} <= {*templates.names()}
     assert templates.get("code").channels == ("sms",)
     assert templates.get("welcome").channels == ("sms", "email", "webhook")
 
@@ -50,7 +50,10 @@ def test_each_channel_has_its_files(tmp_path: Path) -> None:
     [
         ({"template.toml": 'description = "x"'}, "one: has no content; add at least one of html"),
         (PLAIN | {"html.html": "<p>"}, "one: subject.txt is missing, which html.html needs"),
-        (PLAIN | {"note.txt": ""}, "one/note.txt: unknown file; expected one of template.toml, h"),
+        (
+            PLAIN | {"note.txt": ""},
+            "one/note.txt: unknown file; expected one of template.toml, workflow.toml, h",
+        ),
         (PLAIN | {"sms.txt": ""}, "one: sms with its samples: template: one: sms.txt: the text is"),
         (
             PLAIN | {"subject.txt": " ", "text.txt": ""},

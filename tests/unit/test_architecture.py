@@ -29,6 +29,7 @@ ROOMS = (
     "stores",
     "intake",
     "client",
+    "people",
     "delivery",
     "archiver",
     "batches",

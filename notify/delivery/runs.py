@@ -1,0 +1,162 @@
+"""The pipeline of the channel ``person``: each delivery is one evaluation of a run.
+
+A run is reserved and claimed like any notification. The router then takes the place of a provider.
+A run that has to wait goes to a delay queue, as a retry does, but uses up no retry.
+"""
+
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+from typing import Any, Final
+
+from notify.config import ChannelSettings, Settings
+from notify.core.message import Envelope
+from notify.core.outcomes import (
+    DeliveryFailure,
+    PermanentFailure,
+    Reason,
+    Routed,
+    Skipped,
+    Waiting,
+    delay_within,
+)
+from notify.core.record import State
+from notify.core.runs import ROUTER, EventKind, message_ids
+from notify.delivery.pipeline import (
+    EXPIRED,
+    Attempt,
+    PauseQueue,
+    Pipeline,
+    Postponed,
+    Requeue,
+    as_claimed,
+    history_entry,
+)
+from notify.errors import LedgerUnavailable
+from notify.ledger import AttemptRecord, Claimed, NextStep
+from notify.people.router import Router, RunOutcome
+
+_MERGED: Final = ("channels", "categories")
+
+
+class RunPipeline(Pipeline):
+    """Evaluates the runs from one queue. Thread-safe."""
+
+    def __init__(
+        self, name: str, settings: ChannelSettings, *, router: Router, **parts: Any
+    ) -> None:
+        super().__init__(name, settings, **parts)
+        self.router = router
+
+    def adopt(self, settings: ChannelSettings) -> None:
+        super().adopt(settings)
+        self.terms = replace(self.terms, resend_unknown=True)  # an evaluation is safe to repeat
+
+    def follow(self, settings: Settings) -> None:
+        """A new workflow may need a new category. What has become invalid stays as it was."""
+        super().follow(settings)
+        old = self.router.settings
+        kept = {name: getattr(old, name) | getattr(settings, name) for name in _MERGED}
+        self.router.settings = settings.model_copy(update=kept)
+
+    def deliver(
+        self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
+    ) -> str:
+        if problem := self._problem(envelope.notification):
+            return self.archive(envelope, Reason.INVALID, problem)
+        reads = self.router.reads(envelope.notification)
+        try:
+            reserved = self._reserve(envelope, on_trial)
+            if isinstance(reserved, Postponed):
+                return self.postpone(envelope, reserved)
+            claim, reserved = self._claim(envelope, reserved, redelivered, reads)
+        except LedgerUnavailable as error:
+            raise PauseQueue(str(error)) from error
+        self._release(reserved)
+        if not isinstance(claim, Claimed):
+            return self._without_sending(envelope, claim)
+        envelope = as_claimed(envelope, claim)
+
+        started, begun = self.now(), time.monotonic()
+        outcome: RunOutcome
+        # The router judges an expired run, because its current step may have reached the person.
+        if isinstance(reserved, PermanentFailure) and reserved is not EXPIRED:
+            outcome, events = reserved, list[AttemptRecord]()
+        else:
+            outcome, events = self._until_durable(lambda: self.router.evaluate(envelope, reads))
+        if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
+            outcome = PermanentFailure(Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after")
+        seconds = time.monotonic() - begun
+        self.metrics.attempt_seconds.labels(self.name, ROUTER).observe(seconds)
+
+        failed = None
+        if isinstance(outcome, DeliveryFailure):
+            failed = history_entry(claim, Attempt(outcome, started, ROUTER, round(seconds * 1000)))
+        if isinstance(outcome, Routed | Skipped):
+            messages = message_ids(reads.history.reply)
+            messages += [each.code for each in events if each.reason == EventKind.MESSAGE]
+            history = [*events, failed] if failed else events
+            return self._close(envelope, claim, outcome, history, messages)
+        return self._continue(envelope, claim, self._next(envelope, outcome), events, failed)
+
+    def _is_overdue(self, envelope: Envelope, now: datetime) -> bool:
+        horizon = self._policies[envelope.notification.priority].give_up_after
+        return (now - envelope.first_queued).total_seconds() > horizon
+
+    def _next(self, envelope: Envelope, outcome: Waiting | PermanentFailure) -> NextStep:
+        if isinstance(outcome, PermanentFailure):
+            return NextStep(do="dead", reason=outcome.reason, detail=outcome.detail)
+        seconds = min((outcome.until - self.now()).total_seconds(), outcome.check_after)
+        delay = delay_within(seconds, self._retry_delays)
+        return NextStep(do="delay", seconds=delay, rate_limited=envelope.rate_limited + 1)
+
+    def _close(
+        self,
+        envelope: Envelope,
+        claim: Claimed,
+        outcome: Routed | Skipped,
+        history: Sequence[AttemptRecord],
+        messages: Sequence[str],
+    ) -> str:
+        """Records that the run has ended, and deletes its steps."""
+        id = envelope.notification.id
+        state = State.SKIPPED if isinstance(outcome, Skipped) else State.ROUTED
+        write = partial(self.ledger.record_closed, id, claim, state=state, history=history)
+        if not self._until_durable(
+            lambda: write(
+                retention=self.terms.retention,
+                envelope=envelope,
+                messages=messages,
+                commands=[self.ledger.runs.delete_command(id)],
+            )
+        ):
+            raise Requeue("the lease ended before the outcome was written")
+        if isinstance(outcome, Skipped):
+            self._log("closed", envelope, outcome=state, reason=outcome.reason)
+        else:
+            self._log("routed", envelope, outcome=state)
+        return state
+
+    def _continue(
+        self,
+        envelope: Envelope,
+        claim: Claimed,
+        step: NextStep,
+        events: Sequence[AttemptRecord],
+        failed: AttemptRecord | None,
+    ) -> str:
+        """Records a wait or a dead letter, and publishes it."""
+        id = envelope.notification.id
+        write = partial(self.ledger.record_next_step, id, claim, attempt=failed, events=events)
+        if not self._until_durable(
+            lambda: write(step=step, retention=self.terms.retention, envelope=envelope)
+        ):
+            raise Requeue("the lease ended before the outcome was written")
+        if step.do == "delay":
+            self._log("waiting", envelope, outcome=step.state, retry_in=step.seconds)
+        else:
+            self._log("dead", envelope, outcome=step.state, dead_reason=step.reason)
+        self._outbox.publish(envelope, step)
+        return step.state

@@ -1,0 +1,113 @@
+"""Finds workflows that cannot work with a site's channels, categories, receipts and links."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from itertools import pairwise
+from typing import Final
+
+from notify.config import Settings, cron
+from notify.config.categories import CATEGORIES_FILE
+from notify.core.quiet_hours import quiet_period
+from notify.core.runs import PERSON
+from notify.core.times import duration_text
+from notify.errors import ConfigError
+from notify.templates import Templates
+from notify.templates.folder import WORKFLOW
+from notify.templates.workflow import Workflow
+
+_MONDAY: Final = datetime(2024, 1, 1, tzinfo=UTC)
+_START_EVERY: Final = timedelta(minutes=15)
+# Covers the starts between those that are tried, and a change of the clocks.
+_MARGIN: Final = _START_EVERY + timedelta(hours=1)
+_FIRINGS: Final = 2000
+
+
+def check_workflows(settings: Settings, templates: Templates) -> list[str]:
+    """Returns the problems of all workflows, each with its file; none on a site without people.
+
+    Invalid templates are passed over, because ``check_templates`` reports them.
+    """
+    if PERSON not in settings.channels or settings.application.channels:
+        return []
+    problems = []
+    for name in templates.names():
+        try:
+            workflow = templates.get(name).workflow
+        except ConfigError:
+            continue
+        if workflow is not None:
+            path = settings.templates / name / WORKFLOW
+            problems += [f"{path}: {each}" for each in workflow_problems(workflow, settings)]
+    return problems
+
+
+def workflow_problems(workflow: Workflow, settings: Settings) -> Iterator[str]:
+    category = settings.categories.get(workflow.category)
+    if category is None:
+        known = ", ".join(settings.categories) or "none"
+        yield f"category: {workflow.category} is not in {CATEGORIES_FILE}; known: {known}"
+    elif "email" in workflow.channels and not category.required and not settings.links.url:
+        yield (
+            f"category: emails of {workflow.category} must offer to unsubscribe, which needs"
+            " [links] in notify.toml"
+        )
+    for channel in workflow.channels:
+        if channel not in settings.channels:
+            yield f"{channel} is not configured; add channels/{channel}.toml"
+    for number, step in enumerate(workflow.steps, 1):
+        for channel in (each for each in step.send if each in settings.channels):
+            if step.until == "delivered" and (missing := _missing_for_receipts(channel, settings)):
+                yield f"steps.{number}.until: delivered needs receipts, but {missing}"
+            if step.wait and step.wait >= settings.channel(channel).send.retention:
+                limit = f"send.retention in channels/{channel}.toml"
+                yield f"steps.{number}.wait: must be shorter than {limit}"
+    limits = settings.channel(PERSON).retry.give_up_after
+    waits = sum(step.wait or 0.0 for step in workflow.steps)
+    for priority, longest in (("urgent", waits), ("normal", longest_run(workflow))):
+        if longest > (limit := getattr(limits, priority)):
+            yield (
+                f"a run can take {duration_text(round(longest / 60) * 60 or longest)}, but"
+                f" retry.give_up_after.{priority} in channels/person.toml is"
+                f" {duration_text(limit)}; raise that, and send.retention with it"
+            )
+
+
+def _missing_for_receipts(channel: str, settings: Settings) -> str | None:
+    specs = [spec for each in settings.channel(channel).providers if (spec := each.receipt_spec)]
+    if not specs:
+        return f"no provider of {channel} sends any"
+    if not settings.receipts.url and not any(spec.format == "dsn" for spec in specs):
+        return "receipts.url is not set in notify.toml"
+    return None if settings.archive.keep_sent else "archive.keep_sent is off in notify.toml"
+
+
+def longest_run(workflow: Workflow) -> float:
+    """How many seconds a run can take at most, with the workflow's own quiet hours."""
+    waits = [timedelta(seconds=step.wait or 0) for step in workflow.steps]
+    longest = sum(waits, timedelta())
+    if workflow.quiet:
+        for number in range(timedelta(weeks=1) // _START_EVERY):
+            start = now = _MONDAY + number * _START_EVERY
+            for wait in waits:
+                quiet = quiet_period(workflow.quiet, UTC, now)
+                now = (quiet[1] if quiet else now) + wait
+            longest = max(longest, now - start + _MARGIN)
+    digest = workflow.digest
+    if digest and digest.cron:
+        longest += _largest_gap(digest.cron) + _MARGIN
+    return longest.total_seconds() + (digest.wait or 0.0 if digest else 0.0)
+
+
+def _largest_gap(expression: str) -> timedelta:
+    """The longest time between two firings."""
+    firings = [cron.next_after(expression, _MONDAY, UTC) or _MONDAY]
+    gap = timedelta()
+    while len(firings) < _FIRINGS and (after := cron.next_after(expression, firings[-1], UTC)):
+        firings.append(after)
+    for earlier, later in pairwise(firings):
+        gap = max(gap, later - earlier)
+    # A frequent expression may rest on some days, which the firings above need not have reached.
+    for days in range(366):
+        day = _MONDAY + timedelta(days=days)
+        gap = max(gap, (cron.next_after(expression, day, UTC) or day) - day)
+    return gap

@@ -1,0 +1,77 @@
+"""``Evaluation``: what one look at a run has read, and what it adds to the run's history."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, tzinfo
+from typing import Any
+
+from notify.config.zonenames import zone
+from notify.core.message import Envelope
+from notify.core.notification import Notification
+from notify.core.person import Person
+from notify.core.runs import EVENT, ROUTER
+from notify.ledger import AttemptRecord
+from notify.ledger.runs import RunState
+from notify.ledger.suppressions import Suppression
+from notify.templates import Template
+from notify.templates.workflow import Workflow
+
+
+@dataclass(kw_only=True, slots=True)
+class Evaluation:
+    """``person`` includes the run's ``to``. ``history`` is what earlier evaluations recorded."""
+
+    envelope: Envelope
+    person: Person
+    template: Template
+    workflow: Workflow
+    state: RunState
+    now: datetime
+    variables: Mapping[str, Any] = field(repr=False)
+    history: Sequence[Mapping[str, Any]] = ()
+    events: list[AttemptRecord] = field(default_factory=list)
+    suppressions: Mapping[tuple[str, str], Suppression | None] = field(
+        default_factory=dict, repr=False
+    )
+    invalid: dict[tuple[str, str], str] = field(default_factory=dict, repr=False)
+    """Why the message for a channel and recipient cannot be built."""
+
+    @property
+    def run(self) -> Notification:
+        return self.envelope.notification
+
+    @property
+    def zone(self) -> tzinfo:
+        return zone(self.person.zone) if self.person.zone else UTC
+
+    @property
+    def quiet(self) -> tuple[str, ...]:
+        """The quiet hours that apply to this run."""
+        return () if self.run.priority == "urgent" else self.person.quiet or self.workflow.quiet
+
+    def note(self, kind: str, detail: str, code: str = "") -> None:
+        """Adds an event to the history, unless this generation of the run has it already."""
+        if not self.has_noted(kind, detail, code):
+            event = AttemptRecord(
+                generation=self.envelope.generation,
+                attempt=self.envelope.attempt,
+                at=self.now.isoformat(timespec="milliseconds"),
+                provider=ROUTER,
+                outcome=EVENT,
+                reason=kind,
+                detail=detail,
+                code=code,
+            )
+            self.events.append(event)
+
+    def note_all(self, events: Iterable[Sequence[str]]) -> None:
+        for event in events:
+            self.note(*event)
+
+    def has_noted(self, kind: str, detail: str, code: str = "") -> bool:
+        wanted = kind, detail, code
+        return any((each.reason, each.detail, each.code) == wanted for each in self.events) or any(
+            (each.get("reason"), each.get("detail"), each.get("code")) == wanted
+            for each in self.history
+            if each.get("generation") == self.envelope.generation
+        )

@@ -1,0 +1,290 @@
+"""The router: evaluates a run, and publishes the messages of its next step.
+
+An evaluation is safe to repeat at any point. A step is fixed in Redis before its messages are
+published, and the history names a message only after RabbitMQ has confirmed it. An evaluation that
+finds a fixed step whose messages are not in the history publishes them again, with the same ids.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from notify.broker.topology import direct_to_queue
+from notify.config import Settings
+from notify.core.message import Envelope, encode
+from notify.core.notification import Notification
+from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
+from notify.core.person import Person
+from notify.core.preferences import ERASED_TEXT
+from notify.core.record import State
+from notify.core.runs import PERSON, EventKind, message_id
+from notify.core.status import StatusEvidence, derive_state
+from notify.errors import ConfigError, InvalidNotification
+from notify.intake.person_fields import read_to
+from notify.intake.runs import require_workflow
+from notify.ledger import AttemptRecord, Command
+from notify.ledger.runs import FixedStep, RunState
+from notify.loop import in_thread
+from notify.people.evaluation import Evaluation
+from notify.people.messages import build_message
+from notify.people.reach import reach_on
+from notify.people.routing import HistoryNote, Reach, Send, Situation, passed_over, route
+from notify.people.workflows import Workflows
+from notify.recipients import digest
+from notify.stores import Stores
+
+RunOutcome = Waiting | Routed | PermanentFailure
+
+
+class Reads(NamedTuple):
+    """What an evaluation starts from. These commands share the round trip of the run's claim."""
+
+    person: Command[Person]
+    state: Command[RunState]
+    history: Command[tuple[dict[str, Any], ...]]
+
+
+class Plan(NamedTuple):
+    """What a run would send if none of its steps reached the person."""
+
+    evaluation: Evaluation
+    reach: Mapping[str, Reach]
+    messages: Sequence[Notification]
+
+
+class Router:
+    """Thread-safe. ``settings`` may be replaced after a reload."""
+
+    def __init__(
+        self, settings: Settings, stores: Stores, now: Callable[[], datetime] | None = None
+    ) -> None:
+        self.settings = settings
+        self._people = stores.people
+        self._runs = stores.ledger.runs
+        self._ledger = stores.ledger
+        self._suppressions = stores.suppressions
+        self._publisher = stores.publisher
+        self._workflows = Workflows(settings.templates)
+        self._now = now or (lambda: datetime.now(UTC))
+
+    def reads(self, run: Notification) -> Reads:
+        return Reads(
+            self._people.get_command(run.recipient),
+            self._runs.get_command(run.id),
+            self._ledger.attempts_command(run.id),
+        )
+
+    def evaluate(
+        self, envelope: Envelope, reads: Reads
+    ) -> tuple[RunOutcome, Sequence[AttemptRecord]]:
+        """Takes the run as far as it can go now. Returns the outcome, and events for its history.
+
+        Raises ``Unavailable`` and ``PublishError``, after which the call may be repeated.
+        """
+        if reads.person.reply.erased_since(envelope.notification.created_at):
+            return Skipped(Reason.ERASED, ERASED_TEXT), ()
+        events: list[AttemptRecord] = []
+        try:
+            evaluation = self._begin(envelope, reads, events)
+            self._send_always(evaluation)
+            outcome = self._digest(evaluation) if evaluation.workflow.digest else None
+            outcome = outcome or self._take_steps(evaluation)
+        except (ConfigError, InvalidNotification) as error:
+            return PermanentFailure(Reason.INVALID, _first_line(error)), events
+        unreachable = isinstance(outcome, PermanentFailure) and outcome.reason == Reason.UNREACHABLE
+        if unreachable and self._ledger.consent.waiting:  # Redis has lost the person, for now
+            return Waiting(evaluation.now), ()
+        return outcome, events
+
+    def preview(self, run: Notification, reads: Reads) -> Plan:
+        """Builds every message that the run could send now. Stores and publishes nothing."""
+        evaluation = self._begin(Envelope(notification=run), reads, [])
+        workflow, messages = evaluation.workflow, []
+        for channel in workflow.channels:
+            built = None
+            while built is None:
+                step = _new_step(evaluation, 0, [channel], self._reach(evaluation), ())
+                built = self._try_to_build(evaluation, step)
+            messages += built
+        return Plan(evaluation, self._reach(evaluation), messages)
+
+    def _begin(self, envelope: Envelope, reads: Reads, events: list[AttemptRecord]) -> Evaluation:
+        run = envelope.notification
+        if run.template is None:
+            raise InvalidNotification("template", "is required: it names the workflow")
+        template = self._workflows.get(run.template, run.template_version)
+        workflow = require_workflow(template)
+        if workflow.category not in self.settings.categories:
+            problem = f"{template.name}: the category {workflow.category} is not in categories.toml"
+            raise InvalidNotification("template", problem)
+        person = reads.person.reply
+        if run.to:  # a program in another language may have published it unchecked
+            person = person.overlaid(read_to(run.to, self.settings.texts.default_region))
+        addresses = [(c, each) for c in workflow.channels for each in person.recipients(c)]
+        suppressions = self._suppressions.get_many(addresses) if addresses else []
+        return Evaluation(
+            envelope=envelope,
+            person=person,
+            template=template,
+            workflow=workflow,
+            state=reads.state.reply,
+            now=self._now(),
+            variables={} if run.data is None else run.data,
+            history=reads.history.reply,
+            events=events,
+            suppressions=dict(zip(addresses, suppressions, strict=True)),
+        )
+
+    def _send_always(self, evaluation: Evaluation) -> None:
+        """Sends the messages outside the steps."""
+        channels, built = evaluation.workflow.always, None
+        while channels and not evaluation.state.always:
+            reach = self._reach(evaluation)
+            step = _new_step(evaluation, -1, channels, reach, passed_over(channels, reach))
+            if not step.messages or evaluation.run.expired(evaluation.now):
+                evaluation.note_all(step.events)
+                return
+            if built := self._try_to_build(evaluation, step):
+                self._fix(evaluation, always=step)
+                if evaluation.state.always != step:
+                    built = None
+                break
+        if evaluation.state.always:
+            self._publish_step(evaluation, evaluation.state.always, built)
+
+    def _digest(self, evaluation: Evaluation) -> Waiting | Routed | None:
+        """Collects the run into a digest. None means that it goes through the steps."""
+        return None
+
+    def _take_steps(self, evaluation: Evaluation) -> RunOutcome:
+        states = self._resume(evaluation)
+        while True:
+            reach = self._reach(evaluation)
+            action, events = route(
+                Situation(
+                    workflow=evaluation.workflow,
+                    state=evaluation.state,
+                    reach=reach,
+                    now=evaluation.now,
+                    messages=states,
+                    quiet=evaluation.quiet,
+                    zone=evaluation.zone,
+                    expires_at=evaluation.run.expires_at,
+                )
+            )
+            if not isinstance(action, Send):
+                evaluation.note_all(events)
+                return action
+            planned = evaluation.workflow.steps[action.number]
+            step = _new_step(evaluation, action.number, planned.send, reach, events)
+            if planned.wait is not None:
+                ends_at = step.started_at + planned.wait
+                step = replace(step, until=planned.until, ends_at=ends_at, expires=action.expires)
+            if built := self._try_to_build(evaluation, step):
+                self._fix(evaluation, step=step)
+                if evaluation.state.current == step:
+                    self._publish_step(evaluation, step, built)
+                else:  # a receipt has just arrived, or an earlier try has fixed the step
+                    states = self._resume(evaluation)
+
+    def _resume(self, evaluation: Evaluation) -> Mapping[str, State]:
+        """Completes the publishing of the current step, and returns the status of its messages."""
+        step = evaluation.state.current
+        for each in evaluation.state.steps:
+            self._publish_step(evaluation, each)
+        if step is None or step.until is None:
+            return {}
+        states = {}
+        for id, record in self._ledger.records(step.messages).items():
+            state = derive_state(StatusEvidence(ledger=record.progress))
+            abandoned = record.lease_until is not None and record.lease_until < evaluation.now
+            states[id] = State.WAITING if abandoned or state is None else state
+        return states
+
+    def _reach(self, evaluation: Evaluation) -> dict[str, Reach]:
+        name = evaluation.workflow.category
+        return {
+            channel: reach_on(
+                channel,
+                evaluation.person,
+                name,
+                self.settings.categories[name],
+                priority=evaluation.run.priority,
+                suppressions=evaluation.suppressions,
+                invalid=evaluation.invalid,
+            )
+            for channel in evaluation.workflow.channels
+        }
+
+    def _fix(self, evaluation: Evaluation, **steps: FixedStep) -> None:
+        keep = self.settings.channel(PERSON).send.retention
+        evaluation.state = self._runs.fix(evaluation.run.id, evaluation.state, keep=keep, **steps)
+
+    def _try_to_build(self, evaluation: Evaluation, step: FixedStep) -> list[Notification] | None:
+        """Builds a step's messages. If one is invalid, its recipient is ruled out, and this
+        returns None: the run is then routed again, so that its other channels are still used."""
+        built = []
+        for id, (channel, recipient) in step.messages.items():
+            try:
+                built.append(self._build(evaluation, step, id))
+            except (ConfigError, InvalidNotification) as error:
+                evaluation.invalid[channel, recipient] = _first_line(error)
+        return built if len(built) == len(step.messages) else None
+
+    def _build(self, evaluation: Evaluation, step: FixedStep, id: str) -> Notification:
+        return build_message(
+            evaluation.envelope,
+            step,
+            id,
+            template=evaluation.template,
+            variables=evaluation.variables,
+            settings=self.settings,
+        )
+
+    def _publish_step(
+        self, evaluation: Evaluation, step: FixedStep, built: Sequence[Notification] | None = None
+    ) -> None:
+        """Publishes a fixed step's messages, unless the history has them."""
+        events = [HistoryNote(EventKind.MESSAGE, each[0], id) for id, each in step.messages.items()]
+        if all(evaluation.has_noted(*each) for each in events):
+            return
+        self._publish(built or [self._build(evaluation, step, id) for id in step.messages])
+        language = f", in {step.language}" if step.language else ""
+        started = f"workflow {evaluation.template.name}{language}"
+        evaluation.note(EventKind.STARTED, started, step.language or "")
+        evaluation.note_all([*step.events, *events])
+
+    def _publish(self, notifications: Iterable[Notification]) -> None:
+        """Returns when RabbitMQ has confirmed all of them."""
+        now = self._now()
+        for notification in notifications:
+            message = encode(Envelope(notification=notification, first_queued=now), now=now)
+            in_thread(self._publisher.publish, *direct_to_queue(message))
+
+
+def _new_step(
+    evaluation: Evaluation,
+    number: int,
+    channels: Sequence[str],
+    reach: Mapping[str, Reach],
+    events: Iterable[HistoryNote],
+) -> FixedStep:
+    """A step for the usable recipients on these channels. Its lists compare equal after JSON."""
+    messages = {
+        message_id(evaluation.run.id, channel, digest(channel, recipient)): [channel, recipient]
+        for channel in channels
+        for recipient in reach[channel].recipients
+    }
+    return FixedStep(
+        number=number,
+        messages=messages,
+        started_at=evaluation.now.timestamp(),
+        language=evaluation.person.language,
+        zone=evaluation.person.zone,
+        events=[list(each) for each in events],
+    )
+
+
+def _first_line(error: Exception) -> str:
+    return str(error).partition("\n")[0]

@@ -1,0 +1,199 @@
+"""Decides what a run does next: finish, wait, or send a step. Pure: the time is an argument."""
+
+import math
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta, tzinfo
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
+from notify.core.quiet_hours import quiet_period
+from notify.core.record import State
+from notify.core.runs import EventKind
+from notify.core.times import duration_text
+from notify.ledger.runs import RunState
+from notify.templates.workflow import Workflow
+
+CLOCK_TOLERANCE: Final = 2.0
+"""Seconds by which the clock of a message's worker may be behind that of the router."""
+_FAILED: Final = (State.FAILED, State.CANCELLED, State.SKIPPED)
+_PENDING: Final = (State.QUEUED, State.WAITING)
+
+
+class Obstacle(Enum):
+    """Why a channel cannot be used."""
+
+    NO_ADDRESS = auto()
+    OPTED_OUT = auto()
+    """The person has an address, but has switched the category off or has unsubscribed."""
+    SWITCHED_OFF = auto()
+    """The person has no address, and has switched the category off too."""
+    SUPPRESSED = auto()
+    INVALID = auto()
+    """The message cannot be built, for example because it is too long."""
+
+
+class Reach(NamedTuple):
+    """The usable recipients on one channel, or the obstacle and its explanation."""
+
+    recipients: Sequence[str] = ()
+    obstacle: Obstacle = Obstacle.NO_ADDRESS
+    why: str = "no address"
+
+
+class HistoryNote(NamedTuple):
+    """An entry for the run's history."""
+
+    kind: str
+    detail: str
+    code: str = ""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Situation:
+    """All that the decision depends on.
+
+    ``reach`` has every channel of the workflow. ``messages`` has the status of the current step's
+    messages; one that is missing is still in its queue. ``quiet`` is empty for an urgent run.
+    """
+
+    workflow: Workflow
+    state: RunState
+    reach: Mapping[str, Reach]
+    now: datetime
+    messages: Mapping[str, State] = field(default_factory=dict)
+    quiet: tuple[str, ...] = ()
+    zone: tzinfo = UTC
+    expires_at: datetime | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Send:
+    """Take the step with this index. Its messages expire with it if a later step could be used."""
+
+    number: int
+    expires: bool
+
+
+class Decision(NamedTuple):
+    action: Send | Waiting | Routed | PermanentFailure
+    events: Sequence[HistoryNote] = ()
+
+
+def route(situation: Situation) -> Decision:
+    """Judges the step in progress, and chooses the next one if it has not reached the person."""
+    step = situation.state.current
+    if step is None:
+        return _next_step(situation, 0, [])
+    if step.until is None or step.ends_at is None:
+        return Decision(Routed())
+    ids = ",".join(step.messages)
+    states = [_message_state(situation, id) for id in step.messages]
+    if _has_reached(step.until, states, situation.state):
+        return Decision(Routed(), [HistoryNote(EventKind.REACHED, step.until, ids)])
+
+    now = situation.now.timestamp()
+    pending = any(each in _PENDING for each in states)
+    end = step.ends_at + (CLOCK_TOLERANCE if pending and step.expires else 0.0)
+    watching = math.inf if step.until == "read" else now - step.started_at
+    # The person may still read the inbox item, whatever has become of the other messages.
+    failed = step.until != "read" and all(each in (*_FAILED, State.UNDELIVERED) for each in states)
+    if failed:
+        why = "undelivered" if State.UNDELIVERED in states else "failed"
+    elif now < end:
+        return Decision(Waiting(datetime.fromtimestamp(end, UTC), watching))
+    elif State.SENDING in states:
+        return Decision(Waiting(situation.now))
+    else:
+        why = f"not {step.until} within {duration_text(round(step.ends_at - step.started_at))}"
+
+    decision = _next_step(situation, step.number + 1, [HistoryNote(EventKind.FALLBACK, why, ids)])
+    if isinstance(decision.action, Send) and pending and not step.expires:
+        # A later step has become usable only now. It must not overtake this step's messages.
+        return Decision(Waiting(situation.now + timedelta(minutes=1), watching))
+    return decision
+
+
+def passed_over(channels: Iterable[str], reach: Mapping[str, Reach]) -> Iterator[HistoryNote]:
+    """Yields an event for each of the channels that cannot be used."""
+    for channel in channels:
+        if not reach[channel].recipients:
+            yield HistoryNote(EventKind.PASSED, f"{channel} skipped: {reach[channel].why}", channel)
+
+
+def held(until: datetime, zone: tzinfo) -> HistoryNote:
+    """The event of a run that waits for the end of quiet hours."""
+    detail = f"held for quiet hours until {until.astimezone(zone):%H:%M} {zone}"
+    return HistoryNote(EventKind.HELD, detail, until.isoformat())
+
+
+def _message_state(situation: Situation, id: str) -> State:
+    delivered = situation.state.receipts.get(id)
+    if delivered is None:
+        return situation.messages.get(id, State.QUEUED)
+    return State.DELIVERED if delivered else State.UNDELIVERED
+
+
+def _has_reached(until: str, states: Sequence[State], run: RunState) -> bool:
+    if until == "read":
+        return run.read
+    return State.DELIVERED in states or (until == "sent" and State.SENT in states)
+
+
+def _next_step(situation: Situation, first: int, events: list[HistoryNote]) -> Decision:
+    """Chooses the first usable step from the index ``first`` on."""
+    steps, reach, now = situation.workflow.steps, situation.reach, situation.now
+    usable = [
+        number
+        for number in range(first, len(steps))
+        if any(reach[channel].recipients for channel in steps[number].send)
+    ]
+    for step in steps[first : usable[0] + 1 if usable else None]:
+        if step.until == "read" and situation.state.read:
+            return Decision(Routed(), [*events, HistoryNote(EventKind.REACHED, "read")])
+        events += passed_over(step.send, reach)
+    if situation.expires_at is not None and now >= situation.expires_at:
+        if _is_accounted_for(situation):
+            return Decision(
+                Routed(), [*events, HistoryNote(EventKind.NOTE, "expired before next step")]
+            )
+        expired = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
+        return Decision(expired, events)
+    if not usable:
+        return Decision(_without_a_step(situation), events)
+    if period := quiet_period(situation.quiet, situation.zone, now):
+        until = min(period[1], situation.expires_at or period[1])
+        return Decision(Waiting(until), [*events, held(period[1], situation.zone)])
+    return Decision(Send(number=usable[0], expires=len(usable) > 1), events)
+
+
+def _is_accounted_for(situation: Situation) -> bool:
+    """Whether a message of the run has gone out, or will have a dead letter of its own.
+
+    A message that expires with its step has none, so the run must not end as if all were well.
+    """
+    step = situation.state.current
+    if step is None:
+        return not situation.workflow.steps and situation.state.always is not None
+    silent = (State.SKIPPED, *_PENDING) if step.expires else (State.SKIPPED,)
+    return any(_message_state(situation, id) not in silent for id in step.messages)
+
+
+def _without_a_step(situation: Situation) -> Routed | PermanentFailure:
+    """How a run ends when none of its remaining steps can be used."""
+    if _is_accounted_for(situation):
+        return Routed()
+    workflow = situation.workflow
+    channels = [channel for step in workflow.steps for channel in step.send] or workflow.always
+    blocked = {c: situation.reach[c] for c in channels if not situation.reach[c].recipients}
+    obstacles = {each.obstacle: each.why for each in reversed(blocked.values())}
+    detail = "; ".join(f"{channel}: {each.why}" for channel, each in blocked.items())
+    if Obstacle.INVALID in obstacles:
+        return PermanentFailure(Reason.INVALID, detail)
+    if Obstacle.OPTED_OUT in obstacles or obstacles.keys() == {Obstacle.SWITCHED_OFF}:
+        why = obstacles.get(Obstacle.OPTED_OUT) or obstacles[Obstacle.SWITCHED_OFF]
+        return Routed() if situation.state.always else Skipped(Reason.OPTED_OUT, why)
+    if Obstacle.SUPPRESSED in obstacles and situation.state.current is None:
+        return PermanentFailure(Reason.SUPPRESSED, detail)
+    return PermanentFailure(Reason.UNREACHABLE, detail or "no step is left")

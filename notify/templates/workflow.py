@@ -1,0 +1,100 @@
+"""``workflow.toml``: the category of a template, and the channels on which to reach a person."""
+
+from collections.abc import Collection, Iterator
+from functools import cached_property
+from typing import Annotated, Any, Final, Literal, Self
+
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
+
+from notify.config.types import Duration, Strict, Whole
+from notify.core.channels import CHANNEL_SPECS
+from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
+from notify.core.quiet_hours import parse_quiet_hours
+
+PREFERENCES_URL: Final = "preferences_url"
+"""The variable that every workflow can use without declaring it."""
+
+
+def _check_category(name: str) -> str:
+    if not CATEGORY_NAME.fullmatch(name):
+        raise ValueError(f"must be {CATEGORY_NAME_RULE}")
+    return name
+
+
+def _read_channels(value: Any) -> tuple[str, ...]:
+    known = [name for name, spec in CHANNEL_SPECS.items() if spec.content]
+    names = [value] if isinstance(value, str) else value
+    if not isinstance(names, list | tuple) or not all(name in known for name in names):
+        raise ValueError(f"must be a list of channels from {', '.join(known)}")
+    return tuple(names)
+
+
+_Channels = Annotated[tuple[str, ...], BeforeValidator(_read_channels)]
+
+
+class Step(Strict):
+    """One attempt to reach the person, on one or more channels at once."""
+
+    send: _Channels = Field(min_length=1)
+    until: Literal["sent", "delivered", "read"] = "sent"
+    """What counts as reaching the person."""
+    wait: Duration | None = None
+    """How long to wait for that before the next step."""
+
+
+class DigestRule(Strict):
+    """How notifications are collected into one message."""
+
+    wait: Duration | None = None
+    cron: str | None = None
+    by: str | None = None
+    max_items: Whole = Field(default=50, ge=1, le=100)
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if (self.wait is None) == (self.cron is None):
+            raise ValueError("needs exactly one of wait and cron")
+        return self
+
+
+class Workflow(Strict):
+    """The content of ``workflow.toml``."""
+
+    category: Annotated[str, AfterValidator(_check_category)]
+    quiet: Annotated[tuple[str, ...], BeforeValidator(parse_quiet_hours)] = ()
+    """In the person's zone. Their own quiet hours take precedence."""
+    always: _Channels = ()
+    """The channels that are used at once, outside the steps."""
+    steps: tuple[Step, ...] = ()
+    digest: DigestRule | None = None
+
+    @cached_property
+    def channels(self) -> tuple[str, ...]:
+        """All its channels, in the order of their use."""
+        return (*self.always, *(channel for step in self.steps for channel in step.send))
+
+    def problems(self, with_content: Collection[str]) -> Iterator[str]:
+        """Yields why it cannot work on any site, given the channels that its template renders."""
+        if not self.channels:
+            yield 'steps: needs at least one step, such as { send = ["email"] }'
+        for channel in dict.fromkeys(self.channels):
+            if self.channels.count(channel) > 1:
+                yield f"{channel} is used more than once; a workflow may use each channel once"
+            if channel not in with_content:
+                spec = CHANNEL_SPECS[channel]
+                groups = (" or ".join(spec.content[name] for name in g) for g in spec.required)
+                yield f"{channel} has no content; add {', and '.join(groups)}"
+        if self.digest and not self.steps:
+            yield "digest: needs steps, because always is never digested"
+        used = set(self.always)
+        for number, step in enumerate(self.steps, 1):
+            used.update(step.send)
+            if number == len(self.steps):
+                for key in sorted(step.model_fields_set - {"send"}):
+                    yield f"steps.{number}.{key}: has no effect, because no step follows"
+            elif step.wait is None:
+                yield f"steps.{number}.wait: is required for every step but the last"
+            elif step.until == "read" and self.digest:
+                yield f"steps.{number}.until: read cannot be combined with a digest"
+            elif step.until == "read" and "inbox" not in used:
+                yield f"steps.{number}.until: read needs inbox in always, or in a step up to here"

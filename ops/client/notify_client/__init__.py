@@ -13,6 +13,7 @@ from notify_client.errors import (
     TooLate,
     Unavailable,
 )
+from notify_client.people import Person
 from notify_client.request import Attachment, Fields, Notification
 from notify_client.results import Accepted, CallbackEvent, Status
 
@@ -29,6 +30,7 @@ __all__ = [
     "NotFound",
     "Notification",
     "NotifyError",
+    "Person",
     "RateLimited",
     "Status",
     "TooLate",

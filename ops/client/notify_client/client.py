@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 from notify_client.batches import send_all
 from notify_client.errors import InvalidRequest, NotifyError
+from notify_client.people import Person, PersonFields
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status
 from notify_client.transport import Transport
@@ -96,6 +97,33 @@ class Client:
         """Stops all applications from sending to a recipient."""
         self._post("/suppressions", {"channel": channel, "recipient": recipient, "reason": reason})
 
+    def put_person(self, id: str, **fields: Unpack[PersonFields]) -> Person:
+        """Stores a person. Fields that are left out are removed; preferences and devices stay."""
+        return Person.from_json(self._send("PUT", _person_path(id), fields))
+
+    def person(self, id: str, *, reveal: bool = False) -> Person:
+        """Returns a stored person, with masked addresses unless ``reveal``. Raises ``NotFound``."""
+        query = {"reveal": "true"} if reveal else None
+        return Person.from_json(self._call("GET", _person_path(id), query=query))
+
+    def erase_person(self, id: str) -> None:
+        """Erases a person for good, with everything that was sent to them. Opt-outs stay."""
+        self._call("DELETE", _person_path(id))
+
+    def set_preferences(
+        self, id: str, preferences: Mapping[str, Mapping[str, bool | None]]
+    ) -> Person:
+        """Changes preferences such as ``{"news": {"email": False}}``; None removes one."""
+        return Person.from_json(self._send("PATCH", f"{_person_path(id)}/preferences", preferences))
+
+    def add_device(self, id: str, address: str) -> Person:
+        """Registers or renews a device, such as ``android:TOKEN``."""
+        return Person.from_json(self._post(f"{_person_path(id)}/devices", {"address": address}))
+
+    def remove_device(self, id: str, address: str) -> None:
+        """Removes a device, given by its address or its key, if the person has it."""
+        self._send("DELETE", f"{_person_path(id)}/devices", {"address": address})
+
     def close(self) -> None:
         self._transport.close()
 
@@ -106,7 +134,10 @@ class Client:
         self.close()
 
     def _post(self, path: str, content: Mapping[str, Any]) -> Any:
-        return self._call("POST", path, body=json.dumps(content).encode())
+        return self._send("POST", path, content)
+
+    def _send(self, method: str, path: str, content: Mapping[str, Any]) -> Any:
+        return self._call(method, path, body=json.dumps(content).encode())
 
     def _call(self, method: str, path: str, **content: Any) -> Any:
         transport = self._transport
@@ -125,6 +156,14 @@ def _path(id: str) -> str:
     if id in ("", ".", ".."):
         raise InvalidRequest("id: must not be empty or only full stops", id=id)
     return f"/notifications/{quote(id, safe=':')}"
+
+
+def _person_path(id: str) -> str:
+    # The server checks the rest. These ids would address another route.
+    if not isinstance(id, str) or id in ("", ".", "..") or "/" in id:
+        problem = "must be text that begins with a letter or digit, and has no slash"
+        raise InvalidRequest(f"id: {problem}", fields={"id": problem})
+    return f"/people/{quote(id, safe=':')}"
 
 
 def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:

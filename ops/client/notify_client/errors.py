@@ -43,7 +43,7 @@ class NotAllowed(NotifyError):
 
 
 class NotFound(NotifyError):
-    """The application has no notification with this id."""
+    """The application has no notification with this id, or no person is stored under it."""
 
 
 class TooLate(NotifyError):

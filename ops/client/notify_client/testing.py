@@ -11,6 +11,7 @@ from uuid import uuid4
 from notify_client.callbacks import sign
 from notify_client.client import Client
 from notify_client.errors import NotifyError, from_problem
+from notify_client.fake_people import FakePeople
 from notify_client.request import Notification
 from notify_client.transport import Reply, Transport
 
@@ -66,6 +67,7 @@ class _FakeServer(Transport):
         self._prefix = f"{application}:"
         self._statuses: dict[str, dict[str, Any]] = {}
         self._sequence = 0
+        self._people = FakePeople(f"api:{application}")
         self.accepted: dict[str, dict[str, Any]] = {}
         self.suppressed: list[tuple[str, str]] = []
         self.failures: list[NotifyError] = []
@@ -96,6 +98,8 @@ class _FakeServer(Transport):
                 self._cancel(self.find(unquote(id)))
             case "POST", ["suppressions"]:
                 self.suppressed.append((content["channel"], content["recipient"]))
+            case _, ["people", id, *below]:
+                result = self._people.respond(method, unquote(id), below, content)
         return Reply(result, 0.0)
 
     def find(self, id: str) -> dict[str, Any]:

@@ -1,0 +1,83 @@
+"""The stored people of ``FakeClient``."""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from hashlib import sha256
+from typing import Any, Final
+
+from notify_client.errors import InvalidRequest, NotFound
+from notify_client.people import PersonFields
+
+_FIELDS: Final = tuple(PersonFields.__annotations__)
+
+
+class FakePeople:
+    """Responds to requests below ``/people``. It neither checks nor masks addresses."""
+
+    def __init__(self, author: str) -> None:
+        self._author = author
+        self._fields: dict[str, dict[str, Any]] = {}
+        self._preferences: dict[str, dict[tuple[str, str], dict[str, Any]]] = {}
+        self._devices: dict[str, tuple[str, dict[str, Any]]] = {}
+
+    def respond(self, method: str, id: str, below: list[str], content: Mapping[str, Any]) -> Any:
+        now = datetime.now(UTC).isoformat()
+        match method, below:
+            case "GET", []:
+                if id not in self._fields:
+                    raise NotFound("No person is stored under this id", type="not-found")
+            case "PUT", []:
+                if unknown := dict.fromkeys(content.keys() - _FIELDS, "is not a field"):
+                    message = f"Unknown: {sorted(unknown)}"
+                    raise InvalidRequest(message, type="invalid", fields=unknown)
+                self._fields[id] = dict(content)
+            case "PATCH", ["preferences"]:
+                for category, channels in content.items():
+                    self._choose(id, category, channels, now)
+            case "POST", ["devices"]:
+                address = content["address"]
+                key = sha256(address.encode()).hexdigest()[:12]
+                self._devices[address] = id, {"address": address, "key": key, "renewed_at": now}
+            case "DELETE", ["devices"]:
+                for device in self._devices_of(id):
+                    if content["address"] in (device["address"], device["key"]):
+                        del self._devices[device["address"]]
+                return None
+            case "DELETE", []:
+                self._erase(id)
+                return None
+        return self._person(id)
+
+    def _choose(self, id: str, category: str, channels: Mapping[str, Any], now: str) -> None:
+        stored = self._preferences.setdefault(id, {})
+        replaced = [channel for name, channel in stored if name == category and "*" in channels]
+        for channel, enabled in {**dict.fromkeys(replaced), **channels}.items():
+            if enabled is None:
+                stored.pop((category, channel), None)
+            elif stored.get((category, channel), {}).get("enabled") != enabled:
+                choice = {"category": category, "channel": channel, "enabled": enabled}
+                stored[category, channel] = choice | {"at": now, "by": self._author}
+
+    def _erase(self, id: str) -> None:
+        self._fields.pop(id, None)
+        for device in self._devices_of(id):
+            del self._devices[device["address"]]
+        self._preferences[id] = {
+            name: each | {"by": ""}
+            for name, each in self._preferences.get(id, {}).items()
+            if not each["enabled"]
+        }
+
+    def _devices_of(self, id: str) -> list[dict[str, Any]]:
+        return [device for owner, device in self._devices.values() if owner == id]
+
+    def _person(self, id: str) -> dict[str, Any]:
+        given = self._fields.setdefault(id, {})
+        fields = {name: given.get(name) or None for name in _FIELDS}
+        quiet = fields["quiet"] or []
+        return fields | {
+            "id": id,
+            "quiet": [quiet] if isinstance(quiet, str) else quiet,
+            "devices": self._devices_of(id),
+            "preferences": [each for _, each in sorted(self._preferences.get(id, {}).items())],
+        }

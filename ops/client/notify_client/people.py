@@ -1,0 +1,73 @@
+"""Stored people, as the API reports them. Fields that only a newer server knows are ignored."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Self, TypedDict
+
+
+class PersonFields(TypedDict, total=False):
+    email: str | None
+    sms: str | None
+    webhook: str | None
+    language: str | None
+    zone: str | None
+    quiet: str | Sequence[str] | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Device:
+    """``address`` is masked. ``Client.remove_device`` also accepts the ``key``."""
+
+    address: str
+    key: str
+    renewed_at: datetime
+
+
+@dataclass(frozen=True, kw_only=True)
+class Preference:
+    """A choice for a category and a channel (``*`` for all), with its time and author."""
+
+    category: str
+    channel: str
+    enabled: bool
+    at: datetime
+    by: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Person:
+    """Addresses are masked. ``devices`` leaves out those whose token is dead."""
+
+    id: str
+    email: str | None = None
+    sms: str | None = None
+    webhook: str | None = None
+    language: str | None = None
+    zone: str | None = None
+    quiet: tuple[str, ...] = ()
+    devices: tuple[Device, ...] = ()
+    preferences: tuple[Preference, ...] = ()
+
+    @classmethod
+    def from_json(cls, values: Mapping[str, Any]) -> Self:
+        time = datetime.fromisoformat
+        return cls(
+            **{
+                name: values[name] for name in ("id", "email", "sms", "webhook", "language", "zone")
+            },
+            quiet=tuple(values["quiet"]),
+            devices=tuple(
+                Device(
+                    address=each["address"], key=each["key"], renewed_at=time(each["renewed_at"])
+                )
+                for each in values["devices"]
+            ),
+            preferences=tuple(
+                Preference(
+                    **{name: each[name] for name in ("category", "channel", "enabled", "by")},
+                    at=time(each["at"]),
+                )
+                for each in values["preferences"]
+            ),
+        )

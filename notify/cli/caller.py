@@ -143,6 +143,10 @@ class Caller:
         """Refuses all further inputs and outputs."""
         self._opener.request("seal", Path())
 
+    def is_missing(self, path: Path) -> bool:
+        """Whether an input does not exist, as opposed to being unreadable."""
+        return isinstance(self._inputs[path], FileNotFoundError)
+
     def is_file(self, path: Path) -> bool:
         """Whether an input could be opened, and is neither a pipe nor a terminal."""
         file = self._inputs[path]

@@ -9,6 +9,7 @@ from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
+from notify.operations.push_keys import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates import check_templates
@@ -30,6 +31,7 @@ def check(context: Context) -> None:
         for line in settings.deprecations:
             echo(f"notify: warning: {line}", err=True)
         problems.extend(settings.problems)
+        problems.extend(push_key_problems(settings))
         if not problems:
             schedules, schedule_problems = read_folder(settings, context.templates)
             problems.extend(schedule_problems)

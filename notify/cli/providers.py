@@ -18,6 +18,7 @@ from notify.cli.context import (
     pass_context,
     read_data,
     seconds,
+    show,
 )
 from notify.cli.provider_template_options import (
     provider_template_options,
@@ -29,6 +30,7 @@ from notify.config.profiles import RECEIPT_URL, shipped, shipped_names
 from notify.config.receipts import ReceiptScope
 from notify.config.types import read_signing_secret
 from notify.core.channels import CHANNEL_SPECS
+from notify.core.devices import Device
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Receipt
 from notify.errors import ConfigError, InvalidInput, NotFound
@@ -152,8 +154,10 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
 @providers.command("test")
 @click.argument("name")
 @click.option("--channel", help="Name the channel if several have a provider of this name.")
-@click.option("--to", "recipient", required=True, help="Send to this phone number, address or URL.")
-@click.option("--subject", help="Set the subject of an email or webhook.")
+@click.option(
+    "--to", "recipient", required=True, help="Send to this phone number, address, URL or device."
+)
+@click.option("--subject", help="Set the subject, or the title of a push notification.")
 @click.option(
     "--body",
     type=PipedText(),
@@ -161,9 +165,7 @@ def receipts(context: Context, /, name: str, channel: str | None) -> None:
     show_default=True,
     help="Send this text.",
 )
-@click.option(
-    "--data", type=PipedText(), help="Post this JSON to a webhook, instead of plain text."
-)
+@click.option("--data", type=PipedText(), help="Post this JSON to a webhook, or give it to an app.")
 @provider_template_options
 @click.option("--yes", is_flag=True, help="Send it; without this the request is only shown.")
 @by_option
@@ -190,7 +192,9 @@ def test(
     recipient = read_recipient(channel, recipient, context.settings.texts.default_region)
     content: dict[str, Any] = {"subject": subject, "body": body}
     if data is not None:
-        content = {"subject": subject, "data": read_data(data)}
+        content["data"] = read_data(data)
+        if channel != "push":
+            del content["body"]
     elif ("subject",) in CHANNEL_SPECS[channel].required:
         content["subject"] = subject or "A test"
     elif "subject" not in CHANNEL_SPECS[channel].content:
@@ -199,6 +203,8 @@ def test(
         content.pop("body", None)  # or a provider without that template would send the body
     content |= read_provider_template_options(template)
     notification = Notification(channel=channel, recipient=recipient, **content)
+    if channel == "push" and Device.parse(recipient).provider != name:
+        raise InvalidInput(f"--to: must begin with {name}:")
     deadline = context.settings.channel(channel).send.deadline if yes else None
     outcome = send_directly(settings, notification, deadline)
     if outcome is None:
@@ -241,6 +247,32 @@ def send_directly(
     if reply.excerpt:
         echo(reply.excerpt + "\n")
     return reply.outcome
+
+
+@providers.command("vapid-key")
+@click.argument("file", type=NamedFile(read=True, write=True))
+@json_option
+@pass_context
+def vapid_key(context: Context, file: str, as_json: bool) -> None:
+    """Create a VAPID key for Web Push, and print its public key.
+
+    The private key is written to FILE, for the provider's secrets.key_file. Browsers subscribe with
+    the public key. An existing FILE is only read: a new key would end all subscriptions.
+    """
+    from notify.providers.web_push import new_key, public_key
+
+    path = Path(file)
+    if created := context.caller.is_missing(path):
+        private = new_key()
+        with context.caller.create_text(path) as output:
+            output.write(private)
+    else:
+        private = context.caller.read_text(path)
+    try:
+        public = public_key(private)
+    except ValueError as error:
+        raise InvalidInput(f"{file}: {error}") from None
+    show({"public_key": public, "created": created}, public, as_json=as_json)
 
 
 @providers.command("verify-webhook")

@@ -321,8 +321,8 @@ def _show_request(context: Context, notification: Notification) -> None:
     found = candidates(context.settings.channel(notification.channel).providers, notification)
     provider = next((each for each in found if isinstance(each, ProfileProvider)), None)
     if provider is None:
-        raise UsageError("--preview: no provider with a profile is configured for this URL")
-    body = RequestComposer(provider).compose(notification).body
+        raise UsageError("--preview: no provider with a profile is configured for this recipient")
+    body = RequestComposer(provider).compose(notification, readable=True).body
     try:
         print_json(read_json(body))
     except ValueError:

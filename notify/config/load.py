@@ -21,6 +21,7 @@ from notify.config.inbox import InboxChannel
 from notify.config.person import PersonSettings
 from notify.config.profiles import MailProfile, Profile, shipped_names
 from notify.config.providers import ProfileProvider, SmtpProvider
+from notify.config.push import PushSettings
 from notify.config.secrets import find_file, with_passwords
 from notify.config.settings import Settings
 from notify.config.shipped import require_config
@@ -60,6 +61,7 @@ MODELS: Mapping[str, type[ChannelSettings]] = {
     "email": EmailSettings,
     "webhook": WebhookSettings,
     "person": PersonSettings,
+    "push": PushSettings,
     "inbox": InboxChannel,
 }
 OWN_FILES = {

@@ -26,7 +26,11 @@ PLACEHOLDER = re.compile(r"\{([a-z_]+(?:\.[a-z][a-z0-9_]*)?)\}")
 PLACEHOLDERS = frozenset(
     {"id", "recipient", "digits", "subject", "body", "html", "text", "message", "data"}
     | {"priority", "encoding", "timestamp", "timestamp_ms", "validity", "validity_ms"}
-    | {"validity_minutes", "generation"}
+    | {"validity_minutes", "validity_text", "valid_until", "generation"}
+)
+# Placeholders that only the channel push fills.
+PUSH_PLACEHOLDERS = frozenset(
+    {"link", "collapse_key", "push.data", "push.apns", "push.browser", "push.topic"}
 )
 # The keys of a table that is optional, or that is repeated with the placeholders of an item.
 IF, EACH = "{if}", "{each}"
@@ -46,6 +50,10 @@ _ITEM_PLACEHOLDERS = frozenset(f"item.{name}" for name in _ITEM_FIELDS)
 OF_RECIPIENT = "recipient."
 # The placeholder for the access token, in profiles that fetch one.
 TOKEN = "token"
+# The placeholder for the signed JWT, in the request that exchanges it for an access token.
+JWT = "jwt"
+# A field of a JSON key file, as in {key.client_email}.
+OF_KEY = "key."
 # The placeholder for the URL to which the provider sends receipts about this notification.
 RECEIPT_URL = "receipt_url"
 _BODIES = ("content", "form", "multipart", "plain")
@@ -74,12 +82,13 @@ REASONS: dict[str, tuple[Reason, ...]] = {
 }
 
 Signer = Literal[
-    "aliyun", "aws-ses", "aws-sns", "dingtalk", "feishu", "standard-webhooks", "tencent"
+    "aliyun", "aws-ses", "aws-sns", "dingtalk", "feishu", "standard-webhooks", "tencent", "web-push"
 ]
 # The values that signers put into the signature.
 _SIGNED_VALUES = {
     **dict.fromkeys(("aliyun", "tencent"), ("key_id",)),
     **dict.fromkeys(("aws-ses", "aws-sns"), ("key_id", "region")),
+    "web-push": ("contact",),
 }
 Check = Literal[
     "secret",
@@ -94,7 +103,9 @@ Check = Literal[
 ]
 # The format that a signature requires, if it is not JSON.
 _SIGNED_FORMATS = {"plivo": "form", "twilio": "form", "vonage": "any"}
-Action = Literal["suppress", "slow_down", "check_clock", "check_template", "refresh_token"]
+Action = Literal[
+    "suppress", "slow_down", "check_clock", "check_template", "refresh_token", "reconnect"
+]
 Named = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,31}$")]
 HeaderName = Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")]
 Page = Annotated[str, Field(pattern=r"^https://[^\s]+$")]
@@ -193,8 +204,14 @@ class RequestSpec(Strict):
     data_as_is: bool = False
     # The bounds of {validity}, the seconds until the notification expires.
     min_validity: Duration = Field(default=1.0, ge=1.0, le=3600.0)
-    max_validity: Duration = Field(default=36_000.0, ge=1.0, le=7 * 86400.0)
+    max_validity: Duration = Field(default=36_000.0, ge=1.0, le=28 * 86400.0)
+    # Whether a notification that never expires gets max_validity, instead of no {validity}.
+    always_validity: bool = False
     signer: Signer | None = None
+    # Speak only HTTP/2. Concurrent requests then share a connection.
+    http2: bool = False
+    # How long an idle connection is reused, if the server keeps it for longer than most do.
+    max_idle: Duration | None = Field(default=None, ge=1.0, le=86400.0)
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -218,11 +235,32 @@ class RequestSpec(Strict):
         return _texts("request", self.model_dump(by_alias=True, include=_WITH_PLACEHOLDERS))
 
 
+class JwtSpec(Strict):
+    """A JSON Web Token that Notify signs. It gets the claim ``iat`` by itself."""
+
+    algorithm: Literal["ES256", "RS256"]
+    # The secret with the private key, and the key's field if that secret is a JSON file.
+    key: Named
+    key_field: str | None = Field(default=None, min_length=1)
+    header: dict[str, str] = Field(default_factory=dict)
+    claims: dict[str, str] = Field(default_factory=dict)
+    # Sets the claim ``exp``.
+    expires_after: Duration | None = None
+
+    def texts(self) -> Iterator[tuple[str, str]]:
+        """Every text with placeholders, by its key."""
+        return _texts("token.jwt", {"header": self.header, "claims": self.claims})
+
+
 class TokenSpec(Strict):
-    """The request that fetches the value of ``{token}``, and how its response is read."""
+    """The request that fetches the value of ``{token}``, and how its response is read.
+
+    Without ``url`` there is no request, and the signed ``jwt`` is itself the token.
+    """
 
     method: Literal["GET", "POST", "PUT"] = "POST"
-    url: str
+    url: str = ""
+    jwt: JwtSpec | None = None
     query: dict[str, Any] = Field(default_factory=dict)
     content: Any = Field(default=None, alias="json")
     form: dict[str, Any] | None = None
@@ -231,12 +269,17 @@ class TokenSpec(Strict):
     expires_field: str | None = Field(default="expires_in", min_length=1)
     # Used if the response has no expiry.
     lifetime: Duration = Field(default=3600.0, ge=1.0)
+    # A younger token is not replaced, even if the provider refuses it.
+    min_age: Duration | None = None
     code: Paths = ()
     success: tuple[Scalar, ...] | None = Field(default=None, min_length=1)
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        if not _START.match(self.url) or self.url.startswith("{recipient}"):
+        if not self.url and self.jwt is not None:
+            if self.query or self.content is not None or self.form is not None:
+                raise ValueError("url: is required by query, json and form")
+        elif not _START.match(self.url) or self.url.startswith("{recipient}"):
             raise ValueError("url: must start with http(s)://host, or one value")
         if self.content is not None and self.form is not None:
             raise ValueError("json and form exclude each other")
@@ -334,6 +377,8 @@ class CodeRule(OutcomeRule):
     """An additional action, such as "slow_down" or "suppress"."""
     wait: Duration | None = None
     """How long to wait if the response does not say."""
+    min_wait: Duration | None = None
+    """The shortest wait, even if the response asks for less."""
     source: Page | None = None
     """The documentation page that this is based on."""
 
@@ -346,8 +391,9 @@ class CodeRule(OutcomeRule):
         wanted = "permanent" if self.action == "suppress" else "temporary"
         if self.action is not None and self.outcome != wanted:
             raise ValueError(f"action: {self.action} goes with outcome {wanted} only")
-        if self.wait is not None and self.outcome != "temporary":
-            raise ValueError("wait: goes with outcome temporary only")
+        for key in ("wait", "min_wait"):
+            if getattr(self, key) is not None and self.outcome != "temporary":
+                raise ValueError(f"{key}: goes with outcome temporary only")
         return self
 
 
@@ -362,6 +408,8 @@ class ResponseSpec(Strict):
     """"json", "xml" or "text". In XML, paths start below the root element."""
     id: str | None = Field(default=None, min_length=1)
     """The JSON path of the provider's message id."""
+    id_after: str | None = Field(default=None, min_length=1)
+    """The text that precedes the id, if that field is a longer name that ends with it."""
     id_header: HeaderName | None = None
     """The header with that id, if the body lacks it."""
     parts: Paths = ()
@@ -562,8 +610,10 @@ class Profile(Strict):
             *(f"secret.{name}" for name in self.secrets),
         }
         if self.token is not None:
-            _require_known(self.token.texts(), given)
+            self._check_token(self.token, given)
         own = set() if self.token is None else {TOKEN}
+        if "push" in self.channels:
+            own |= PUSH_PLACEHOLDERS
         if self.template is not None:
             own |= TEMPLATE_PLACEHOLDERS
         known = {*PLACEHOLDERS, *EMAIL_PLACEHOLDERS, *_ITEM_PLACEHOLDERS, RECEIPT_URL}
@@ -580,12 +630,22 @@ class Profile(Strict):
                 raise ValueError(f"answers.codes.{number}: refresh_token needs token")
 
         signer = self.request.signer
-        if signer is not None and "secret" not in self.secrets:
-            raise ValueError(f"request.signer: {signer} needs secrets.secret")
+        secret = "key" if signer == "web-push" else "secret"
+        if signer is not None and secret not in self.secrets:
+            raise ValueError(f"request.signer: {signer} needs secrets.{secret}")
+        if signer == "web-push" and (self.channels != ("push",) or not self.request.to_recipient):
+            raise ValueError('request.signer: web-push needs the channel push, and "{recipient}"')
         for name in _SIGNED_VALUES.get(signer or "", ()):
             if name not in self.values:
                 raise ValueError(f"request.signer: {signer} needs values.{name}")
         return self
+
+    def _check_token(self, token: TokenSpec, given: set[str]) -> None:
+        _require_known(token.texts(), given if token.jwt is None else {*given, JWT})
+        if token.jwt is not None:
+            _require_known(token.jwt.texts(), given, OF_KEY if token.jwt.key_field else None)
+            if token.jwt.key not in self.secrets:
+                raise ValueError("token.jwt.key: must be the name of a secret")
 
     @model_validator(mode="after")
     def _check_email(self) -> Self:

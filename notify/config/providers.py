@@ -227,8 +227,9 @@ class ProfileProvider(AnyProvider):
     schemes: tuple[Literal["https", "http"], ...] = Field(default=("https", "http"), min_length=1)
     """The schemes allowed in recipient URLs."""
     sandbox: HttpUrl | None = None
-    """For development: the URL of a sandbox that receives the webhooks for other machines, instead
-    of their recipients. "notify up" sets it for every provider, with NOTIFY_WEBHOOK_SANDBOX."""
+    """For development: the URL of a sandbox that receives the webhooks and push notifications for
+    other machines. A push provider then needs no secrets. "notify up" sets it for every webhook
+    provider, with NOTIFY_WEBHOOK_SANDBOX."""
     # May contain a password.
     proxy: ProxyUrl = Field(default=None, repr=False)
     """An HTTP proxy, optionally with a user and password."""
@@ -251,12 +252,16 @@ class ProfileProvider(AnyProvider):
         found: dict[str, Any] = {"takes_idempotency_key": profile.takes_idempotency_key}
         if profile.request.to_recipient and not values.get("url_file"):
             found["breaker"] = {"enabled": False}
+            if profile.request.signer == "web-push":
+                found["schemes"] = ("https",)
         return found | values
 
     @model_validator(mode="after")
     def _check_names(self) -> Self:
         values = {n: v.optional or v.default is not None for n, v in self.profile.values.items()}
         secrets = {f"{name}_file": each.optional for name, each in self.profile.secrets.items()}
+        if self.is_push_sandbox:
+            secrets = dict.fromkeys(secrets, True)
         _require("values", self.values, values)
         _require("secrets", self.secrets, secrets)
         if self.profile.request.signer == "standard-webhooks":
@@ -277,6 +282,8 @@ class ProfileProvider(AnyProvider):
     def _check_target(self) -> Self:
         if self.url_file is not None and not self.profile.request.to_recipient:
             raise ValueError("url_file: this profile sets its own URL")
+        if self.url_file is not None and "push" in self.profile.channels:
+            raise ValueError("url_file: is not used for push")
         if self.url_file is not None and self.match is None:
             raise ValueError("url_file: needs match, to say which recipients it stands for")
         for key in ("allow", "ports", "schemes"):
@@ -315,6 +322,11 @@ class ProfileProvider(AnyProvider):
     @cached_property
     def to_recipient(self) -> bool:
         return self.profile.request.to_recipient and self.url_file is None
+
+    @cached_property
+    def is_push_sandbox(self) -> bool:
+        """Whether the sandbox stands in for a push service."""
+        return self.sandbox is not None and self.profile.channels == ("push",)
 
     def cannot_send(self, notification: Notification) -> str | None:
         for code in () if self.countries else self.profile.ambiguous_countries:

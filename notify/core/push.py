@@ -71,8 +71,8 @@ class PushContent:
         if excess > 0:
             raise InvalidNotification(
                 "notification",
-                f"is too large for push, by {excess} bytes; subject, body, link and data may have"
-                " about 3,900 bytes together",
+                f"is too large for push, by {excess} byte{'s' if excess > 1 else ''}; subject,"
+                " body, link and data may have about 3,900 bytes together",
             )
 
     def alert(self) -> dict[str, Any]:

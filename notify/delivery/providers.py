@@ -40,7 +40,7 @@ from notify.ledger import Command
 from notify.limits import Granted, Limits, ProviderAccount
 from notify.loop import Lock, caller_id, in_thread
 from notify.providers import Provider, ReportingProvider, build_provider
-from notify.recipients import canonical
+from notify.recipients import canonical, destination
 from notify.telemetry.logs import recurring, safe_traceback
 
 log = logging.getLogger(__name__)
@@ -184,7 +184,8 @@ class Providers:
         eligible = self._candidates(notification, pinned)
         if self._to_recipient.isdisjoint(eligible):
             return self._wait_for_provider(notification, eligible, pinned, on_trial)
-        url = canonical(notification.channel, notification.recipient)
+        channel = notification.channel
+        url = destination(channel, canonical(channel, notification.recipient))
         permit = self._receivers.take_permit(url, self._suppression_key(notification))
         try:
             reservation = self._wait_for_provider(notification, eligible, pinned, on_trial)

@@ -75,7 +75,12 @@ class TemplateRefused(TemporaryFailure):
     """The provider does not have the template, or not with these variables."""
 
 
+class NeedsNewConnection(TemporaryFailure):
+    """The provider takes no more messages on this connection. A new connection may work."""
+
+
 _ACTION_FAILURES: Final[dict[str | None, type[DeliveryFailure]]] = {
+    "reconnect": NeedsNewConnection,
     "refresh_token": TokenRefused,
     "check_template": TemplateRefused,
 }
@@ -171,6 +176,8 @@ def _classify_listed(
     if listed.outcome == "temporary":
         requested = _requested_wait(response, parsed, now, rate_limited=rate_limited)
         wait = listed.wait if requested is None else requested
+        if listed.min_wait is not None:
+            wait = max(wait or 0.0, listed.min_wait)
     detail = listed.means or f"HTTP {response.status}"
     kind = _ACTION_FAILURES.get(listed.action, _FAILURES[listed.outcome])
     return kind(
@@ -292,6 +299,8 @@ def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
             code = value
     found = find(value, answers.id) if answers.id else None
     id = str(found) if isinstance(found, str | int) and not isinstance(found, bool) else ""
+    if answers.id_after:
+        id = id.rpartition(answers.id_after)[2]
     wait = find(value, answers.retry_after) if answers.retry_after else None
     if wait is None and answers.retry_after_ms:
         milliseconds = find(value, answers.retry_after_ms)

@@ -47,6 +47,12 @@ _MAX_LINES: Final = 500
 # close may or may not have arrived. So we give up idle connections first.
 MAX_IDLE: Final = 4
 _MAX_CONNECTIONS: Final = 4
+# Seconds between the probes that keep a long-lived connection open in firewalls.
+_KEEP_ALIVE: Final = 60
+# libcurl tells only in its log that the server refused an HTTP/2 stream, or closed the connection
+# with a GOAWAY that excludes it. Either guarantees that the request was not processed (RFC 9113,
+# section 8.7).
+_STREAM_REFUSED: Final = re.compile(rb"HTTP/2 stream [0-9]+ refused by server|REFUSED_STREAM, ")
 # Once the meaning of a response is known, its rest may take so many more seconds. Reading it keeps
 # the connection usable, and the body of a failure is shown to operators.
 _LINGER_AFTER_SUCCESS: Final = 0.05
@@ -138,12 +144,16 @@ class HttpClient:
         guard: AddressGuard | None = None,
         proxy: str | None = None,
         certificates: str | None = None,
+        http2: bool = False,
+        max_idle: float | None = None,
     ) -> None:
         """``certificates`` (PEM) replace this machine's trusted certificates.
 
         Without a guard, requests may go anywhere: that is for URLs which the operator configured.
+        With ``http2`` it speaks only HTTP/2. ``max_idle`` replaces ``MAX_IDLE``.
         """
         self._guard = guard
+        self._http2 = http2
         self._options: dict[int, Any] = {
             # Signals would hit other threads.
             pycurl.NOSIGNAL: 1,
@@ -159,6 +169,17 @@ class HttpClient:
             pycurl.SSLVERSION: pycurl.SSLVERSION_TLSv1_2,
             pycurl.SSL_OPTIONS: pycurl.SSLOPT_NO_PARTIALCHAIN,
         }
+        if http2:
+            self._options[pycurl.HTTP_VERSION] = pycurl.CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE
+            # Wait for a connection that is being opened, instead of opening another.
+            self._options[pycurl.PIPEWAIT] = 1
+        if max_idle is not None:
+            self._options |= {
+                pycurl.MAXAGE_CONN: int(max_idle),
+                pycurl.TCP_KEEPALIVE: 1,
+                pycurl.TCP_KEEPIDLE: _KEEP_ALIVE,
+                pycurl.TCP_KEEPINTVL: _KEEP_ALIVE,
+            }
         if proxy is not None and urlsplit(proxy).port is None:
             self._options[pycurl.PROXYPORT] = 80
         if certificates is not None:
@@ -166,9 +187,11 @@ class HttpClient:
         else:
             self._options |= _system_certificates()
         self._proxied = proxy is not None
-        self._local = local()
-        self._idle_on_loop: list[_Handle] = []
-        self._shared_transfers: LoopTransfers | None = None
+        self._pool = _Pool()
+
+    def drop_connections(self) -> None:
+        """Make later requests use new connections. Requests in flight are not affected."""
+        self._pool = _Pool()
 
     def check(self, request: Request) -> None:
         """Raise ``PermanentFailure`` if the request is malformed or its scheme is forbidden.
@@ -246,7 +269,8 @@ class HttpClient:
         connect_timeout: float = 0.0,
     ) -> Response:
         """Run the transfer. A proxy must reach ``address`` within ``connect_timeout`` seconds."""
-        handle = self._handle()
+        pool = self._pool
+        handle = self._handle(pool)
         curl, transfer = handle.curl, handle.transfer
         curl.setopt(pycurl.URL, url)
         if request.body or request.method != "GET":
@@ -265,26 +289,32 @@ class HttpClient:
                 status = curl.getinfo(pycurl.RESPONSE_CODE)
                 if status >= 200:
                     return transfer.response(status, finished=error is None)
-                if transfer.repeats and not curl.getinfo(pycurl.REQUEST_SIZE):
+                # With HTTP/2, libcurl may write a request before it counts the bytes.
+                written = transfer.sent if self._http2 else curl.getinfo(pycurl.REQUEST_SIZE)
+                if transfer.repeats and not written:
                     # A reused connection closed before we wrote a byte, so it is safe to retry.
                     continue
-                raise _failure(curl, error, transfer)
+                if self._http2 and error == pycurl.E_OPERATION_TIMEDOUT and pool is self._pool:
+                    # A timeout ends only the stream. If the connection is dead, it would swallow
+                    # every later request too.
+                    self.drop_connections()
+                raise _failure(curl, error, transfer, written=bool(written))
         finally:
             if handle.on_loop is not None:
-                self._idle_on_loop.append(handle)
+                pool.idle_on_loop.append(handle)
 
-    def _handle(self) -> "_Handle":
+    def _handle(self, pool: "_Pool") -> "_Handle":
         """Return the calling thread's handle, or lend one to a greenlet."""
         guard = None if self._proxied else self._guard
         if not on_loop():
-            handle: _Handle | None = getattr(self._local, "handle", None)
+            handle: _Handle | None = getattr(pool.of_thread, "handle", None)
             if handle is None or handle.pid != os.getpid():
-                handle = self._local.handle = _Handle(self._options, guard)
+                handle = pool.of_thread.handle = _Handle(self._options, guard)
             return handle
-        if self._idle_on_loop:
-            return self._idle_on_loop.pop()
+        if pool.idle_on_loop:
+            return pool.idle_on_loop.pop()
         if self._guard is None:
-            transfers = self._shared_transfers = self._shared_transfers or LoopTransfers()
+            transfers = pool.shared_transfers = pool.shared_transfers or LoopTransfers()
         else:
             # Publishers choose these hosts. Name lookups that hang must not delay those of others.
             transfers = LoopTransfers()
@@ -326,6 +356,15 @@ class HttpClient:
         raise TemporaryFailure(Reason.CONNECTION_FAILED, "name lookup failed")
 
 
+@dataclass(slots=True)
+class _Pool:
+    """A client's handles, which own its connections."""
+
+    of_thread: local = field(default_factory=local)
+    idle_on_loop: list["_Handle"] = field(default_factory=list)
+    shared_transfers: LoopTransfers | None = None
+
+
 class _Transfer:
     """The state of the current request, collected by the callbacks that libcurl calls."""
 
@@ -342,7 +381,9 @@ class _Transfer:
         self.refusal: AddressForbidden | None = None
         # Whether libcurl wanted to send the request a second time.
         self.repeats = False
-        self._sent = False
+        # Whether a request was begun that the server may have processed.
+        self.sent = False
+        self.stream_refused = False
         self._head_size = 0
         self._lines: list[bytes] = []
 
@@ -372,7 +413,7 @@ class _Transfer:
 
     def open_socket(self, _: int, address: Any) -> int:
         """Called with each address of the host, right before it is connected to."""
-        if self._sent:
+        if self.sent:
             self.repeats = True
             return int(pycurl.SOCKET_BAD)
         try:
@@ -389,11 +430,16 @@ class _Transfer:
 
     def before_request(self, *_: object) -> int:
         """Called on an established connection, before the request is written to it."""
-        if self._sent:
+        if self.sent:
             self.repeats = True
             return int(pycurl.PREREQFUNC_ABORT)
-        self._sent = True
+        self.sent = True
         return int(pycurl.PREREQFUNC_OK)
+
+    def on_log(self, kind: int, text: bytes) -> None:
+        """Called with libcurl's log, for HTTP/2 only. libcurl may repeat a refused request."""
+        if kind == pycurl.INFOTYPE_TEXT and _STREAM_REFUSED.match(text):
+            self.sent, self.stream_refused = False, True
 
     def on_header(self, line: bytes) -> int | None:
         """Called with each line of each head, those of interim answers and trailers included."""
@@ -409,9 +455,9 @@ class _Transfer:
         if status := _STATUS_LINE.match(line):
             self._status_class = status[1]
             # A proxy's response to CONNECT comes before the request.
-            if self._sent and status[1] == b"2":
+            if self.sent and status[1] == b"2":
                 self._stop_at = min(self._stop_at, monotonic() + _LINGER_AFTER_SUCCESS)
-        elif self._sent and self._status_class != b"1" and not line.strip():
+        elif self.sent and self._status_class != b"1" and not line.strip():
             self._stop_at = min(self._stop_at, monotonic() + _LINGER_AFTER_FAILURE)
 
     def on_progress(self, expected: int, received: int, *_: int) -> bool:
@@ -454,6 +500,9 @@ class _Handle:
         }
         for option, value in (*options.items(), *callbacks.items()):
             self.curl.setopt(option, value)
+        if options[pycurl.HTTP_VERSION] != pycurl.CURL_HTTP_VERSION_1_1:
+            self.curl.setopt(pycurl.DEBUGFUNCTION, self.transfer.on_log)
+            self.curl.setopt(pycurl.VERBOSE, 1)
 
     def perform(self, *, status_decides: bool) -> int | None:
         """Run one transfer. Return only the number of an error: its message names the host."""
@@ -479,9 +528,11 @@ class _Handle:
 _INHERITED: Final[list[pycurl.Curl]] = []
 
 
-def _failure(curl: pycurl.Curl, error: int | None, transfer: _Transfer) -> DeliveryFailure:
+def _failure(
+    curl: pycurl.Curl, error: int | None, transfer: _Transfer, *, written: bool
+) -> DeliveryFailure:
     """Classify a transfer that got no response. The detail names neither host nor content."""
-    if curl.getinfo(pycurl.REQUEST_SIZE):
+    if written:
         timed_out = error == pycurl.E_OPERATION_TIMEDOUT
         reason = Reason.DEADLINE_PASSED if timed_out else Reason.CONNECTION_LOST
         return UnknownOutcome(reason, "no answer to the request")
@@ -507,6 +558,8 @@ def _failure(curl: pycurl.Curl, error: int | None, transfer: _Transfer) -> Deliv
     elif error == pycurl.E_SSL_CONNECT_ERROR:
         found = _TLS_ERROR.search(curl.errstr())
         reason, detail = Reason.TLS_FAILED, found[1] if found else "TLS handshake failed"
+    elif transfer.stream_refused:
+        detail = "the server refused the HTTP/2 stream"
     elif system_error:
         detail = errno.errorcode.get(system_error, detail)
     return TemporaryFailure(reason, detail)

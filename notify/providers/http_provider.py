@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
+from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
@@ -41,7 +42,13 @@ from notify.core.outcomes import (
 from notify.core.segments import count
 from notify.errors import ConfigError
 from notify.providers.addresses import AddressGuard
-from notify.providers.answers import TemplateRefused, TokenRefused, classify, read_body
+from notify.providers.answers import (
+    NeedsNewConnection,
+    TemplateRefused,
+    TokenRefused,
+    classify,
+    read_body,
+)
 from notify.providers.http import HttpClient, Request, Response
 from notify.providers.placeholders import (
     Placeholders,
@@ -53,6 +60,7 @@ from notify.providers.placeholders import (
     fill_text,
     fill_url,
 )
+from notify.providers.push_requests import for_sandbox, push_values
 from notify.providers.redaction import (
     PrivateData,
     excerpt,
@@ -62,7 +70,8 @@ from notify.providers.redaction import (
     url_credentials,
 )
 from notify.providers.signatures import SIGNERS, SigningContext
-from notify.providers.tokens import TokenCache, fetch_token
+from notify.providers.tokens import TokenCache, profile_tokens
+from notify.recipients import destination
 
 if TYPE_CHECKING:
     from notify.providers.email_requests import EmailRequests
@@ -115,21 +124,20 @@ class HttpProvider:
             guard=guard if publishers_url else None,
             proxy=settings.proxy,
             certificates=settings.ca_file,
+            http2=settings.profile.request.http2,
+            max_idle=settings.profile.request.max_idle,
         )
-        self._sandbox = settings.sandbox if publishers_url else None
+        self._sandbox = settings.sandbox if publishers_url or settings.is_push_sandbox else None
         self._sandbox_client = HttpClient() if self._sandbox else self._client
         self._tokens: TokenCache | None = None
         if (endpoint := settings.profile.token) is not None:
-            given = settings.given
-            content_type, body = encode_body(given, content=endpoint.content, form=endpoint.form)
-            request = Request(
-                method=endpoint.method,
-                url=add_query(fill_url(endpoint.url, given), fill_pairs(endpoint.query, given)),
-                headers={"Content-Type": content_type} if body else {},
-                body=body,
-            )
-            fetch = partial(fetch_token, self._client, request, endpoint, given.values())
-            self._tokens = TokenCache(fetch)
+            client, divert = self._client, None
+            if self._sandbox and settings.is_push_sandbox:
+                client, divert = self._sandbox_client, partial(for_sandbox, sandbox=self._sandbox)
+            try:
+                self._tokens = profile_tokens(endpoint, settings.given, client, clock, divert)
+            except ValueError as error:
+                raise ConfigError([f"provider {self.name}: {error}"]) from None
 
     def send(
         self,
@@ -172,7 +180,8 @@ class HttpProvider:
         result = exchange(compose(token.text), ends, token.text)
         if isinstance(result.outcome, TokenRefused):
             newer = self._tokens.get(ends, refused=token)
-            result = exchange(compose(newer.text), ends, newer.text, token.text)
+            if newer is not token:
+                result = exchange(compose(newer.text), ends, newer.text, token.text)
         return result
 
     def _exchange(
@@ -188,7 +197,7 @@ class HttpProvider:
         remaining = ends - monotonic()
         if remaining <= 0:
             raise TemporaryFailure(Reason.CONNECTION_FAILED, "no time was left to send")
-        response = self._send(request, remaining)
+        response = self._send(request, remaining, notification)
         parsed = read_body(response, self._answers)
         private = partial(self._private, notification, *tokens, receipts_to=receipts_to)
         failure = classify(
@@ -213,6 +222,8 @@ class HttpProvider:
             gone = failure.reason is Reason.ENDPOINT_GONE and response.status == 410
             failure.suppress |= gone and self._to_recipient
             outcome = self._blame_template(failure, notification)
+            if isinstance(failure, NeedsNewConnection):
+                self._client.drop_connections()
         return HttpAttempt(outcome=outcome, response=response, private=private)
 
     def _blame_template(
@@ -224,16 +235,20 @@ class HttpProvider:
             return failure
         return TemporaryFailure(Reason.PROVIDER_REFUSED, failure.detail, code=failure.code)
 
-    def _send(self, request: Request, deadline: float) -> Response:
-        """Send a request, or give it to the sandbox as ``/hook/HOST/PATH`` if there is one."""
+    def _send(self, request: Request, deadline: float, notification: Notification) -> Response:
+        """Send a request, or give it to the sandbox if there is one."""
         if self._sandbox:
             self._client.check(request)
             url = urlsplit(request.url)
-            if not is_loopback(url.hostname or ""):
+            if is_loopback(url.hostname or ""):
+                return self._client.send(request, deadline)
+            if notification.channel == "push":
+                diverted = for_sandbox(request, self._sandbox, notification)
+            else:
                 # Quoted, so that ".." in the path cannot lead to another route of the sandbox.
                 target = quote(f"{url.netloc.rpartition('@')[2]}{unquote(url.path)}", safe="")
                 diverted = replace(request, url=f"{self._sandbox.rstrip('/')}/hook/{target}")
-                return self._sandbox_client.send(diverted, deadline)
+            return self._sandbox_client.send(diverted, deadline)
         return self._client.send(request, deadline)
 
     def _private(
@@ -249,12 +264,12 @@ class HttpProvider:
 
         Raises ``PermanentFailure`` if it cannot be sent.
         """
-        request = self._composer.compose(notification)
+        request = self._composer.compose(notification, readable=True)
         self._client.check(request)
         secrets = self._private(notification, NO_TOKEN).secrets
         parts = urlsplit(request.url)
         target = hide(f"{parts.path}?{parts.query}" if parts.query else parts.path, secrets)
-        if notification.channel == "webhook":
+        if notification.channel == "webhook" or self._to_recipient:
             # A chat bot's URL is its password, and the query may hold a signature.
             target = f"/{NO_TOKEN}"
         port = f":{parts.port}" if parts.port else ""
@@ -301,7 +316,7 @@ class RequestComposer:
         # Report a mistake in the configuration now, instead of failing every notification.
         token = self._profile.token
         urls = [] if settings.to_recipient else [self._url]
-        urls += [] if token is None else [token.url]
+        urls += [token.url] if token and token.url else []
         problem = ""
         if not all(HTTP.match(fill_url(url, self._configured)) for url in urls):
             problem = "the URL of its requests must start with http:// or https:// and a host"
@@ -309,6 +324,13 @@ class RequestComposer:
             self._headers({**dict.fromkeys((*PLACEHOLDERS, TOKEN), "x"), **self._configured})
         except PermanentFailure as failure:
             problem = failure.detail
+        if self._profile.request.signer == "web-push":
+            from notify.providers import web_push
+
+            try:
+                web_push.check_keys(self._keys)
+            except ValueError as error:
+                problem = str(error)
         if problem:
             raise ConfigError([f"provider {settings.name}: {problem}"])
 
@@ -319,12 +341,15 @@ class RequestComposer:
         *,
         receipts_to: ReceiptAddress | None = None,
         email: "Email | None" = None,
+        readable: bool = False,
     ) -> Request:
         """Build and sign the request for a notification. Raises ``DeliveryFailure``.
 
-        ``email`` is the notification's email, if it has been prepared already.
+        ``email`` is the notification's email, if it has been prepared already. A ``readable``
+        request is only for showing: its body is not encrypted.
         """
-        if self._matches and not any(each.holds(notification.recipient) for each in self._matches):
+        target = destination(notification.channel, notification.recipient)
+        if self._matches and not any(each.holds(target) for each in self._matches):
             # This recipient would receive a signature or token that is meant for others.
             problem = "the recipient is not one of this provider's"
             raise PermanentFailure(Reason.ADDRESS_FORBIDDEN, problem)
@@ -362,8 +387,12 @@ class RequestComposer:
             status_decides=self._status_decides,
         )
         if request.signer is not None:
-            signing = SigningContext(id=notification.id, now=now, keys=self._keys)
-            composed = SIGNERS[request.signer](composed, signing)
+            signing = SigningContext(
+                id=notification.id, recipient=notification.recipient, now=now, keys=self._keys
+            )
+            signed = SIGNERS[request.signer](composed, signing)
+            encrypts = request.signer == "web-push"
+            composed = replace(signed, body=body) if readable and encrypts else signed
         limit = profile.text.max_request_bytes
         if limit is not None and len(composed.body) > limit:
             problem = f"the request has {len(composed.body)} bytes; {profile.name} takes {limit}"
@@ -399,7 +428,7 @@ class RequestComposer:
         priority: Any = notification.priority
         found = {
             "id": notification.id,
-            "recipient": notification.recipient,
+            "recipient": destination(notification.channel, notification.recipient),
             "digits": notification.recipient.removeprefix("+"),
             "html": notification.html,
             "data": notification.data,
@@ -409,11 +438,15 @@ class RequestComposer:
         }
         if request.max_id_characters and len(notification.id) > request.max_id_characters:
             found["id"] = None
-        if notification.expires_at is not None:
-            remaining = notification.expires_at.timestamp() - now
-            seconds = int(max(request.min_validity, min(remaining, request.max_validity)))
+        if notification.expires_at is not None or request.always_validity:
+            expiry = notification.expires_at.timestamp() if notification.expires_at else inf
+            remaining = max(request.min_validity, min(expiry - now, request.max_validity))
+            seconds = int(remaining)
             found |= {"validity": seconds, "validity_ms": seconds * 1000}
             found["validity_minutes"] = max(1, seconds // 60)
+            found |= {"validity_text": str(seconds), "valid_until": str(int(now + remaining))}
+        if notification.channel == "push":
+            found |= push_values(notification)
         if self._used_placeholders & _TEXT_PLACEHOLDERS:
             found |= self._texts(notification)
         if template := self._template_for(notification):
@@ -488,7 +521,10 @@ def _configured_secrets(settings: ProfileProvider) -> Iterator[str]:
     yield from url_credentials(settings.proxy or "")
     if settings.url_file is not None:
         yield from identifiers(settings.url_file.get_secret_value())
+    token = settings.profile.token
     for name, text in settings.given.items():
+        if token and token.jwt and name == f"secret.{token.jwt.key}":
+            continue  # A key is never sent, and the URLs in a key file are public.
         if name.startswith("secret."):
             yield from (text, text.removeprefix("whsec_"))
             yield from identifiers(text) if "://" in text else ()

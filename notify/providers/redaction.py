@@ -15,6 +15,7 @@ from functools import cache
 from typing import Any, Final
 from urllib.parse import parse_qsl, quote, quote_plus, unquote, urlsplit
 
+from notify.core.devices import Device
 from notify.core.email_fields import Mailbox
 from notify.core.notification import Notification
 from notify.recipients import canonical
@@ -59,11 +60,17 @@ def private_to(notification: Notification, secrets: Iterable[str] = ()) -> Priva
         notification.subject,
         notification.body,
         notification.html,
+        notification.link,
+        notification.collapse_key,
         notification.unsubscribe,
         *notification.provider_variables.values(),
         *(each.name for each in notification.attachments),
     )
     addresses = [notification.recipient]
+    if notification.channel == "push":
+        device = Device.parse(notification.recipient)
+        addresses = [device.token, *device.keys.split(".")]
+        texts += (device.token.rpartition("/")[2],)
     if notification.email_fields:
         others = (notification.reply_to, *notification.cc, *notification.bcc)
         mailboxes = [Mailbox.parse(each) for each in others if each]

@@ -15,16 +15,18 @@ from hashlib import sha256
 from typing import Final
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
+from notify.core.devices import Device
 from notify.core.outcomes import PermanentFailure, Reason
 from notify.providers.http import Request
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SigningContext:
-    """A signer's inputs: the notification's id, the Unix time, and the provider's values and
-    secrets by name."""
+    """A signer's inputs: the notification's id and recipient, the Unix time, and the provider's
+    values and secrets by name."""
 
     id: str
+    recipient: str = field(default="", repr=False)
     now: float
     keys: Mapping[str, str] = field(repr=False)
 
@@ -73,6 +75,14 @@ def standard_webhooks(request: Request, signing: SigningContext) -> Request:
     secrets = [signing.keys[name] for name in ("secret", "previous") if name in signing.keys]
     signed = headers(signing.id, int(signing.now), request.body, secrets)
     return replace(request, headers={**request.headers, **signed})
+
+
+def web_push(request: Request, signing: SigningContext) -> Request:
+    """Encrypt the body for the recipient's browser, with random keys, and add a VAPID token."""
+    # The import is lazy, for the same reason.
+    from notify.providers.web_push import seal
+
+    return seal(request, Device.parse(signing.recipient), signing.keys, signing.now)
 
 
 def aliyun(request: Request, signing: SigningContext) -> Request:
@@ -169,6 +179,7 @@ SIGNERS: Final[Mapping[str, Signer]] = {
     "feishu": feishu,
     "standard-webhooks": standard_webhooks,
     "tencent": tencent,
+    "web-push": web_push,
 }
 
 

@@ -1,12 +1,12 @@
 """Access tokens that expire: fetched on first use, shared by all sends, renewed early.
 
-HTTP providers get theirs from the endpoint in their profile. Mail providers get theirs from an
-OAuth 2 endpoint, a command or a file.
+HTTP providers get theirs from the endpoint in their profile, or sign a JWT. Mail providers get
+theirs from an OAuth 2 endpoint, a command or a file.
 """
 
 import re
 import subprocess
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -29,6 +29,7 @@ from notify.core.untrusted_json import read_json
 from notify.loop import Lock
 from notify.providers.answers import classify, find, read_body
 from notify.providers.http import HttpClient, Request
+from notify.providers.placeholders import add_query, encode_body, fill_pairs, fill_url
 
 # A token must fit into a URL, a header and JSON, and be long enough to be redacted.
 _TOKEN: Final = re.compile(r"[!-~]{3,8192}")
@@ -48,6 +49,7 @@ class Token:
 
     text: str = field(repr=False)
     renew_at: float
+    issued_at: float = 0.0
 
     @classmethod
     def good_for(cls, text: str, seconds: float, since: float) -> "Token":
@@ -58,14 +60,19 @@ class Token:
         if not _TOKEN.fullmatch(text):
             raise TemporaryFailure(Reason.PROVIDER_ERROR, "no token: got something else")
         seconds = min(max(seconds, _MIN_LIFETIME), _MAX_LIFETIME)
-        return cls(text=text, renew_at=since + seconds - min(_RENEWAL_MARGIN, seconds / 10))
+        renew_at = since + seconds - min(_RENEWAL_MARGIN, seconds / 10)
+        return cls(text=text, renew_at=renew_at, issued_at=since)
 
 
 class TokenCache:
     """Holds one token for all sends. One of them fetches it while the others wait."""
 
-    def __init__(self, fetch: Callable[[float], Token]) -> None:
-        """``fetch`` takes a timeout in seconds, and may raise ``TemporaryFailure``."""
+    def __init__(self, fetch: Callable[[float], Token], *, min_age: float | None = None) -> None:
+        """``fetch`` takes a timeout in seconds, and may raise ``TemporaryFailure``.
+
+        A token that is younger than ``min_age`` seconds is kept even if it was refused.
+        """
+        self._min_age = min_age
         self._fetch = fetch
         self._lock = Lock()
         self._token: Token | None = None
@@ -78,6 +85,8 @@ class TokenCache:
 
         ``ends`` is the deadline of the attempt (monotonic).
         """
+        if refused and self._min_age and monotonic() < refused.issued_at + self._min_age:
+            refused = None
         fetches = self._fetches
         token = self._cached(refused)
         if token is not None:
@@ -117,6 +126,44 @@ def _copy(failure: TemporaryFailure) -> TemporaryFailure:
     return TemporaryFailure(
         failure.reason, failure.detail, code=failure.code, retry_after=failure.retry_after
     )
+
+
+def profile_tokens(
+    spec: profiles.TokenSpec,
+    given: Mapping[str, str],
+    client: HttpClient,
+    clock: Callable[[], float],
+    divert: Callable[[Request], Request] | None = None,
+) -> TokenCache:
+    """Return the tokens that a profile describes, for a provider's values and secrets.
+
+    ``divert`` may readdress the request for a token. Raises ``ValueError`` for an unusable key.
+    """
+    signer = None
+    if spec.jwt is not None:
+        # The import is lazy, so that other workers do not load the cryptography.
+        from notify.providers.signing_keys import JwtSigner
+
+        try:
+            signer = JwtSigner(spec.jwt, given)
+        except ValueError as error:
+            raise ValueError(f"secrets.{spec.jwt.key}_file: {error}") from None
+
+    def fetch(deadline: float) -> Token:
+        values = {**given, profiles.JWT: signer.sign(clock())} if signer else given
+        if not spec.url:
+            return Token.good_for(values[profiles.JWT], spec.lifetime, since=monotonic())
+        content_type, body = encode_body(values, content=spec.content, form=spec.form)
+        request = Request(
+            method=spec.method,
+            url=add_query(fill_url(spec.url, values), fill_pairs(spec.query, values)),
+            headers={"Content-Type": content_type} if body else {},
+            body=body,
+        )
+        request = divert(request) if divert else request
+        return fetch_token(client, request, spec, values.values(), deadline)
+
+    return TokenCache(fetch, min_age=spec.min_age)
 
 
 def fetch_token(

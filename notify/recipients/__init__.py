@@ -4,7 +4,7 @@ Every entry point reads a recipient with ``read_recipient``. ``Notification`` th
 syntax, with ``core.recipient_syntax``.
 """
 
-from notify.recipients.identity import canonical, digest
+from notify.recipients.identity import canonical, destination, digest
 from notify.recipients.masking import mask
 from notify.recipients.phones import (
     Phone,
@@ -19,6 +19,7 @@ __all__ = [
     "Phone",
     "canonical",
     "channel_of",
+    "destination",
     "digest",
     "is_region",
     "load_numbering_plans",

@@ -37,6 +37,11 @@ def digest(channel: str, recipient: str) -> str:
     return hashlib.sha256(content).hexdigest()[:32]
 
 
+def destination(channel: str, recipient: str) -> str:
+    """What a provider is given: the recipient, or only the token or endpoint of a device."""
+    return Device.parse(recipient).token if recipient_kind(channel) is DEVICE else recipient
+
+
 def _canonical_address(address: str) -> str:
     """All lower case: a person who opted out as Ada@ must not get mail for ada@.
 

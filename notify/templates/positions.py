@@ -208,7 +208,7 @@ def _in_link_file(value: Any) -> str:
 
 def _segment(encoded: str) -> str:
     """A value stays within its segment of the path."""
-    segment = unmark(encoded).replace("/", "%2F")
+    segment: str = unmark(encoded).replace("/", "%2F")
     if segment in (".", ".."):
         # Browsers resolve these even if they are percent-encoded.
         raise TemplateRuntimeError('a value in the path of a link must not be "." or ".."')

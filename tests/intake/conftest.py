@@ -1,6 +1,7 @@
 """One deployment for each file, with templates, a callback and a folder of attachments."""
 
 import os
+import shutil
 from base64 import b64encode
 from contextlib import closing
 from uuid import uuid4
@@ -10,7 +11,7 @@ import pytest
 from notify import load_settings
 from notify.stores import provision
 from notify.testing.sandbox import Sandbox
-from tests.deployment import Deployment
+from tests.deployment import ROOT, Deployment
 from tests.intake.templates import write_template
 from tests.vhosts import new_vhost
 
@@ -38,14 +39,7 @@ def site(servers, tmp_path_factory):
         (config / "templates/order/de").mkdir()
         (config / "templates/order/de/sms.txt").write_text("{{ name }} hat {{ n + 1 }} Artikel")
         write_template(site, "fixed", "Wake up")
-        (config / "providers").mkdir(exist_ok=True)
-        (config / "providers/relay.toml").write_text(
-            'title = "Relay"\nsource = "https://example.com/"\nchannels = ["push"]\n'
-            f'request.url = "{sandbox.http_url}/hook/relay"\n'
-        )
-        (config / "channels/push.toml").write_text(
-            '[[providers]]\nname = "ios"\ntype = "profile"\nprofile = "relay"\n'
-        )
+        shutil.copy(ROOT / "config/channels/optional/push.toml", config / "channels")
         (config / "channels/person.toml").touch()
         (config / "categories.toml").write_text('[account]\ntitle = "Account"\nrequired = true\n')
         (config / "templates/order/workflow.toml").write_text(

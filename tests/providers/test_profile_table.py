@@ -20,8 +20,10 @@ DOCUMENTATION, NO_VENDOR = "Documentation only", "No vendor"
 CHECKED_AGAINST = {
     "aliyun": "Tests with the SDK `alibabacloud-dysmsapi20170525`",
     "amazon-sns": "Tests with `boto3` and `moto`",
+    "apns": "Documentation, and tests with Node's `http2` server",
     "dingtalk": "Documentation, and the source of third-party clients",
     "discord": "The source of Discord's API documentation",
+    "fcm": "Tests with the SDK `firebase-admin`",
     "feishu": "Documentation, and the source of third-party clients",
     "generic-http": NO_VENDOR,
     "google-chat": "Tests with the SDK `google-apps-chat`, which uses OAuth instead of a webhook",
@@ -48,6 +50,7 @@ CHECKED_AGAINST = {
     "tencent": "Tests with the SDK `tencentcloud-sdk-python-sms`",
     "twilio": "Tests with the SDK `twilio`",
     "vonage": "Tests with the SDK `vonage`",
+    "web-push": "Tests with npm's `http_ece`",
     "wecom": DOCUMENTATION,
     "wecom-app": DOCUMENTATION,
     "whatsapp": "The source of Meta's Node.js SDK, and of the third-party library `pywa`",
@@ -69,7 +72,7 @@ def features(profile: Profile) -> str:
     found = {
         "all email fields": carried_by(used) == set(FEATURES),
         "vendor templates": profile.template is not None,
-        "expiry": any(name.startswith("validity") for name in used),
+        "expiry": any(name.startswith("valid") for name in used),
         "priority": "priority" in used,
         "data as the body": profile.request.data_as_is,
         "signed requests": profile.request.signer is not None,

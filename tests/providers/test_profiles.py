@@ -13,6 +13,7 @@ from notify.providers.answers import ParsedBody, lookup, read_body
 from notify.providers.http import Response
 from notify.testing.sandbox import Answer as Scripted
 from notify.testing.sandbox import Sandbox
+from tests.push.errors import PUSH_ERRORS
 
 from .contracts import (
     NAMES,
@@ -30,7 +31,8 @@ from .values import failure
 
 
 def test_every_shipped_profile_has_a_contract() -> None:
-    assert set(NAMES) == shipped_names()
+    """The push profiles sign with random values, so theirs is a table in ``tests/push``."""
+    assert {*NAMES, *PUSH_ERRORS} == shipped_names()
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -131,7 +133,7 @@ def _condition(code: CodeRule) -> tuple[object, ...]:
 
 
 def test_what_a_code_can_ask_for_is_what_somebody_does() -> None:
-    used = {code.action for name in NAMES for code in shipped(name).answers.codes}
+    used = {code.action for name in shipped_names() for code in shipped(name).answers.codes}
     assert used - {None} == set(Action.__args__)  # type: ignore[attr-defined]
 
 

@@ -259,6 +259,7 @@ def test_every_placeholder_that_is_known_is_filled() -> None:
     ours = profile(request={"url": URL, "json": {name: f"{{{name}}}" for name in PLACEHOLDERS}})
     notification = hook(URL, subject="S", body="B", data=[1])
     missing = {"html", "validity", "validity_ms", "generation", "validity_minutes"}
+    missing |= {"validity_text", "valid_until"}
     assert sent(ours, notification).keys() == PLACEHOLDERS - missing
 
 

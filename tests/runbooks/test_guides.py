@@ -35,13 +35,18 @@ def fenced(page: Path, language: str) -> list[tuple[str, str]]:
 
 @pytest.fixture
 def shell(
+    page: Path,
     deploy: Callable[..., Deployment],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> Callable[..., Ran]:
     """In a folder with what the guides speak of."""
-    deployment = deploy(providers={"sms": GATEWAYS})
+    providers = {"sms": GATEWAYS}
+    if page.stem == "push":
+        shipped = (ROOT / "config/channels/optional/push.toml").read_text()
+        providers["push"] = shipped[shipped.index("[[providers]]") :]
+    deployment = deploy(providers=providers)
     config = Path(deployment.environ["NOTIFY_CONFIG"])
     shutil.copytree(ROOT / "config" / "templates", config / "templates")
     shutil.copy(ROOT / "config" / "categories.toml", config)

@@ -24,6 +24,7 @@ from notify.operations.doctor.checks import (
     unless_fine,
     warning,
 )
+from notify.operations.push_keys import push_key_problems
 from notify.templates import check_templates
 
 _Facts = TypeVar("_Facts")
@@ -72,7 +73,8 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         yield from host.check_secrets(secret_files(root))
         yield from _check_templates(root / "templates")
         return
-    problems = (critical("config-valid", problem) for problem in settings.problems)
+    invalid = (*settings.problems, *push_key_problems(settings))
+    problems = (critical("config-valid", problem) for problem in invalid)
     yield from unless_fine("config-valid", problems, f"channels: {', '.join(settings.channels)}")
     old_keys = (warning("config-old", line) for line in settings.deprecations)
     yield from unless_fine("config-old", old_keys, "no key of an earlier release is in use")

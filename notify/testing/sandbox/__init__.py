@@ -1,4 +1,4 @@
-"""A local SMS, webhook and mail gateway whose answers can be scripted per recipient.
+"""A local SMS, webhook, push and mail gateway whose answers can be scripted per recipient.
 
 It records durably what it received and when: for the demo, tests, drills and benchmarks. It posts
 delivery receipts for texts, and writes bounces for mails.
@@ -12,6 +12,7 @@ from notify.testing.sandbox.answers import (
     Answer,
 )
 from notify.testing.sandbox.client import SandboxClient
+from notify.testing.sandbox.push import example_device
 from notify.testing.sandbox.receipts import RECEIPTS, PostedReceipt, bounce
 from notify.testing.sandbox.records import Received, read_record
 from notify.testing.sandbox.server import Sandbox
@@ -28,5 +29,6 @@ __all__ = [
     "Sandbox",
     "SandboxClient",
     "bounce",
+    "example_device",
     "read_record",
 ]

@@ -1,7 +1,8 @@
 """The sandbox's HTTP server.
 
-``POST /sms`` and ``POST /hook/…`` are recorded and answered as scripted. Below ``/_sandbox/`` is
-the control API, through which ``SandboxClient`` sets scripts and reads what was received.
+``POST /sms``, ``POST /hook/…`` and ``POST /push/…`` are recorded and answered as scripted. Below
+``/_sandbox/`` is the control API, through which ``SandboxClient`` sets scripts and reads what was
+received.
 """
 
 import json
@@ -22,6 +23,7 @@ from urllib.parse import parse_qs, parse_qsl, unquote, urlsplit
 
 from notify.errors import InvalidInput
 from notify.testing.sandbox.answers import Answer, AnswerScripts
+from notify.testing.sandbox.push import TOKEN_PATH, TOKEN_RESPONSE, read_push
 from notify.testing.sandbox.receipts import ReceiptSender
 from notify.testing.sandbox.records import Received, RequestLog
 
@@ -34,7 +36,7 @@ _STOP_WITHIN: Final = 0.05
 
 
 class Gateway(ThreadingMixIn, TCPServer):
-    """Serves ``POST /sms``, ``POST /hook/…`` and the control API, each connection in a thread."""
+    """Serves SMS, webhooks, push and the control API, each connection in a thread."""
 
     daemon_threads = True
 
@@ -121,6 +123,8 @@ class _GatewayHandler(BaseHTTPRequestHandler):
                 self.wfile.write(_response(HTTPStatus.OK, json.dumps(self._control(path))))
             elif path == "/sms" or path.startswith("/hook/"):
                 self._receive(path)
+            elif path.startswith("/push/") and self.command == "POST":
+                self._receive_push(path.removeprefix("/push/"))
             else:
                 raise _BadRequest(HTTPStatus.NOT_FOUND, "texts go to /sms, webhooks to /hook/NAME")
         except _BadRequest as refusal:
@@ -155,8 +159,7 @@ class _GatewayHandler(BaseHTTPRequestHandler):
         """Read a text or a webhook, and answer it as its recipient's script says."""
         if self.command != "POST":
             raise _BadRequest(HTTPStatus.METHOD_NOT_ALLOWED, f"{path} takes POST only")
-        headers = {name.lower(): ", ".join(self.headers.get_all(name, [])) for name in self.headers}
-        receipt_url = ""
+        headers, receipt_url = self._header_values(), ""
         if path == "/sms":
             body = self._read_body()
             recipient, text, id, receipt_url = _parse_sms(headers, body)
@@ -182,6 +185,32 @@ class _GatewayHandler(BaseHTTPRequestHandler):
             answered=answer.http_outcome,
         )
         self._perform(answer, item, receipt_url)
+
+    def _receive_push(self, target: str) -> None:
+        """Respond as the push service at HOST/PATH would, unless the device has a script."""
+        headers, body = self._header_values(), self._read_body()
+        recipient = unquote(headers.pop("x-sandbox-recipient", ""))
+        if not recipient and target.endswith(TOKEN_PATH):
+            self.wfile.write(_response(HTTPStatus.OK, TOKEN_RESPONSE))
+            return
+        request = read_push(target, headers, body)
+        answer = request.answer(self.server.scripts.take(recipient or target))
+        item = Received(
+            channel="push",
+            recipient=recipient or target,
+            id=headers.pop("x-sandbox-id", ""),
+            body=request.body,
+            subject=request.title,
+            headers=headers,
+            raw=b64encode(body).decode(),
+            at=time.time(),
+            accepted=answer.http_outcome.startswith("2"),
+            answered=answer.http_outcome,
+        )
+        self._perform(answer, item, "")
+
+    def _header_values(self) -> dict[str, str]:
+        return {name.lower(): ", ".join(self.headers.get_all(name, [])) for name in self.headers}
 
     def _perform(self, answer: Answer, item: Received, receipt_url: str) -> None:
         """Record a request, then do with it what the script says."""

@@ -15,7 +15,7 @@ from notify.testing.sandbox.records import Received, RequestLog, wait_for_items
 
 
 class Sandbox:
-    """A local SMS, webhook and mail gateway with scripted answers; runs while entered."""
+    """A local SMS, webhook, push and mail gateway with scripted answers; runs while entered."""
 
     def __init__(
         self,
@@ -62,8 +62,8 @@ class Sandbox:
     def script(self, recipient: str, *answers: Answer, then: Answer = ACCEPT) -> None:
         """Answer a recipient's requests with these, one after the other, ``then`` with the last.
 
-        A recipient is a phone number, a mail address, the path of a webhook, or one of
-        ``EVERYONE``, ``HTTP_CONNECTION`` and ``SMTP_CONNECTION``.
+        A recipient is a phone number, a mail address, the path of a webhook, a device's address, or
+        one of ``EVERYONE``, ``HTTP_CONNECTION`` and ``SMTP_CONNECTION``.
         """
         self._scripts.script(recipient, answers, then)
 

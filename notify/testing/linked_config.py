@@ -4,6 +4,7 @@ They can add API keys and callbacks to it without changing the user's files.
 """
 
 import json
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,16 +15,29 @@ from notify.config.folders import private_file
 from notify.config.toml_files import read_toml
 
 LINKED_CONFIG: Final = "linked-config"
+_CHANNELS: Final = "channels"
 _COPIED_KEYS: Final = ".copied-api-keys.json"
 
 
 def link_config(source: Path, config: Path) -> None:
-    """Fills ``config`` with links to what it lacks of ``source``, except API keys and callbacks."""
-    config.mkdir(exist_ok=True)
+    """Fills ``config`` with links to what it lacks of ``source``, except API keys and callbacks.
+
+    The optional channels are switched on.
+    """
+    channels = source / _CHANNELS
+    if config.joinpath(_CHANNELS).is_symlink():  # as an earlier release has left it
+        config.joinpath(_CHANNELS).unlink()
+    config.joinpath(_CHANNELS).mkdir(parents=True, exist_ok=True)
+    _link(config / _CHANNELS, [*channels.glob("*.toml"), *channels.glob("optional/*.toml")])
+    _link(config, source.iterdir())
+
+
+def _link(config: Path, paths: Iterable[Path]) -> None:
+    """Replaces the links in a directory. Of two paths with the same name, the first counts."""
     for path in config.iterdir():
         if path.is_symlink() or path.name == CALLBACKS_FILE:
             path.unlink()
-    for path in source.absolute().iterdir():
+    for path in map(Path.absolute, paths):
         if path.name not in (KEYS_FILE, CALLBACKS_FILE) and not (config / path.name).exists():
             (config / path.name).symlink_to(path)
 

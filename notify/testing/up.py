@@ -73,14 +73,15 @@ def run_up(
         environ = {"NOTIFY_LOG_FORMAT": "text", **os.environ}
         environ |= environment(servers, sandbox, directory, _namespace(directory))
         environ[WEBHOOK_SANDBOX] = "" if real_webhooks else sandbox.http_url
-        settings = load_settings(source, environ)
-        provision.declare_all(settings)
 
         link_config(source, config)
         sync_api_keys(source, config)
         if (source / CALLBACKS_FILE).exists():
             with private_file(config / CALLBACKS_FILE) as copy:
                 copy.write((source / CALLBACKS_FILE).read_bytes())
+        settings = load_settings(config, environ)
+        provision.declare_all(settings)
+
         needs_callback = "webhook" in settings.channels and _APPLICATION not in settings.callbacks
         application = SampleApplication(
             _APPLICATION,

@@ -10,6 +10,7 @@ from notify.config.users import read_users
 from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
 from notify.operations.push_keys import push_key_problems
+from notify.people.checks import check_workflows
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates import check_templates
@@ -35,6 +36,7 @@ def check(context: Context) -> None:
         if not problems:
             schedules, schedule_problems = read_folder(settings, context.templates)
             problems.extend(schedule_problems)
+            problems.extend(check_workflows(settings))
         settings.console.check_login()
         if settings.console.login == "users":
             read_users(settings.directory)

@@ -1,7 +1,9 @@
 """A work queue: decodes each message, has the pipeline deliver it, and returns a ``Settlement``."""
 
 import logging
+import re
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, Literal
@@ -9,6 +11,7 @@ from typing import Any, Final, Literal
 from notify.broker.topology import RETURN_EXCHANGE, work_queue
 from notify.compat.delivery import is_old_heartbeat, is_unverified, own_envelope
 from notify.core.message import EXCHANGE, Envelope, decode, decode_published, pinned_provider
+from notify.core.runs import PERSON
 from notify.core.untrusted_json import read_json
 from notify.delivery.alone import deliver_alone
 from notify.delivery.health import Consuming
@@ -23,6 +26,7 @@ log = logging.getLogger(__name__)
 
 _NOTE_EVERY: Final = 1.0
 _UNVERIFIED_DELAY: Final = 5.0
+_DELAY_QUEUE: Final = re.compile(r"notify\.delay\.[a-z]+\.([0-9]{1,6})s")
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +75,8 @@ class WorkQueue:
         except MessageError as error:
             log.warning("message refused", extra=event(problem=str(error)))
             return Settlement("reject", "is not a notification")
+        if published is not None and self.channel == PERSON:
+            published += _seconds_delayed(message.headers)
         self._note_progress(envelope, info["exchange"], published)
         id = envelope.notification.id
         self.handling += 1
@@ -134,6 +140,12 @@ class WorkQueue:
         consuming, reason = health.consuming(urgent=self.priority == "urgent")
         ledger.note_pause(self.name, "" if consuming is Consuming.EVERYTHING else reason)
         return consuming, reason
+
+
+def _seconds_delayed(headers: Mapping[str, Any]) -> int:
+    """How long a message was in a delay queue. Most runs wait there, which is no backlog."""
+    found = _DELAY_QUEUE.fullmatch(str(headers.get("x-first-death-queue", "")))
+    return int(found[1]) if found else 0
 
 
 def _read_body(body: str | bytes) -> Any:

@@ -22,14 +22,14 @@ _MARGIN: Final = _START_EVERY + timedelta(hours=1)
 _FIRINGS: Final = 2000
 
 
-def check_workflows(settings: Settings, templates: Templates) -> list[str]:
+def check_workflows(settings: Settings) -> list[str]:
     """Returns the problems of all workflows, each with its file; none on a site without people.
 
     Invalid templates are passed over, because ``check_templates`` reports them.
     """
     if PERSON not in settings.channels or settings.application.channels:
         return []
-    problems = []
+    problems, templates = [], Templates(settings.templates)
     for name in templates.names():
         try:
             workflow = templates.get(name).workflow

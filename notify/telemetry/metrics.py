@@ -30,6 +30,7 @@ from prometheus_client import (
 from notify.config import Settings
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
+from notify.core.runs import PERSON
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -116,7 +117,8 @@ class WorkerMetrics(ProcessMetrics):
         self.notifications = self._counter(
             "notify_notifications",
             "Messages handled, by result; delivered means accepted by a provider, not confirmed"
-            " by a receipt",
+            " by a receipt, and for a run that it is routed; waiting counts a run's waits; closed"
+            " means the status skipped",
             *_QUEUE,
             "done",
             "reason",
@@ -184,8 +186,12 @@ class WorkerMetrics(ProcessMetrics):
     def begin(self, channel: str, priority: str, providers: Iterable[str]) -> None:
         """Starts the series of one queue at zero."""
         queue = (channel, priority)
-        for seconds in (self.delivery_seconds, self.queue_wait_seconds, self.turn_seconds):
+        for seconds in (self.queue_wait_seconds, self.turn_seconds):
             seconds.labels(*queue)
+        if channel == PERSON:  # a run waits on purpose, so only its messages have a delivery time
+            self.notifications.labels(*queue, "waiting", "")
+        else:
+            self.delivery_seconds.labels(*queue)
         for result in ("delivered", "skipped"):
             self.notifications.labels(*queue, result, "")
         for refusal in ("duplicate", "stale", "conflict", "busy", "unpublished"):

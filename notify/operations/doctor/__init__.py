@@ -5,7 +5,7 @@ API and this machine have a module of their own.
 """
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
@@ -25,6 +25,7 @@ from notify.operations.doctor.checks import (
     warning,
 )
 from notify.operations.push_keys import push_key_problems
+from notify.people.checks import check_workflows
 from notify.templates import check_templates
 
 _Facts = TypeVar("_Facts")
@@ -79,7 +80,7 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     old_keys = (warning("config-old", line) for line in settings.deprecations)
     yield from unless_fine("config-old", old_keys, "no key of an earlier release is in use")
     yield from host.check_secrets(secret_files(root))
-    yield from _check_templates(settings.templates)
+    yield from _check_templates(settings.templates, check_workflows(settings))
     unmerged = (
         warning(
             "config-new",
@@ -135,8 +136,8 @@ def check_servers(settings: Settings, go_live: bool = False) -> Iterator[Finding
         yield critical("beat-leads", str(error))
 
 
-def _check_templates(directory: Path) -> list[Finding]:
-    problems = check_templates(directory) if directory.is_dir() else []
+def _check_templates(directory: Path, of_workflows: Sequence[str] = ()) -> list[Finding]:
+    problems = [*check_templates(directory), *of_workflows] if directory.is_dir() else []
     findings = (critical("config-templates", problem) for problem in problems)
     return unless_fine("config-templates", findings, "every template can be rendered")
 

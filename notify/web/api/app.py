@@ -8,6 +8,7 @@ from notify.web.api import (
     alertmanager,
     callback_schema,
     docs,
+    inbox,
     people,
     receipts,
     sending,
@@ -55,9 +56,12 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(templates.router)
     app.include_router(suppressions.router)
     app.include_router(people.router)
+    app.include_router(inbox.router)
     app.include_router(health_router())
     app.include_router(receipts.router)
     app.include_router(preferences.router)
+    app.include_router(inbox.browser_router)
+    app.include_router(inbox.preflight_router)
     app.include_router(docs.router)
     app.webhooks.include_router(callback_schema.router)
     answer_with_problems(app)

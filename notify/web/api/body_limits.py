@@ -7,13 +7,14 @@ from pydantic import BaseModel
 from notify.config import Settings
 from notify.web.api.alert_texts import MAX_ALERTS, AlertGroup
 from notify.web.api.bodies import BodyLimits, RowLimits
+from notify.web.api.inbox_models import ItemsToArchive, ItemsToRead
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
 from notify.web.api.people_models import PreferenceChanges
 
 MAX_BODY: Final = 10_000_000
 RECEIPT_LIMITS: Final = BodyLimits(size=1_000_000, values=200_000)
 _SMALL: Final = BodyLimits(size=65_536, values=100)
-_PREFERENCES: Final = BodyLimits(size=65_536, values=2_000)
+_SMALL_LISTS: Final = BodyLimits(size=65_536, values=2_000)
 _ALERT_VALUES: Final = 500_000
 # Lowering ``send.max_bytes`` does not lower the limits, because a request may be larger than its
 # notification: it can be indented, and hold variables that only another channel's text uses.
@@ -32,7 +33,7 @@ def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     if model is AlertGroup:
         rows = RowLimits(field="alerts", count=MAX_ALERTS, each=_notification_limits(settings))
         return BodyLimits(size=MAX_BODY, values=_ALERT_VALUES, rows=rows)
-    return _PREFERENCES if model is PreferenceChanges else _SMALL
+    return _SMALL_LISTS if model in (PreferenceChanges, ItemsToRead, ItemsToArchive) else _SMALL
 
 
 def _notification_limits(settings: Settings) -> BodyLimits:

@@ -1,0 +1,209 @@
+"""The inbox over HTTP: for an application's server with its API key, and for a person's browser.
+
+Both get the same three operations. A browser has the token of a link in place of a key.
+"""
+
+import hashlib
+import time
+from collections.abc import Callable, Sequence
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Depends, Header, Query, Request, Response
+
+from notify.config import Settings
+from notify.config.api_keys import ApiKey
+from notify.config.links import LINKS_PATH
+from notify.core.inbox import INBOX_CHANNEL, InboxPage
+from notify.core.person import person_key
+from notify.intake.permissions import id_from_text
+from notify.operations.inbox import PersonInbox
+from notify.web.api.access import BODY_PROBLEMS, GuardedRoute, KeyedRoute, PeopleKey, Responder
+from notify.web.api.inbox_models import (
+    InboxChange,
+    InboxListing,
+    InboxQuery,
+    ItemsToArchive,
+    ItemsToRead,
+)
+from notify.web.api.people import PersonId
+from notify.web.api.problems import ProblemError, documented
+from notify.web.services import ArchiveSlot, Services, ServicesDep
+
+_HEADERS: Final = {
+    # A browser may keep a page, but must ask whether it has changed. A shared cache may not.
+    "Cache-Control": "private, no-cache",
+    "X-Content-Type-Options": "nosniff",
+}
+_PREFLIGHT: Final = {
+    "Access-Control-Allow-Methods": "GET, POST",
+    "Access-Control-Allow-Headers": "Content-Type, If-None-Match",
+    "Access-Control-Max-Age": "3600",
+}
+_READ_PROBLEMS: Final = ("not-found", "misconfigured", "archive-unavailable")
+_CHANGE_PROBLEMS: Final = documented([*BODY_PROBLEMS, *_READ_PROBLEMS, "ledger-unavailable"])
+
+_Query = Annotated[InboxQuery, Query()]
+_KnownTags = Annotated[
+    str | None,
+    Header(alias="If-None-Match", description="The `ETag` of an earlier response to this request."),
+]
+
+
+def _require_inbox(settings: Settings) -> None:
+    if INBOX_CHANNEL not in settings.channels:
+        settings.raise_if_invalid(INBOX_CHANNEL)
+        raise ProblemError("not-found", "The channel inbox is not configured")
+
+
+def _listing(page: InboxPage, known_tags: str | None) -> Response:
+    """The ETag is a hash of the body, so it also changes when items are purged or erased."""
+    body = InboxListing.model_validate(page).model_dump_json().encode()
+    tag = f'"{hashlib.sha256(body).hexdigest()[:32]}"'
+    headers = {**_HEADERS, "ETag": tag}
+    # A proxy that compresses the response makes its tag weak.
+    known = {each.strip().removeprefix("W/") for each in (known_tags or "").split(",")}
+    if known & {tag, "*"}:
+        return Response(status_code=304, headers=headers)
+    return Response(body, headers=headers, media_type="application/json")
+
+
+def _mark(inbox: PersonInbox, ids: Sequence[str] | None, *, archive: bool = False) -> InboxChange:
+    changed = inbox.mark_all_read() if ids is None else inbox.mark(ids, archive=archive)
+    return InboxChange(changed=changed, unread=inbox.unread_count())
+
+
+# For an application's server
+
+
+class _KeyedInboxRoute(KeyedRoute):
+    def authorize(self, request: Request) -> None:
+        _require_inbox(request.app.state.services.settings)
+
+
+router = APIRouter(
+    prefix="/v1/people/{id}/inbox",
+    tags=["inbox"],
+    route_class=_KeyedInboxRoute,
+    dependencies=[ArchiveSlot],
+)
+
+
+@router.get(
+    "",
+    response_model=InboxListing,
+    response_description="One page, with its `ETag`.",
+    responses={304: {"description": "The page has not changed."}, **documented(_READ_PROBLEMS)},
+)
+def list_inbox(
+    id: PersonId,
+    query: _Query,
+    key: PeopleKey,
+    services: ServicesDep,
+    known_tags: _KnownTags = None,
+) -> Response:
+    """Lists a person's items from all applications, and counts the unread ones."""
+    inbox = PersonInbox(services.stores, person_key(id))
+    return _listing(InboxPage() if key.isolated else inbox.page(**dict(query)), known_tags)
+
+
+@router.post("/read", response_description="The items are read.", responses=_CHANGE_PROBLEMS)
+def mark_inbox_read(
+    id: PersonId, request: ItemsToRead, key: PeopleKey, services: ServicesDep
+) -> InboxChange:
+    """Marks some or all items as read. A workflow that waits for one of them to be read ends."""
+    return _mark_with_key(services, key, id, request.ids)
+
+
+@router.post("/archive", response_description="The items are archived.", responses=_CHANGE_PROBLEMS)
+def archive_inbox_items(
+    id: PersonId, request: ItemsToArchive, key: PeopleKey, services: ServicesDep
+) -> InboxChange:
+    """Marks items as read, and moves them to the archived list."""
+    return _mark_with_key(services, key, id, request.ids, archive=True)
+
+
+def _mark_with_key(
+    services: Services, key: ApiKey, person: str, ids: list[str] | None, *, archive: bool = False
+) -> InboxChange:
+    inbox = PersonInbox(services.stores, person_key(person))
+    if key.test:
+        return InboxChange(changed=0, unread=0 if key.isolated else inbox.unread_count())
+    if ids is not None:  # as everywhere, an application may leave its own name out of an id
+        ids = [*ids, *(id_from_text(key, each) for each in ids if each.isprintable())]
+    return _mark(inbox, ids, archive=archive)
+
+
+# For a person's browser
+
+
+def _cors_headers(request: Request) -> dict[str, str]:
+    origin, headers = request.headers.get("origin"), {"Vary": "Origin"}
+    if origin in request.app.state.services.settings.inbox.origins:
+        headers["Access-Control-Allow-Origin"] = str(origin)
+        headers["Access-Control-Expose-Headers"] = "ETag, Retry-After"
+    return headers
+
+
+class _LinkRoute(GuardedRoute):
+    """A route for whoever has a valid inbox token. Pages of the configured origins can read all
+    its responses, so that they can tell an expired token from a network error."""
+
+    def guard(self) -> Callable[[Request], None]:
+        def check_token(request: Request) -> None:
+            settings = request.app.state.services.settings
+            request.state.problem_headers = _HEADERS | _cors_headers(request)
+            _require_inbox(settings)
+            link = settings.links.read(request.path_params["token"], "inbox", now=time.time())
+            if link is None:
+                raise ProblemError("invalid-link")
+            request.scope["auth"] = link
+
+        return check_token
+
+    def responder(self) -> Responder:
+        respond = super().responder()
+
+        async def with_headers(body: Any, request: Request) -> Response:
+            response = await respond(body, request)
+            response.headers.update(request.state.problem_headers)
+            return response
+
+        return with_headers
+
+
+async def _inbox_of_link(request: Request, services: ServicesDep) -> PersonInbox:
+    return PersonInbox(services.stores, request.auth.person)
+
+
+_OwnInbox = Annotated[PersonInbox, Depends(_inbox_of_link)]
+_BROWSER_PATH: Final = f"{LINKS_PATH}/{{token}}/inbox"
+browser_router = APIRouter(
+    prefix=_BROWSER_PATH,
+    include_in_schema=False,
+    route_class=_LinkRoute,
+    dependencies=[ArchiveSlot],
+)
+# A preflight needs no valid token: the request that follows it gets the error.
+preflight_router = APIRouter(prefix=_BROWSER_PATH, include_in_schema=False)
+
+
+@browser_router.get("")
+def list_own_inbox(query: _Query, inbox: _OwnInbox, known_tags: _KnownTags = None) -> Response:
+    return _listing(inbox.page(**dict(query)), known_tags)
+
+
+@browser_router.post("/read")
+def mark_own_inbox_read(request: ItemsToRead, inbox: _OwnInbox) -> InboxChange:
+    return _mark(inbox, request.ids)
+
+
+@browser_router.post("/archive")
+def archive_own_items(request: ItemsToArchive, inbox: _OwnInbox) -> InboxChange:
+    return _mark(inbox, request.ids, archive=True)
+
+
+@preflight_router.options("")
+@preflight_router.options("/read")
+@preflight_router.options("/archive")
+async def allow_origin(request: Request) -> Response:
+    return Response(status_code=204, headers=_PREFLIGHT | _cors_headers(request))

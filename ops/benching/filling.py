@@ -2,6 +2,7 @@
 
 They are spread over a hundred days. As in life, columns depend on each other (a provider belongs to
 one channel), so that two common values may have no row in common: the hardest case for an index.
+Every fifth record is a callback, and a few other webhooks hide among them.
 """
 
 import json
@@ -42,6 +43,8 @@ def fill(store: Store, records: int) -> None:
             _add_records(connection, records)
             _add_letters(connection)
             _add_what_follows(connection)
+        if not connection.exec_driver_sql("SELECT max(at) FROM provider_errors").scalar():
+            _add_recent_sums(connection)
         for index in indexes:
             index.create(connection, checkfirst=True)
         if empty and store.dialect == "postgresql":
@@ -79,6 +82,11 @@ def _add_records(connection: Connection, records: int) -> None:
     at = f"{micros(datetime.now(UTC)) - _SPAN} + n * {_SPAN // records}"
     person = f"n / 3 % {records // 60}"
     reasons = _pick("n / 30", ["recipient_refused"] * 3 + ["retries_exhausted", "refused"])
+    hook, callback = "n % 5 = 3", "n % 5 = 3 AND n % 50000 <> 8"
+    application = (
+        f"CASE WHEN {callback} THEN 'status' WHEN n % 7 = 0 THEN 'file-' || (n / 10000)"
+        " WHEN n % 21 = 8 THEN 'crm' ELSE 'shop' END"
+    )
     _insert(
         connection,
         "notifications",
@@ -89,22 +97,25 @@ def _add_records(connection: Connection, records: int) -> None:
         changed_at=f"{at} + 200000",
         generation=1,
         latest=True,
-        id="CASE WHEN n % 7 = 0 THEN 'file-' || (n / 10000) ELSE 'shop' END || ':' || n",
-        application="CASE WHEN n % 7 = 0 THEN 'file-' || (n / 10000) ELSE 'shop' END",
-        state="CASE WHEN n % 10 = 0 THEN 'failed' WHEN n % 997 = 0 THEN 'undelivered'"
-        " WHEN n % 3 = 2 THEN 'sent' ELSE 'delivered' END",
-        channel=_pick("n", ["sms", "sms", "email"]),
-        provider=_pick("n", ["texts", "spare", "mails"]),
+        id=f"{application} || ':' || n",
+        application=application,
+        state=f"CASE WHEN n % 10 = 0 THEN 'failed' WHEN {hook} THEN 'sent'"
+        " WHEN n % 997 = 0 THEN 'undelivered' WHEN n % 3 = 2 THEN 'sent' ELSE 'delivered' END",
+        channel=f"CASE WHEN {hook} THEN 'webhook' ELSE {_pick('n', ['sms', 'sms', 'email'])} END",
+        provider=f"CASE WHEN {callback} THEN 'callback-shop' WHEN {hook} THEN 'hooks'"
+        f" ELSE {_pick('n', ['texts', 'spare', 'mails'])} END",
         provider_id=f"CASE WHEN n = 11 THEN 'SM11' WHEN n % 10 > 0 THEN {_scattered('n')} END",
         priority="'normal'",
         recipient="'+49***00'",
         recipient_key=f"CASE WHEN n % 99 = 0 THEN '{digest('sms', ON_CALL)}'"
         f" WHEN n % 3 = 1 AND {person} = 3 THEN '{digest('sms', CUSTOMER)}'"
         f" ELSE {_scattered(f'{person} * 3 + n % 3')} END",
-        template=f"{_pick('n', ['code-', 'code-', 'invoice-'])} || (n % 11 / 4)",
+        template=f"CASE WHEN NOT {hook} THEN {_pick('n', ['code-', 'code-', 'invoice-'])}"
+        " || (n % 11 / 4) END",
         reason=f"CASE WHEN n % 10000 = 0 THEN 'poison' WHEN n % 10 = 0 THEN {reasons} END",
         code=f"CASE WHEN n % 10 = 0 THEN {_pick('n', ['21211', '30003', '550'])} END",
-        labels=_json({"team": "<(n % 9)>"}),
+        labels=f"CASE WHEN {callback} THEN {_json({'callback': 'shop'})}"
+        f" ELSE {_json({'team': '<(n % 9)>'})} END",
         attempts="'[]'",
     )
     connection.exec_driver_sql(f"UPDATE meta SET value = {records} WHERE name = 'changes'")
@@ -135,9 +146,27 @@ def _add_letters(connection: Connection) -> None:
         archived_at="changed_at",
         count=1,
         state="CASE WHEN seq % 13 < 2 THEN 'replayed' ELSE 'open' END",
-        batch="nullif(application, 'shop')",
+        batch="nullif(nullif(application, 'shop'), 'crm')",
         words=f"'{_TEXT}'",
     )
+
+
+def _add_recent_sums(connection: Connection) -> None:
+    """Adds the sums by application and of failed attempts, as far back as charts reach."""
+    newest = "notifications WHERE seq > (SELECT max(seq) * 9 / 10 FROM notifications)"
+    at = f"changed_at / {_QUARTER} * {_QUARTER}"
+    _insert(
+        connection,
+        "application_activity",
+        f"{newest} AND application <> 'status' GROUP BY 1, 2, 3",
+        at=at,
+        application="application",
+        state="CASE state WHEN 'delivered' THEN 'sent' ELSE state END",
+        count="count(*)",
+    )
+    source = f"{newest} AND state = 'failed' GROUP BY 1, 2, 3"
+    columns = {"at": at, "channel": "channel", "provider": "provider", "count": "count(*)"}
+    _insert(connection, "provider_errors", source, **columns)
 
 
 def _add_what_follows(connection: Connection) -> None:
@@ -146,7 +175,8 @@ def _add_what_follows(connection: Connection) -> None:
         connection,
         "notification_labels",
         "notifications ORDER BY 1, 2, 3, 4",
-        label=_pick("seq", [label_key("team", str(n)) for n in range(9)]),
+        label=f"CASE application WHEN 'status' THEN {label_key('callback', 'shop')}"
+        f" ELSE {_pick('seq', [label_key('team', str(n)) for n in range(9)])} END",
         **{name: name for name in ("state", "channel", "created_at", "seq")},
     )
     label = {"name": "'team'", "value": "substr(labels, 11, 1)", "dead_at": "dead_at"}

@@ -1,6 +1,7 @@
 """The operators' screens, in a browser."""
 
 import csv
+import re
 from collections.abc import Iterable
 from copy import copy
 from dataclasses import replace
@@ -338,7 +339,9 @@ def test_the_overview_shows_the_last_day_and_what_waits(site: Deployment, page: 
         file.write('look_every = "1s"\nheartbeats = false\n')
     exporter = site.start("exporter")
     page.goto("/overview")
-    expect(page.locator("svg[aria-label*='Peak']:has(rect)")).to_have_count(4)
+    expect(page.locator("section", has_text="In queues now")).to_contain_text("peak")
+    chart = page.locator("section", has=page.get_by_role("link", name="SMS", exact=True))
+    expect(chart).to_contain_text(re.compile(r"[1-9][\d,]* sent · [1-9][\d,]* failed"))
     exporter.stop()
     expect(page.locator("section", has_text="Doctor")).to_contain_text("critical")
     expect(page.locator("tr", has_text="email.normal").locator("td").first).to_have_text("1")
@@ -371,8 +374,8 @@ def test_a_replay_outlives_the_web_process(deployment: Deployment) -> None:
     ("variable", "address", "lost"),
     [
         ("NOTIFY_REDIS_URL", "redis://127.0.0.1:{}", "in use"),
-        ("NOTIFY_MANAGEMENT_URL", "http://127.0.0.1:{}", "Queues at"),
-        ("NOTIFY_ARCHIVE_URL", "postgresql://notify@127.0.0.1:{}/notify", "known as delivered"),
+        ("NOTIFY_MANAGEMENT_URL", "http://127.0.0.1:{}", "idle queue"),
+        ("NOTIFY_ARCHIVE_URL", "postgresql://notify@127.0.0.1:{}/notify", "confirmed delivered"),
     ],
 )
 def test_a_server_that_is_away_costs_the_overview_only_its_part(
@@ -383,7 +386,7 @@ def test_a_server_that_is_away_costs_the_overview_only_its_part(
     other.api_url, other.console_url = (f"http://127.0.0.1:{ports[n]}" for n in ("api", "console"))
     other.environ = site.environ | {variable: address.format(ports["nobody"])}
     process = other.api(console=True)
-    parts = {"in use", "Queues at", "known as delivered", "notice bad"}
+    parts = {"in use", "idle queue", "confirmed delivered", "notice bad"}
 
     def shown() -> bool:
         text = get(other, "/overview").text

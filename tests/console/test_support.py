@@ -256,7 +256,7 @@ def test_suppressions_are_added_found_paged_revealed_and_lifted(
         press(page, "Suppress the recipient")
         says(page, answer)
     search(page, "ada@EXAMPLE.com")
-    says(page, "is suppressed", "Nothing was found", "never handed it")
+    says(page, "is suppressed", "Nothing was found", "never have sent it")
     check_page(page, "nothing-found")
 
     with closing(provision.suppressions(site.settings)) as stored:

@@ -25,6 +25,8 @@ from notify.errors import (
 from notify.telemetry.logs import event, safe_traceback
 from notify.web.console import (
     actions,
+    activity,
+    applications,
     batches,
     dead,
     dismiss,
@@ -33,6 +35,7 @@ from notify.web.console import (
     notification,
     overview,
     person,
+    previews,
     providers,
     replay,
     runbooks,
@@ -47,6 +50,7 @@ log = logging.getLogger(__name__)
 
 SCREENS: Final[tuple[APIRouter, ...]] = (
     find.router,
+    activity.router,
     notification.router,
     person.router,
     suppressions.router,
@@ -60,6 +64,8 @@ SCREENS: Final[tuple[APIRouter, ...]] = (
     providers.router,
     batches.router,
     schedules.router,
+    previews.router,
+    applications.router,
 )
 
 # A handler may set its own value for one of these.

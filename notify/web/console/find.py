@@ -1,4 +1,4 @@
-"""The screen Find, which is the start page.
+"""Find, which is the start page.
 
 What was typed must not reach a URL, and with it histories and proxies' logs. Nor must its digest:
 all phone numbers of a country are hashed in minutes. So each search gets a random path, and its
@@ -17,6 +17,7 @@ from notify.operations import find as finding
 from notify.operations.find import Found, how_long_kept, person_meant, recipients_meant
 from notify.recipients import channel_of
 from notify.web.console.access import Viewer
+from notify.web.console.activity import ActivityQuery, filter_choices
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
 from notify.web.services import ServicesDep
 
@@ -29,9 +30,16 @@ _LATEST: Final = 10
 
 @router.get("/")
 def start(request: Request, services: ServicesDep, user: Viewer) -> Response:
-    latest = services.stores.records.find(RecordFilter(limit=_LATEST))
-    kept = how_long_kept(services.settings)
-    return render(request, "find.html", text="", page=latest, unrecorded=(), kept=kept)
+    wanted, query = RecordFilter(limit=_LATEST, hide_internal=True, bounded=True), ActivityQuery()
+    return render(
+        request,
+        "find.html",
+        text="",
+        page=services.stores.records.find(wanted),
+        query=query,
+        choices=filter_choices(services, query),
+        kept=how_long_kept(services.settings),
+    )
 
 
 @router.post("/")

@@ -1,39 +1,53 @@
-"""The overview. Its parts are read side by side: a server that is away costs only its own."""
+"""The Overview. Its parts are read side by side, so a server that is down costs only its own."""
 
 import time
-from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Mapping
+from collections import defaultdict
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from datetime import UTC, datetime
+from functools import partial
+from typing import Annotated, Any, Final
 
-from fastapi import APIRouter, FastAPI, Request, Response
+from fastapi import APIRouter, FastAPI, Query, Request, Response
 
 from notify.archive import Filter
+from notify.archive.records.sums import Periods
+from notify.core.callbacks import CALLBACK_PROVIDER_PREFIX
 from notify.core.record import State
+from notify.core.runs import PERSON
 from notify.operations.doctor import check_servers, look_twice
 from notify.operations.doctor.checks import Check, Finding, Severity, causes_first
 from notify.operations.providers import provider_health
 from notify.operations.queues import read_queues
 from notify.web.console.access import Viewer
+from notify.web.console.activity import ANY_FAILURE, FAILURES, application_names
 from notify.web.console.background import CachedReader
 from notify.web.console.dead import MAX_COUNTED
 from notify.web.console.pages import PAGE_SIZE, render
+from notify.web.console.ranges import (
+    RANGES,
+    RangeName,
+    Series,
+    Tally,
+    TimeRange,
+    provider_tallies,
+)
 from notify.web.services import Services
 
-_QUARTER: Final = timedelta(minutes=15)
-_QUARTERS: Final = 96
 # The page is sent without the parts that have not come after so many seconds.
 _PATIENCE: Final = 1.0
+_CHARTED_APPLICATIONS: Final = 12
 
 
 @asynccontextmanager
 async def _readers(app: FastAPI) -> AsyncIterator[None]:
     services: Services = app.state.services
     app.state.readers = {
-        "archive": CachedReader(lambda: _read_archive(services)),
         "redis": CachedReader(lambda: _read_redis(services)),
         "broker": CachedReader(lambda: read_queues(services.stores), every=4, max_age=15),
+    }
+    app.state.archive_readers = {
+        name: CachedReader(partial(_read_archive, services, each)) for name, each in RANGES.items()
     }
     app.state.doctor = CachedReader(lambda: _read_findings(services), every=60, max_age=300)
     yield
@@ -43,61 +57,73 @@ router = APIRouter(lifespan=_readers)
 
 
 @router.get("/overview")
-def overview(request: Request, user: Viewer) -> Response:
-    readers, doctor = request.app.state.readers, request.app.state.doctor
+def overview(
+    request: Request, user: Viewer, chosen: Annotated[RangeName, Query(alias="range")] = "1d"
+) -> Response:
+    state = request.app.state
+    readers = state.readers | {"archive": state.archive_readers[chosen]}
     deadline = time.monotonic() + _PATIENCE
     for reader in readers.values():
         reader.refresh()
-    parts: dict[str, Any] = {
+    values: dict[str, Any] = {
         name: each.get(deadline - time.monotonic()) for name, each in readers.items()
     }
-    doctor.refresh()
-    return render(request, "overview.html", doctor=doctor.get(0), max_counted=MAX_COUNTED, **parts)
+    state.doctor.refresh()
+    values |= {"doctor": state.doctor.get(0), "ranges": RANGES, "chosen": chosen}
+    values |= {"any_failure": ANY_FAILURE, "max_counted": MAX_COUNTED}
+    return render(request, "overview.html", **values)
 
 
-def _last_day(values: Mapping[datetime, float]) -> list[tuple[datetime, float | None]]:
-    """Returns the bars of a chart: each quarter hour up to the present one, with its value."""
-    now = datetime.now(UTC)
-    last = now.replace(minute=now.minute // 15 * 15, second=0, microsecond=0)
-    starts = (last - ago * _QUARTER for ago in reversed(range(_QUARTERS)))
-    return [(start, values.get(start)) for start in starts]
-
-
-def _read_archive(services: Services) -> dict[str, Any]:
-    now = datetime.now(UTC)
-    counts: dict[State, Counter[datetime]] = defaultdict(Counter)
-    seconds: dict[datetime, float] = defaultdict(float)
-    for each in services.stores.records.activity(now - (_QUARTERS - 1) * _QUARTER, now):
-        counts[each.state][each.at] += each.count
-        if each.state is State.SENT:
-            seconds[each.at] += each.seconds
-    sent = counts[State.SENT]
-    failed = counts[State.FAILED] + counts[State.UNKNOWN] + counts[State.UNDELIVERED]
+def _read_archive(services: Services, chosen: TimeRange) -> dict[str, Any]:
+    records, letters, periods = (
+        services.stores.records,
+        services.stores.dead_letters,
+        chosen.periods(),
+    )
+    counts = records.activity_by_period(periods)
+    channels = defaultdict(Series, {name: Series() for name in services.settings.channels})
+    total, tally = Series(), Tally()
+    callbacks = {CALLBACK_PROVIDER_PREFIX + name for name in services.settings.callbacks}
+    for each in counts:
+        if each.provider not in callbacks:
+            channels[each.channel].add(each)
+            # A run's messages are counted on their own channels.
+            if each.channel != PERSON or each.state is not State.ROUTED:
+                total.add(each)
+                tally.add(each)
     batches = services.batches.unfinished(paused=True, limit=PAGE_SIZE)
     return {
-        "totals": {state.value: counts[state].total() for state in State},
-        "sent": _last_day(sent),
-        "failed": _last_day(failed),
-        "latency": _last_day({at: seconds[at] / number for at, number in sent.items()}),
-        "mean_latency": sum(seconds.values()) / sent.total() if sent else None,
-        "open": services.stores.dead_letters.count(Filter(needs_attention=True), MAX_COUNTED + 1),
-        "unknown": services.stores.dead_letters.count(
-            Filter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1
-        ),
+        "periods": periods,
+        "total": total,
+        "tally": tally,
+        "channels": dict(channels),
+        "applications": _by_application(services, periods),
+        "providers": provider_tallies(records, periods, counts),
+        "open": letters.count(Filter(needs_attention=True), MAX_COUNTED + 1),
+        "unknown": letters.count(Filter(state="open", reason="unknown_outcome"), MAX_COUNTED + 1),
         "stopped": [batch for batch in batches if not batch.running],
     }
+
+
+def _by_application(services: Services, periods: Periods) -> dict[str, Series]:
+    """Returns the busiest applications, the busiest first."""
+    found: dict[str, Series] = defaultdict(Series)
+    names, states = application_names(services), (State.SENT, *FAILURES)
+    for each in services.stores.records.application_activity(periods, names, states):
+        found[each.application].add(each)
+    return dict(sorted(found.items(), key=lambda each: -each[1].total)[:_CHARTED_APPLICATIONS])
 
 
 def _read_redis(services: Services) -> dict[str, Any]:
     return {
         "providers": provider_health(services.settings, services.stores.limits),
-        "backlog": _last_day(services.stores.ledger.backlog(datetime.now(UTC))),
+        "backlog": services.stores.ledger.backlog(datetime.now(UTC)),
         "schedules": services.schedules.counts(),
     }
 
 
 def _read_findings(services: Services) -> dict[Check, list[Finding]]:
-    """Returns the doctor's warnings and what is critical, by check; causes come first.
+    """Returns the doctor's warnings and critical findings, by check; causes come first.
 
     Files, secrets and units are left to the command: this process may see only some of them.
     """

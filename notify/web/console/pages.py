@@ -1,5 +1,6 @@
 """What a handler answers with: a page, or after a change a redirect with a message."""
 
+import json
 from typing import Annotated, Any, Final
 from urllib.parse import quote, unquote, urlencode
 
@@ -104,10 +105,12 @@ _TEMPLATES: Final = Environment(
 )
 _TEMPLATES.globals.update(explain=explain, url=url, with_query=with_query)
 _TEMPLATES.filters.update(
+    addressed=wording.addressed,
     ago=times.ago,
     channel=wording.channel_title,
     day_and_time=lambda time: times.local(time, "%-d %B %Y at %H:%M %Z"),
     duration=times.duration,
+    json=lambda value, indent=2: json.dumps(value, indent=indent, ensure_ascii=False, default=str),
     latency=wording.latency,
     local=times.local,
     local_times=times.local_times,

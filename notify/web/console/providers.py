@@ -1,14 +1,17 @@
 """Providers: how each is doing; taking one out of use for a while, and back into it."""
 
+from contextlib import suppress
 from typing import Annotated, Final, Literal
 
-from fastapi import APIRouter, Form, Request, Response
+from fastapi import APIRouter, Form, Query, Request, Response
 
 from notify.config.types import parse_duration
+from notify.errors import StoreUnavailable
 from notify.limits import Mode, ProviderAccount
 from notify.operations.providers import find_provider, provider_health
 from notify.web.console.access import Operator, Viewer
 from notify.web.console.pages import record_action, redirect, render
+from notify.web.console.ranges import RANGES, RangeName, provider_tallies
 from notify.web.services import ServicesDep
 
 router = APIRouter(prefix="/providers")
@@ -19,9 +22,24 @@ _MAX_BY: Final = 64
 
 
 @router.get("")
-def list_providers(request: Request, services: ServicesDep, user: Viewer) -> Response:
+def list_providers(
+    request: Request,
+    services: ServicesDep,
+    user: Viewer,
+    chosen: Annotated[RangeName, Query(alias="range")] = "1d",
+) -> Response:
     providers = provider_health(services.settings, services.stores.limits)
-    return render(request, "providers.html", providers=providers)
+    records, periods, tallies = services.stores.records, RANGES[chosen].periods(), None
+    with suppress(StoreUnavailable):
+        tallies = provider_tallies(records, periods, records.activity_by_period(periods))
+    return render(
+        request,
+        "providers.html",
+        providers=providers,
+        tallies=tallies,
+        ranges=RANGES,
+        chosen=chosen,
+    )
 
 
 @router.get("/{channel}/{name}/pause")

@@ -1,7 +1,9 @@
 """Short names and readable numbers for the console's pages."""
 
+import re
 from typing import Final
 
+from notify.core.callbacks import callback_host
 from notify.core.outcomes import Reason
 from notify.web.console.times import duration
 
@@ -30,6 +32,7 @@ _REASONS: Final[dict[str, str]] = {
     Reason.DELIVERY_LIMIT: "Redelivered too often",
     Reason.POISON: "Crashed its workers",
 }
+_CALLBACK_URL: Final = re.compile(rf"https://([\w-]+){re.escape(callback_host(''))}/")
 _NOUNS: Final = {
     "sms": "SMS",
     "push": "push notification",
@@ -46,6 +49,13 @@ def reason_title(reason: str) -> str:
 def noun(channel: str | None) -> str:
     """What one notification of a channel is called."""
     return _NOUNS.get(channel or "", channel or "notification")
+
+
+def addressed(channel: str | None, recipient: str | None) -> str:
+    """Names a notification by its channel and masked recipient, like "SMS to +49***67"."""
+    if callback := _CALLBACK_URL.match(recipient or ""):
+        return f"callback to {callback[1]}"
+    return f"{noun(channel)} to {recipient}" if recipient else noun(channel)
 
 
 def channel_title(channel: str) -> str:

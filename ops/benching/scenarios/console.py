@@ -1,6 +1,9 @@
 """Each page of the console, and the API's lists, through HTTP with a large archive of each kind."""
 
+import secrets
+import shutil
 import time
+from base64 import b64encode
 from collections.abc import Callable
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -17,6 +20,8 @@ from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from notify import load_settings
 from notify.archive import Filter, Store
+from notify.archive.columns import micros
+from notify.config.folders import private_file
 from notify.operations.api_keys import create_key
 from notify.schedules.store import Schedules
 from notify.testing.local.ports import choose
@@ -30,7 +35,19 @@ _FILTERS: Final = (
     *("label=team=3", "label=team=3&channel=email", "since={day}&text=nowhere"),
     "since={day}&text=parcel",
 )
+_ACTIVITY: Final = (
+    *("", "internal=true", "state=failed,undelivered,unknown", "state=waiting", "channel=webhook"),
+    *("application=crm", "application=nobody", "template=invoice-0", "provider=spare"),
+    *("label=team=3", "label=a=b", "label=callback=shop", "until={day}", "after={position}"),
+    "state=failed,undelivered,unknown&channel=email&application=shop&period=yesterday",
+    *("application=crm&template=code-0", "application=crm&label=team=3", "state=scheduled"),
+    "application=shop&template=code-0&provider=texts&label=team=1",
+    *("state=scheduled&application=shop", "state=scheduled&label=a=b"),
+)
 _PAGES: Final = (
+    *(f"/activity?{each}" for each in _ACTIVITY),
+    *(f"{page}?range={each}" for page in ("/overview", "/providers") for each in ("1h", "1w")),
+    *("/applications", "/templates", "/templates/welcome", "/templates/welcome/html"),
     *("/", "/notifications/shop:11", "/notifications/shop:10", "/dead/1"),
     *(f"{page}?{each}" for page in ("/dead", "/replay") for each in _FILTERS),
     *("/dead?after={middle}", "/dead?sort=oldest", "/replay/question?all=true", "/providers"),
@@ -40,7 +57,7 @@ _PAGES: Final = (
 _SEARCHES: Final = (CUSTOMER, ON_CALL, "nobody@example.com", "shop:11", "SM11", "team=3", "a=b")
 _LISTS: Final = (
     *("", "state=undelivered", "state=cancelled", "channel=email&state=delivered", "label.team=3"),
-    *("label.team=3&channel=email", "changed_after=0"),
+    *("label.team=3&channel=email", "changed_after=0", "state=scheduled"),
 )
 
 
@@ -50,6 +67,7 @@ def run(stage: Stage) -> Findings:
     folder.mkdir(parents=True, exist_ok=True)
     ours = stage.ours(concurrency=1)
     ours.declare()
+    _add_template_and_callback(Path(ours.environ["NOTIFY_CONFIG"]))
     with Schedules(load_settings(environ=ours.environ)) as schedules:
         text = {"channel": "sms", "recipient": CUSTOMER, "body": "Hello"}
         first = schedules.add_once("later-0", text | {"at": datetime.now(UTC) + timedelta(days=9)})
@@ -68,6 +86,18 @@ def run(stage: Stage) -> Findings:
     return Findings(runs=runs, aims=tuple(aims))
 
 
+def _add_template_and_callback(config: Path) -> None:
+    shipped = Path(__file__).parents[3] / "config" / "templates"
+    for name in ("_shared", "welcome"):
+        shutil.copytree(shipped / name, config / "templates" / name, dirs_exist_ok=True)
+    secret = config / "callback-secret"
+    with private_file(secret) as file:
+        file.write(b64encode(secrets.token_bytes(32)))
+    # No worker runs, so nothing is posted to it.
+    callback = f'[shop]\nurl = "http://127.0.0.1:1/"\nsecret_file = "{secret}"\n'
+    (config / "callbacks.toml").write_text(callback)
+
+
 def _measure(stage: Stage, environ: dict[str, str]) -> tuple[Run, ...]:
     """Times each request once a round, after one that warms the caches."""
     records = stage.sizes.records
@@ -75,6 +105,7 @@ def _measure(stage: Stage, environ: dict[str, str]) -> tuple[Run, ...]:
         fill(store, records)
         day = store.find(Filter(limit=1))[0].letter.dead_at - timedelta(days=1)
     places = {"day": f"{day:%FT%R}", "middle": records // 20, "middle_schedule": records // 200}
+    places["position"] = f"{micros(day - timedelta(days=50))}_0"
     _, key = create_key(Path(environ["NOTIFY_CONFIG"]), name="shop", scopes=["read"])
     api, console = (f"127.0.0.1:{port}" for port in choose(["api", "console"]).values())
     environ |= {"NOTIFY_API_LISTEN": api, "NOTIFY_CONSOLE_LISTEN": console}

@@ -1,0 +1,141 @@
+"""Templates: each one rendered with its samples, and a test send."""
+
+from typing import Annotated, Any, Final
+
+from fastapi import APIRouter, Form, Request, Response
+from fastapi.responses import HTMLResponse
+from pydantic import BaseModel, Field
+
+from notify.core.notification import new_id
+from notify.core.runs import PERSON
+from notify.errors import ConfigError, InvalidNotification, NotFound
+from notify.recipients import mask
+from notify.templates import RenderedContent, Template
+from notify.web.console.access import Operator, Viewer
+from notify.web.console.pages import record_action, redirect, render, url
+from notify.web.console.times import ZONE
+from notify.web.services import Services, ServicesDep
+
+router = APIRouter(prefix="/templates")
+
+# The sandbox holds even if the frame's URL is opened by itself. Emails need their inline styles.
+_PREVIEW_HEADERS: Final = {
+    "Content-Security-Policy": (
+        "sandbox; default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:;"
+        " form-action 'none'; base-uri 'none'; frame-ancestors 'self'"
+    ),
+    "X-DNS-Prefetch-Control": "off",
+}
+_SAMPLE_URL: Final = "https://example.com/p/token"
+_TEST_LABELS: Final = {"test": "console"}
+
+
+class SampleSend(BaseModel):
+    """The form of a test send. The page chooses ``id``, so a form sent twice sends once."""
+
+    id: str = Field(default_factory=lambda: f"test-{new_id()}", pattern=r"^test-[\w-]{1,64}$")
+    channel: str = ""
+    recipient: str = ""
+    language: str = ""
+
+
+@router.get("")
+def list_templates(request: Request, services: ServicesDep, user: Viewer) -> Response:
+    found: dict[str, Template | None] = {}
+    for name in services.templates.names():
+        try:
+            found[name] = services.templates.get(name)
+        except ConfigError:
+            found[name] = None
+    return render(request, "templates.html", templates=found)
+
+
+@router.get("/{name}")
+def show_template(
+    request: Request, services: ServicesDep, user: Viewer, name: str, language: str = ""
+) -> Response:
+    try:
+        template = _template(services, name, language)
+    except ConfigError as error:
+        return render(request, "template_invalid.html", name=name, problems=error.problems)
+    return _page(request, services, template, SampleSend(language=language))
+
+
+@router.get("/{name}/html")
+def html_preview(services: ServicesDep, user: Viewer, name: str, language: str = "") -> Response:
+    """The HTML part of an email, for a frame."""
+    template = _template(services, name, language)
+    html = _sample(template, "email", language).html if "email" in template.channels else None
+    if html is None:
+        raise NotFound("this template has no HTML part")
+    return HTMLResponse(html, headers=_PREVIEW_HEADERS)
+
+
+@router.post("/{name}/test")
+def send_test(
+    request: Request,
+    services: ServicesDep,
+    user: Operator,
+    name: str,
+    form: Annotated[SampleSend, Form()],
+) -> Response:
+    template = _template(services, name, form.language)
+    try:
+        if form.channel not in _test_channels(services, template):
+            raise InvalidNotification("channel", "is not available for this template")
+        notification = services.client.render(
+            name,
+            template.samples,
+            id=form.id,
+            channel=form.channel,
+            recipient=form.recipient.strip(),
+            language=form.language or None,
+            labels=_TEST_LABELS,
+        )
+        detail = f"{form.channel} to {mask(notification.recipient)}, as {form.id}"
+        record_action(request, "template test", name, detail)
+        services.client.send(notification)
+    except InvalidNotification as error:
+        field = error.field if error.field in ("channel", "recipient") else ""
+        errors = {field: f"The {error.field} {error.problem}" if field else str(error)}
+        return _page(request, services, template, form, status=400, errors=errors)
+    return redirect(url("/templates", name, language=form.language, sent=form.id))
+
+
+def _template(services: Services, name: str, language: str) -> Template:
+    """Raises ``NotFound``, and ``ConfigError`` for a template with errors in its files."""
+    if name not in services.templates.names():
+        raise NotFound("there is no such template")
+    template = services.templates.get(name)
+    if language and language not in template.languages:
+        raise NotFound("this template has no such translation")
+    return template
+
+
+def _sample(template: Template, channel: str, language: str) -> RenderedContent:
+    return template.render(
+        channel,
+        template.samples,
+        language=language or None,
+        zone=ZONE.get(),
+        preferences_url=_SAMPLE_URL,
+    )
+
+
+def _test_channels(services: Services, template: Template) -> list[str]:
+    channels = [*template.channels, *([PERSON] if template.workflow else [])]
+    return [each for each in dict.fromkeys(channels) if each in services.settings.channels]
+
+
+def _page(
+    request: Request, services: Services, template: Template, form: SampleSend, **values: Any
+) -> Response:
+    samples, problems = {}, {}
+    for channel in template.channels:
+        try:
+            samples[channel] = _sample(template, channel, form.language)
+        except InvalidNotification as error:
+            problems[channel] = str(error)
+    values |= {"samples": samples, "problems": problems, "form": form}
+    values["test_channels"] = _test_channels(services, template)
+    return render(request, "template.html", template=template, **values)

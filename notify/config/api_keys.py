@@ -24,7 +24,7 @@ from notify.core.channels import ChannelName
 
 KEYS_FILE: Final = "api-keys.toml"
 KEY_ID: Final = re.compile(r"[0-9A-Za-z]{8}")
-Scope = Literal["send", "read", "reveal", "suppress", "people"]
+Scope = Literal["send", "read", "reveal", "suppress", "suppressions", "people"]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
 _TOKEN: Final = re.compile(rf"notify_(?:live|test)_({KEY_ID.pattern})_[0-9A-Za-z]{{36}}")
@@ -56,7 +56,8 @@ class ApiKey(Strict):
     """The hash of the key, as "notify api-key create" writes it."""
     scopes: tuple[Scope, ...] = Field(min_length=1)
     """The key's permissions: send (and cancel), read, reveal (a dead letter's recipient),
-    suppress, people (read, change and erase stored people, and send with "to")."""
+    suppress (add a suppression), suppressions (read and remove them),
+    people (read, change and erase stored people, and send with "to")."""
     channels: tuple[ChannelName, ...] | None = None
     """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)

@@ -563,7 +563,7 @@ def test_the_documented_lengths_and_patterns_are_the_enforced_ones(apps: Applica
 
 
 def test_the_documented_callback_is_the_sent_one(shop: Application, site: Deployment) -> None:
-    (webhook,) = openapi()["webhooks"].values()
+    webhook = openapi()["webhooks"]["notification-changed"]
     assert "CallbackBody" in json.dumps(webhook["post"]["requestBody"])
     shop.send("described", labels={"order": "7"})
     until_state(shop, "described", "delivered")

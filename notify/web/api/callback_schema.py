@@ -1,7 +1,7 @@
 """Describes the request that a callback receives, for the OpenAPI document."""
 
 from datetime import datetime
-from typing import Annotated
+from typing import Annotated, Literal
 
 from fastapi import APIRouter, Header, Response
 from pydantic import BaseModel, ConfigDict, Field
@@ -52,3 +52,44 @@ def notification_changed(
     webhook_signature: Annotated[str, Header(description="As defined by Standard Webhooks.")],
 ) -> None:
     """Posted to the application's URL in `callbacks.toml`. Events may repeat, in any order."""
+
+
+class OptOut(BaseModel):
+    """The recipient of a notification has opted out. The event has no recipient."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    id: str = Field(examples=["shop:order-7"])
+    """The notification that the recipient has reacted to. For a STOP, the last SMS before it."""
+    state: Literal["opted_out"]
+    sequence: Literal[0]
+    """The notification's own state has not changed."""
+    at: datetime
+    channel: str
+    provider: str | None
+    reason: Literal["unsubscribe", "complaint", "stop"]
+    """`complaint` includes events whose meaning is unclear."""
+    generation: int
+    labels: dict[str, str]
+
+
+class OptOutBody(BaseModel):
+    """An event in the format of Standard Webhooks."""
+
+    type: Literal["recipient.opted_out"]
+    timestamp: datetime
+    data: OptOut
+
+
+@router.post(
+    "recipient-opted-out",
+    response_class=Response,
+    response_description="Any 2xx status acknowledges the event, and 410 disables the callback.",
+)
+def recipient_opted_out(
+    body: OptOutBody,
+    webhook_id: Annotated[str, Header(description="The same for every retry of an event.")],
+    webhook_timestamp: Annotated[int, Header(description="Seconds since 1970.")],
+    webhook_signature: Annotated[str, Header(description="As defined by Standard Webhooks.")],
+) -> None:
+    """Posted to the application that sent the notification, if its `events` has `opted_out`."""

@@ -8,6 +8,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidati
 
 from notify.core.attachments import MAX_ATTACHMENTS
 from notify.core.channels import CHANNELS
+from notify.core.consent import Scope as SuppressionScope
 from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
 from notify.core.notification import MAX_LABELS
 from notify.core.provider_templates import MAX_PROVIDER_VARIABLES
@@ -426,7 +427,43 @@ class NewSuppression(_Request):
     channel: Channel
     recipient: str
     reason: str = Field(default="requested", pattern=r"^[A-Za-z][A-Za-z _-]{0,31}$")
-    """A word for operators, such as `unsubscribed`."""
+    """A word for operators, such as `unsubscribed`. Applications cannot remove a suppression whose
+    reason is `opted_out`, or mentions STOP, a complaint, spam or abuse."""
+    scope: SuppressionScope = "all"
+    """`optional` is for email: it stops neither urgent email nor that of required categories."""
+
+
+class SuppressionQuery(_Request):
+    channel: Channel | None = None
+    limit: int = Field(default=50, ge=1, le=250)
+    cursor: str | None = Field(default=None, pattern=r"^[0-9]{1,18}$")
+    """The previous page's `next`."""
+
+
+class SuppressionSearch(_Request):
+    channel: Channel
+    recipient: str = Field(examples=["ada@example.com"])
+
+
+class SuppressionEntry(_Answer):
+    id: str = Field(examples=["email-1798000000000000"])
+    channel: str
+    recipient: str
+    """Masked."""
+    reason: str
+    scope: SuppressionScope
+    """`optional` stops neither urgent email nor that of required categories."""
+    source: str
+    """A provider's name, `api`, `operator`, `import` or `notify`."""
+    since: datetime
+    removable: bool
+    """False for a STOP or a complaint."""
+
+
+class SuppressionPage(_Answer):
+    suppressions: list[SuppressionEntry]
+    next: str | None
+    """The `cursor` of the next page, or null on the last one."""
 
 
 class SuppressedRecipient(_Answer):

@@ -49,6 +49,7 @@ _CONSTRAINTS: Final[dict[str, dict[str, dict[str, Any]]]] = {
         },
     },
     "RecipientSearch": {"recipient": _RECIPIENT},
+    "SuppressionSearch": {"recipient": _RECIPIENT},
     "NewSuppression": {"recipient": _RECIPIENT, "reason": {"minLength": 1, "maxLength": 32}},
 }
 

@@ -1,15 +1,38 @@
-"""``POST /v1/suppressions``: an application passes on that somebody has opted out."""
+"""``/v1/suppressions``: applications pass on opt-outs, and read and remove suppressions.
 
-from fastapi import APIRouter, Response
+A suppression's id is its channel and the microsecond in which it began. Its digest would do as
+well, but a phone number can be recovered from that.
+"""
 
+from typing import Annotated, Final
+
+from fastapi import APIRouter, Path, Query, Response, Security
+
+from notify.archive.actions import note_action
+from notify.archive.columns import micros
+from notify.config.api_keys import ApiKey
+from notify.core.callbacks import callback_host
+from notify.core.channels import CHANNELS
+from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
+from notify.ledger.suppressions import Suppression, check_scope
 from notify.recipients import mask
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SuppressKey
-from notify.web.api.models import NewSuppression, SuppressedRecipient
-from notify.web.api.problems import documented
-from notify.web.services import ServicesDep
+from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, KeyWithScope, SuppressKey
+from notify.web.api.models import (
+    NewSuppression,
+    SuppressedRecipient,
+    SuppressionEntry,
+    SuppressionPage,
+    SuppressionQuery,
+    SuppressionSearch,
+)
+from notify.web.api.problems import ProblemError, documented
+from notify.web.services import ArchiveSlot, Services, ServicesDep
 
 router = APIRouter(prefix="/v1/suppressions", tags=["suppressions"], route_class=KeyedRoute)
+
+ManagingKey = Annotated[ApiKey, Security(KeyWithScope("suppressions"), scopes=["suppressions"])]
+_UNKNOWN: Final = "No suppression has this id; it may have been removed or replaced"
 
 
 @router.post(
@@ -24,12 +47,122 @@ router = APIRouter(prefix="/v1/suppressions", tags=["suppressions"], route_class
 def add_suppression(
     request: NewSuppression, key: SuppressKey, services: ServicesDep, response: Response
 ) -> SuppressedRecipient:
-    """Stops all applications from sending to a recipient on a channel. Only operators undo it."""
+    """Stops all applications from sending to a recipient on a channel."""
     require_listed("channel", request.channel, key.channels)
     recipient = checked_recipient(request.channel, request.recipient, services.settings)
+    check_scope(request.channel, request.scope)
     if not key.test:
         added = services.stores.suppressions.add(
-            request.channel, recipient, reason=request.reason, source="api", by=key.name
+            request.channel,
+            recipient,
+            reason=request.reason,
+            source="api",
+            by=key.name,
+            scope=request.scope,
         )
         response.status_code = 201 if added else 200
     return SuppressedRecipient(channel=request.channel, recipient=mask(recipient))
+
+
+@router.get("", responses=documented(["ledger-unavailable"]))
+def list_suppressions(
+    query: Annotated[SuppressionQuery, Query()], key: ManagingKey, services: ServicesDep
+) -> SuppressionPage:
+    """Lists the suppressions that all applications share, newest first. Recipients are masked."""
+    if query.channel:
+        require_listed("channel", query.channel, key.channels)
+    if key.test:
+        return SuppressionPage(suppressions=[], next=None)
+    _require_restored(services)
+    stored, before = services.stores.suppressions, int(query.cursor) if query.cursor else None
+    found = [
+        each
+        for channel in ((query.channel,) if query.channel else _channels(key))
+        for each in stored.page(channel, limit=query.limit + 1, before=before)
+    ]
+    page = sorted(found, key=lambda each: each.since, reverse=True)[: query.limit]
+    return SuppressionPage(
+        suppressions=[_entry(each) for each in page if not _is_callback(each)],
+        next=str(micros(page[-1].since)) if len(found) > len(page) else None,
+    )
+
+
+@router.post("/search", responses=documented([*BODY_PROBLEMS, "ledger-unavailable"]))
+def search_suppressions(
+    search: SuppressionSearch, key: ManagingKey, services: ServicesDep
+) -> SuppressionPage:
+    """Finds a recipient's suppression, if there is one. `POST` keeps the recipient out of logs."""
+    require_listed("channel", search.channel, key.channels)
+    recipient = checked_recipient(search.channel, search.recipient, services.settings)
+    if key.test:
+        return SuppressionPage(suppressions=[], next=None)
+    _require_restored(services)
+    found = services.stores.suppressions.get(search.channel, recipient)
+    return SuppressionPage(suppressions=[_entry(found)] if found else [], next=None)
+
+
+@router.delete(
+    "/{id}",
+    status_code=204,
+    dependencies=[ArchiveSlot],
+    response_description="The recipient is no longer suppressed.",
+    responses=documented(["not-found", "ledger-unavailable", "archive-unavailable"]),
+)
+def remove_suppression(
+    id: Annotated[str, Path(description="The `id` from a list or a search.")],
+    key: ManagingKey,
+    services: ServicesDep,
+) -> None:
+    """Removes a suppression, and records that in the audit log.
+
+    A STOP or a complaint is refused with 403: only an operator or the recipient can remove it.
+    """
+    found, by = _find(id, key, services), f"api:{key.name}"
+    if not found.protected:
+        subject = f"{found.channel} {mask(found.recipient)}"
+        database, stored = services.stores.database, services.stores.suppressions
+        note_action(database, by, "suppression remove", subject, found.failure.detail)
+        if stored.remove_unprotected(found.channel, found.digest, by=by) != "protected":
+            return
+    raise ProblemError(
+        "not-allowed", "Only an operator or the recipient can remove a STOP or a complaint"
+    )
+
+
+def _find(id: str, key: ApiKey, services: Services) -> Suppression:
+    channel, _, since = id.rpartition("-")
+    valid = since.isascii() and since.isdecimal() and len(since) <= 18
+    if valid and channel in _channels(key) and not key.test:
+        _require_restored(services)
+        for found in services.stores.suppressions.page(channel, limit=1, before=int(since) + 1):
+            if _entry(found).id == id and not _is_callback(found):
+                return found
+    raise ProblemError("not-found", _UNKNOWN)
+
+
+def _channels(key: ApiKey) -> tuple[str, ...]:
+    return CHANNELS if key.channels is None else key.channels
+
+
+def _require_restored(services: Services) -> None:
+    """An incomplete list would tell an application that it may write to somebody."""
+    if services.stores.ledger.consent.state().waiting:
+        raise LedgerUnavailable("Redis has lost suppressions, which are being restored")
+
+
+def _is_callback(suppression: Suppression) -> bool:
+    """A disabled callback belongs to one application, and is left to operators."""
+    return suppression.channel == "webhook" and callback_host("") in suppression.recipient
+
+
+def _entry(suppression: Suppression) -> SuppressionEntry:
+    return SuppressionEntry(
+        id=f"{suppression.channel}-{micros(suppression.since)}",
+        channel=suppression.channel,
+        recipient=mask(suppression.recipient),
+        reason=suppression.reason,
+        scope=suppression.scope,
+        source=suppression.source,
+        since=suppression.since,
+        removable=not suppression.protected,
+    )

@@ -22,6 +22,9 @@ UNTIL_LABEL: Final = "notify.until"
 MESSAGE_LABELS: Final = (RUN_LABEL, PERSON_LABEL, CATEGORY_LABEL, UNTIL_LABEL)
 DIGEST_LABEL: Final = "notify.digest"
 """Marks a run that is a digest of other runs."""
+APPLICATION_LABEL: Final = "notify.application"
+"""The API key's name, on a run that may be digested. The prefix of its id would not do, because a
+Python program may begin an id with anything."""
 
 # A message's id and labels extend those of its run, within the limits of any notification.
 MAX_RUN_ID: Final = 110
@@ -61,3 +64,10 @@ def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
     events = (each for each in history if each.get("outcome") == EVENT)
     found = (str(each.get("code")) for each in events if each.get("reason") == EventKind.MESSAGE)
     return list(dict.fromkeys(found))
+
+
+def joined_a_digest(history: Iterable[Mapping[str, Any]]) -> bool:
+    """Whether a run's history shows that it has become an item of a digest."""
+    return any(
+        (each.get("outcome"), each.get("reason")) == (EVENT, EventKind.DIGEST) for each in history
+    )

@@ -81,9 +81,9 @@ class RunPipeline(Pipeline):
 
         started, begun = self.now(), time.monotonic()
         outcome: RunOutcome
-        # The router judges an expired run, because its current step may have reached the person.
-        if isinstance(reserved, PermanentFailure) and reserved is not EXPIRED:
-            outcome, events = reserved, list[AttemptRecord]()
+        events: Sequence[AttemptRecord]
+        if isinstance(reserved, PermanentFailure) and self._ends_run(envelope, reserved):
+            outcome, events = reserved, ()
         else:
             outcome, events = self._until_durable(lambda: self.router.evaluate(envelope, reads))
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
@@ -100,6 +100,14 @@ class RunPipeline(Pipeline):
             history = [*events, failed] if failed else events
             return self._close(envelope, claim, outcome, history, messages)
         return self._continue(envelope, claim, self._next(envelope, outcome), events, failed)
+
+    def _ends_run(self, envelope: Envelope, failure: PermanentFailure) -> bool:
+        """Whether a failure that was found with the claim ends the run without an evaluation."""
+        if failure.reason == Reason.CANCELLED:  # too late for an item that has joined a digest
+            has_joined = partial(self.router.digests.has_joined, envelope.notification)
+            return not self._until_durable(has_joined)
+        # The router judges an expired run, because its current step may have reached the person.
+        return failure is not EXPIRED
 
     def _is_overdue(self, envelope: Envelope, now: datetime) -> bool:
         horizon = self._policies[envelope.notification.priority].give_up_after

@@ -13,6 +13,7 @@ from notify.config.api_keys import ApiKey
 from notify.config.limits import parse_rate
 from notify.core.notification import Notification
 from notify.core.record import State
+from notify.core.runs import PERSON
 from notify.errors import (
     ConfigError,
     IdReused,
@@ -25,6 +26,7 @@ from notify.errors import (
 from notify.intake.building import build, prepare
 from notify.intake.permissions import authorize
 from notify.intake.request import JUST_PASSED, SendRequest
+from notify.intake.runs import mark_application
 from notify.ledger.admissions import Admission, Admissions, Allowance, IdUse
 from notify.recipients import mask
 from notify.templates import Templates
@@ -121,6 +123,8 @@ def submit(
         # The copy has no traceback, which would keep the request's variables in memory.
         return Submission(admission=admission, error=error.with_id(request.id))
 
+    if notification.channel == PERSON:
+        notification = mark_application(notification, templates, key.name)
     seconds = settings.channel(notification.channel).send.retention
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
     admission = replace(

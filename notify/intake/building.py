@@ -70,7 +70,7 @@ def _render(
         tz = zone(request.zone) if request.zone else UTC
         variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
     if request.channel == PERSON:
-        return run_content(template, template.numbers_as_text(variables))
+        return run_content(request, template, template.numbers_as_text(variables))
     rendered = template.render(
         request.channel, template.numbers_as_text(variables), language=language
     )

@@ -12,7 +12,7 @@ from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, read_mailbox
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, MAX_ID, check_encodable
-from notify.core.runs import CATEGORY_LABEL, MESSAGE_LABELS
+from notify.core.runs import APPLICATION_LABEL, CATEGORY_LABEL, MESSAGE_LABELS
 from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.request import SendRequest
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
@@ -42,7 +42,7 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
-    for name in (*_RESERVED_LABELS, *_RUN_LABELS):
+    for name in (*_RESERVED_LABELS, *_RUN_LABELS, APPLICATION_LABEL):
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     return replace(

@@ -20,7 +20,7 @@ from notify.broker.topology import ARCHIVER_QUEUES
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
-from notify.core.runs import PERSON
+from notify.core.runs import PERSON, joined_a_digest
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.errors import NotFound, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger, Record
@@ -133,7 +133,14 @@ def cancel(
     report.cancellation = replace(cancellation, before=before)
     if report.done:
         ledger.cancel(report.cancellation)
-    _count_records(ledger, report)
+    if request.kind == ID and (joined := stores.digests.membership(request.value)):
+        report.counts[outcomes.OUTCOMES[State.ROUTED]] += 1
+        report.notes.append(
+            "It has joined a digest, from which it cannot be removed. To cancel the whole digest:"
+            f" notify cancel {joined.digest.id}"
+        )
+    else:
+        _count_records(ledger, report)
     if report.done:
         end_cancelled(schedules, scheduled, report.cancellation)
         if request.keep_scheduled and report.earlier:
@@ -179,7 +186,8 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         found = ledger.records(messages)
         return any(_is_stopped(found.get(each)) for each in messages)
     if record and record.queue.startswith(f"{PERSON}.") and record.state in _CANCELLABLE:
-        return True  # even if it is being evaluated, because the cancellation covers its messages
+        # Even if it is being evaluated, because the cancellation covers its messages.
+        return not joined_a_digest(record.attempts)
     return _is_stopped(record)
 
 

@@ -1,5 +1,6 @@
 """Runs: how a workflow that is sent to a person becomes messages on the other channels.
 
 ``router`` evaluates a run: it reads the person and the run's progress, asks ``routing`` what to do,
-and publishes what ``messages`` renders. ``checks`` finds workflows that cannot work on a site.
+and publishes what ``messages`` renders. ``digests`` collects several runs into one. ``checks``
+finds workflows that cannot work on a site.
 """

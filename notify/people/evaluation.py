@@ -14,7 +14,7 @@ from notify.ledger import AttemptRecord
 from notify.ledger.runs import RunState
 from notify.ledger.suppressions import Suppression
 from notify.templates import Template
-from notify.templates.workflow import Workflow
+from notify.templates.workflow import DigestContent, Workflow
 
 
 @dataclass(kw_only=True, slots=True)
@@ -28,6 +28,7 @@ class Evaluation:
     state: RunState
     now: datetime
     variables: Mapping[str, Any] = field(repr=False)
+    digest: DigestContent | None = field(default=None, repr=False)
     history: Sequence[Mapping[str, Any]] = ()
     events: list[AttemptRecord] = field(default_factory=list)
     suppressions: Mapping[tuple[str, str], Suppression | None] = field(

@@ -10,11 +10,12 @@ from notify.config.zonenames import zone
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
-from notify.core.runs import CATEGORY_LABEL, PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
+from notify.core.runs import APPLICATION_LABEL, CATEGORY_LABEL, PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
 from notify.intake import prepare
 from notify.intake.request import RENDERED
 from notify.ledger.runs import FixedStep
 from notify.templates import Template
+from notify.templates.workflow import DigestContent
 
 
 def build_message(
@@ -24,6 +25,7 @@ def build_message(
     *,
     template: Template,
     variables: Mapping[str, Any],
+    digest: DigestContent | None,
     settings: Settings,
 ) -> Notification:
     """Renders one message of a step, and checks it against its channel's settings.
@@ -41,9 +43,11 @@ def build_message(
         language=step.language,
         zone=zone(step.zone) if step.zone else None,
         preferences_url=url or "",
+        digest=digest,
     )
     labels = {**run.labels, RUN_LABEL: run.id, PERSON_LABEL: person, CATEGORY_LABEL: category}
     labels.pop(UNTIL_LABEL, None)
+    labels.pop(APPLICATION_LABEL, None)
     if step.until:
         labels[UNTIL_LABEL] = step.until
     message = Notification(

@@ -8,6 +8,8 @@ from notify.core.notification import Notification
 from notify.core.quiet_hours import quiet_period
 from notify.core.times import duration_text
 from notify.intake.request import RENDERED
+from notify.intake.runs import is_digested
+from notify.people.digests import due_time
 from notify.people.router import Plan, Router
 from notify.recipients import mask
 from notify.stores import Stores
@@ -35,8 +37,19 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
         "zone": str(evaluation.zone),
         "held_until": quiet[1].astimezone(evaluation.zone).isoformat() if quiet else None,
         "always": _messages(plan, workflow.always),
+        "digest": _digest(plan),
         "steps": steps,
     }
+
+
+def _digest(plan: Plan) -> dict[str, Any] | None:
+    """When a digest that this run opened would be due. The steps show it with this one item."""
+    evaluation = plan.evaluation
+    rule = evaluation.workflow.digest
+    if rule is None or not is_digested(evaluation.workflow, evaluation.run.priority):
+        return None
+    due = due_time(rule, evaluation.now, evaluation.zone).astimezone(evaluation.zone)
+    return {"due": due.isoformat(timespec="seconds"), "by": rule.by}
 
 
 def _messages(plan: Plan, channels: Sequence[str]) -> list[dict[str, Any]]:

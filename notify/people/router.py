@@ -26,6 +26,7 @@ from notify.intake.runs import require_workflow
 from notify.ledger import AttemptRecord, Command
 from notify.ledger.runs import FixedStep, RunState
 from notify.loop import in_thread
+from notify.people.digests import Digests, is_digest
 from notify.people.evaluation import Evaluation
 from notify.people.messages import build_message
 from notify.people.reach import reach_on
@@ -65,8 +66,13 @@ class Router:
         self._ledger = stores.ledger
         self._suppressions = stores.suppressions
         self._publisher = stores.publisher
+        self.digests = Digests(stores, self._publish)
         self._workflows = Workflows(settings.templates)
         self._now = now or (lambda: datetime.now(UTC))
+
+    @property
+    def _retention(self) -> float:
+        return self.settings.channel(PERSON).send.retention
 
     def reads(self, run: Notification) -> Reads:
         return Reads(
@@ -87,8 +93,9 @@ class Router:
         events: list[AttemptRecord] = []
         try:
             evaluation = self._begin(envelope, reads, events)
-            self._send_always(evaluation)
-            outcome = self._digest(evaluation) if evaluation.workflow.digest else None
+            if not is_digest(evaluation.run):  # its items have sent these
+                self._send_always(evaluation)
+            outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
             outcome = outcome or self._take_steps(evaluation)
         except (ConfigError, InvalidNotification) as error:
             return PermanentFailure(Reason.INVALID, _first_line(error)), events
@@ -153,10 +160,6 @@ class Router:
         if evaluation.state.always:
             self._publish_step(evaluation, evaluation.state.always, built)
 
-    def _digest(self, evaluation: Evaluation) -> Waiting | Routed | None:
-        """Collects the run into a digest. None means that it goes through the steps."""
-        return None
-
     def _take_steps(self, evaluation: Evaluation) -> RunOutcome:
         states = self._resume(evaluation)
         while True:
@@ -218,7 +221,7 @@ class Router:
         }
 
     def _fix(self, evaluation: Evaluation, **steps: FixedStep) -> None:
-        keep = self.settings.channel(PERSON).send.retention
+        keep = self._retention
         evaluation.state = self._runs.fix(evaluation.run.id, evaluation.state, keep=keep, **steps)
 
     def _try_to_build(self, evaluation: Evaluation, step: FixedStep) -> list[Notification] | None:
@@ -239,6 +242,7 @@ class Router:
             id,
             template=evaluation.template,
             variables=evaluation.variables,
+            digest=evaluation.digest,
             settings=self.settings,
         )
 

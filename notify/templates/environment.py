@@ -46,6 +46,8 @@ class ParsedFile:
     problems: list[tuple[int, str]]
     variables: Mapping[str, int] = field(default_factory=dict)
     included: Mapping[str, int] = field(default_factory=dict)
+    attributes: frozenset[str] = frozenset()
+    """The names that may select a field: ``name`` in ``item.name``, or a quoted "name"."""
 
 
 class TemplateEnvironment(ImmutableSandboxedEnvironment):
@@ -75,6 +77,8 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             tree = self.parse(text, name, name)
             problems.extend(_check_syntax(tree))
             problems.extend(check_positions(tree, name))
+            attributes = {node.attr for node in tree.find_all(nodes.Getattr)}
+            attributes |= {str(node.value) for node in tree.find_all(nodes.Const)}
             _Rewriter().visit(tree)
             variables = meta.find_undeclared_variables(tree)
             self._files.code[name] = self.compile(tree, name, name)
@@ -89,6 +93,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         return ParsedFile(
             problems=problems,
             variables={variable: lines[variable] for variable in variables},
+            attributes=frozenset(attributes),
             # A computed file name is reported as "", which the caller rejects.
             included={
                 str(getattr(getattr(node, "template", None), "value", "")): node.lineno

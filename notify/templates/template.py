@@ -36,7 +36,7 @@ from notify.templates.variables import (
     numbers_as_text,
     values_type,
 )
-from notify.templates.workflow import PREFERENCES_URL, Workflow
+from notify.templates.workflow import PREFERENCES_URL, DigestContent, Workflow
 
 _Model = TypeVar("_Model", bound=Strict)
 _SHARED: Final = "_shared"
@@ -111,8 +111,13 @@ class Template:
             self.workflow = _read_toml(Workflow, folder / WORKFLOW, self._texts[WORKFLOW])
             found = self.workflow.problems(self.channels)
             problems.extend(f"{folder / WORKFLOW}: {problem}" for problem in found)
-            if PREFERENCES_URL in self.variables:
-                problems.append(f"{path}: variables.{PREFERENCES_URL}: is set by Notify; remove it")
+            for name in self.workflow.own_variables:
+                if name in self.variables:
+                    problems.append(f"{path}: variables.{name}: is set by Notify; remove it")
+            by = self.workflow.digest.by if self.workflow.digest else None
+            if by is not None and (by not in self.variables or self.variables[by].type == "list"):
+                problem = f"must name a variable of {DECLARATION} that is not a list"
+                problems.append(f"{folder / WORKFLOW}: digest.by: {problem}")
         try:
             self._values.validate_python(self.samples)
         except ValidationError as error:
@@ -153,8 +158,11 @@ class Template:
 
     def check_variables(self, variables: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the checked values. Raises ``InvalidNotification``, naming the variable."""
+        return dict(vars(self._validate(variables)))
+
+    def _validate(self, variables: Mapping[str, Any]) -> Any:
         try:
-            return vars(self._values.validate_python(variables))
+            return self._values.validate_python(variables)
         except ValidationError as error:
             item = root_causes(error.errors())[0]
             # A numeric key may be somebody's phone number, so the error leaves it out.
@@ -171,9 +179,11 @@ class Template:
         language: str | None = None,
         zone: tzinfo | None = None,
         preferences_url: str = "",
+        digest: DigestContent | None = None,
     ) -> RenderedContent:
         """Render one channel's content, for a recipient with this ``language`` and time ``zone``.
 
+        If the workflow has a digest and none is given, ``variables`` are its only item.
         Raises ``InvalidNotification``, which names the variable but never its value.
         """
         if channel not in self.channels:
@@ -182,6 +192,9 @@ class Template:
             raise InvalidNotification("template", problem)
         language = requested_language(language)
         values = self.check_variables(variables)
+        if self.workflow and self.workflow.digest:
+            digest = digest or DigestContent(items=[variables], count=1)
+            values |= {"items": tuple(map(self._validate, digest.items)), "count": digest.count}
         files, written_in = self._choose_files(channel, language)
         options = FormatOptions(
             language=_format_language(language, written_in), zone=zone, sms=channel == "sms"
@@ -229,7 +242,10 @@ class Template:
         used: set[str] = set()
         valid = True
         pending = sorted(self._texts.keys() - {DECLARATION, WORKFLOW})
-        built_in = (*_BUILT_IN, PREFERENCES_URL) if self.workflow else _BUILT_IN
+        built_in = (*_BUILT_IN, *self.workflow.own_variables) if self.workflow else _BUILT_IN
+        digest = self.workflow and self.workflow.digest
+        if digest and digest.by:
+            used.add(digest.by)
         for name in pending:
             shared = name.startswith(f"{_SHARED}/")
             path = folder.parent / name if shared else folder / name
@@ -257,6 +273,8 @@ class Template:
                     pending.append(included)
             yield from (f"{path}:{line}: {problem}" for line, problem in sorted(problems))
             used |= parsed.variables.keys()
+            if digest:
+                used |= parsed.attributes
             valid = valid and not problems
         for name in sorted(self.variables.keys() - used if valid else ()):
             yield f"{folder / DECLARATION}: variables.{name}: is not used by any file"
@@ -315,8 +333,14 @@ def _try_samples(template: Template) -> Iterator[str]:
             (required, "the required samples"),
         ):
             try:
-                url = "https://example.com/p/token" if values is template.samples else ""
-                rendered = template.render(channel, values, language=language, preferences_url=url)
+                full = values is template.samples
+                rendered = template.render(
+                    channel,
+                    values,
+                    language=language,
+                    preferences_url="https://example.com/p/token" if full else "",
+                    digest=DigestContent(items=[values] * 2, count=3) if full else None,
+                )
                 Notification(
                     channel=channel,
                     recipient=CHANNEL_SPECS[channel].recipient.example,

@@ -1,11 +1,13 @@
 """``workflow.toml``: the category of a template, and the channels on which to reach a person."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
+from notify.config.cron import cron_text
 from notify.config.types import Duration, Strict, Whole
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
@@ -13,12 +15,19 @@ from notify.core.quiet_hours import parse_quiet_hours
 
 PREFERENCES_URL: Final = "preferences_url"
 """The variable that every workflow can use without declaring it."""
+DIGEST_VARIABLES: Final = ("items", "count")
+"""The same for a workflow with a digest."""
 
 
 def _check_category(name: str) -> str:
     if not CATEGORY_NAME.fullmatch(name):
         raise ValueError(f"must be {CATEGORY_NAME_RULE}")
     return name
+
+
+def _check_cron(expression: str) -> str:
+    cron_text(expression)
+    return expression
 
 
 def _read_channels(value: Any) -> tuple[str, ...]:
@@ -46,15 +55,27 @@ class DigestRule(Strict):
     """How notifications are collected into one message."""
 
     wait: Duration | None = None
-    cron: str | None = None
+    """How long after its first item a digest is due."""
+    cron: Annotated[str, AfterValidator(_check_cron)] | None = None
+    """When digests are due, in the person's zone."""
     by: str | None = None
+    """The variable whose values each have their own digest."""
     max_items: Whole = Field(default=50, ge=1, le=100)
+    """How many of the newest items are kept for the template. Older ones are only counted."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
         if (self.wait is None) == (self.cron is None):
             raise ValueError("needs exactly one of wait and cron")
         return self
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DigestContent:
+    """The variables of a digest's newest ``items``, oldest first, and the ``count`` of all."""
+
+    items: Sequence[Mapping[str, Any]]
+    count: int
 
 
 class Workflow(Strict):
@@ -72,6 +93,11 @@ class Workflow(Strict):
     def channels(self) -> tuple[str, ...]:
         """All its channels, in the order of their use."""
         return (*self.always, *(channel for step in self.steps for channel in step.send))
+
+    @property
+    def own_variables(self) -> tuple[str, ...]:
+        """The variables that Notify sets."""
+        return (PREFERENCES_URL, *DIGEST_VARIABLES) if self.digest else (PREFERENCES_URL,)
 
     def problems(self, with_content: Collection[str]) -> Iterator[str]:
         """Yields why it cannot work on any site, given the channels that its template renders."""

@@ -1,0 +1,197 @@
+"""Digests: many runs of one workflow, sent to their person as one.
+
+A run that is digested is an *item*. It joins the open digest of its group, or opens one, and ends.
+The digest is a run of its own: it waits for its time and for the end of quiet hours, closes its
+list, and goes through the workflow's steps.
+
+Until then only Redis has the items, and a crash can take the last two seconds of its writes. So
+nothing depends on a join or a close before an evaluation has found it to be ``SETTLED`` old, by
+Redis's clock. An evaluation that finds the write missing makes it again.
+"""
+
+import hashlib
+import json
+import secrets
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime, timedelta, tzinfo
+from typing import Any, Final
+
+from notify.config import cron
+from notify.core.notification import Notification
+from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
+from notify.core.person import person_key
+from notify.core.preferences import ERASED_TEXT
+from notify.core.quiet_hours import quiet_period
+from notify.core.record import State
+from notify.core.runs import APPLICATION_LABEL, DIGEST_LABEL, PERSON, EventKind, joined_a_digest
+from notify.intake.runs import check_digest_item
+from notify.ledger.digests import Digest, Membership
+from notify.ledger.ledger import selectors
+from notify.people.evaluation import Evaluation
+from notify.people.routing import held
+from notify.stores import Stores
+from notify.templates.workflow import DigestContent, DigestRule
+
+SETTLED: Final = timedelta(seconds=4)
+_LABELS: Final = {DIGEST_LABEL: "true"}
+
+DigestOutcome = Waiting | Routed | PermanentFailure | None
+
+
+class Digests:
+    """The router's part for digests. Thread-safe. ``publish`` returns after RabbitMQ's confirm."""
+
+    def __init__(self, stores: Stores, publish: Callable[[Iterable[Notification]], None]) -> None:
+        self._store = stores.digests
+        self._ledger = stores.ledger
+        self._publish = publish
+
+    def evaluate(self, evaluation: Evaluation, retention: float) -> DigestOutcome:
+        """Takes an item or a digest as far as it can go now. None means that the run goes through
+        the steps, as do all other runs.
+
+        The workflow may have been edited, so what a run has done counts before what that says now.
+        """
+        run, rule = evaluation.run, evaluation.workflow.digest
+        if is_digest(run):
+            return self._close(evaluation, retention)
+        if run.priority == "urgent" or evaluation.state.current:
+            return None
+        if rule is None and not joined_a_digest(evaluation.history):
+            return None
+        membership = self._store.membership(run.id)
+        if membership is None:
+            if rule is None:
+                return None
+            membership = self._join(evaluation, rule, retention)
+        if membership is None:
+            return Skipped(Reason.ERASED, ERASED_TEXT)
+        return self._finish_item(evaluation, membership)
+
+    def has_joined(self, run: Notification) -> bool:
+        return self._store.membership(run.id) is not None
+
+    def _join(
+        self, evaluation: Evaluation, rule: DigestRule, retention: float
+    ) -> Membership | None:
+        item, template = evaluation.run, evaluation.template
+        # A program in another language may have published it unchecked. It must fail by itself,
+        # and not together with the whole digest.
+        check_digest_item(item.expires_at)
+        template.check_variables(evaluation.variables)
+        by = None
+        if rule.by:
+            by = evaluation.variables.get(rule.by)
+            by = template.variables[rule.by].default if by is None else by
+        group, application = _group(item, by), _application(item)
+        current = self._store.open_digest(group)
+        name = f"digest-{secrets.token_hex(12)}"
+        return self._store.join(
+            item,
+            group,
+            new_id=f"{application}:{name}" if application else name,
+            due=due_time(rule, evaluation.now, evaluation.zone),
+            max_items=rule.max_items,
+            retention=retention,
+            avoid=current.id if current and self._is_abandoned(current) else "",
+        )
+
+    def _is_abandoned(self, digest: Digest) -> bool:
+        """Whether an open digest was cancelled or has failed, so that a new item would be lost."""
+        cancellations = self._ledger.cancellations(*selectors(digest.id, digest.workflow, _LABELS))
+        if any(digest.opened_at < each.before for each in cancellations.values()):
+            return True
+        record = self._ledger.record(digest.id)
+        return record is not None and record.state not in (State.SENDING, State.WAITING)
+
+    def _finish_item(self, evaluation: Evaluation, membership: Membership) -> Waiting | Routed:
+        """Publishes the digest once the join has settled, and with it the digest's opening."""
+        item, digest = evaluation.run, membership.digest
+        due = _local_time(digest, evaluation.zone)
+        evaluation.note(EventKind.DIGEST, f"joined a digest that is due at {due}", digest.id)
+        if waiting := _until_settled(membership.joined_at, digest, evaluation.now):
+            return waiting
+        if not digest.published:
+            run = Notification(
+                id=digest.id,
+                channel=PERSON,
+                recipient=item.recipient,
+                priority=digest.priority,
+                template=digest.workflow,
+                template_version=item.template_version,
+                to=item.to,
+                labels=_LABELS,
+                callback=item.callback,
+                created_at=digest.opened_at,
+            )
+            self._publish([run])  # If several items do this at once, the claim drops the copies.
+            self._store.mark_published(digest.id)
+        return Routed()
+
+    def _close(self, evaluation: Evaluation, retention: float) -> DigestOutcome:
+        """Closes a digest when it may be sent. Once that has settled, it loads the items."""
+        run, now, zone = evaluation.run, evaluation.now, evaluation.zone
+        digest = self._store.get(run.id)
+        if digest is not None and digest.person != person_key(run.recipient):
+            digest = None
+        if digest is not None and digest.closed_at is None:
+            if now < digest.due:
+                detail = f"collecting items until {_local_time(digest, zone)}"
+                evaluation.note(EventKind.HELD, detail, digest.due.isoformat())
+                return Waiting(digest.due)
+            if period := quiet_period(evaluation.quiet, zone, now):
+                evaluation.note(*held(period[1], zone))
+                return Waiting(period[1])
+            digest = self._store.close(run.id, retention=retention)
+        if digest is not None and digest.closed_at is not None:
+            if waiting := _until_settled(digest.closed_at, digest, now):
+                return waiting
+            if items := self._store.items(run.id):
+                plural = "" if digest.count == 1 else "s"
+                evaluation.note(EventKind.NOTE, f"closed with {digest.count} item{plural}")
+                evaluation.variables = items[-1]
+                evaluation.digest = DigestContent(items=items, count=digest.count)
+                return None
+        return PermanentFailure(Reason.INVALID, "Redis no longer has the items of this digest")
+
+
+def is_digest(run: Notification) -> bool:
+    return DIGEST_LABEL in run.labels
+
+
+def due_time(rule: DigestRule, now: datetime, zone: tzinfo) -> datetime:
+    """When a digest that opens now is due, for a person in this time zone."""
+    if rule.cron is not None:
+        return cron.next_after(rule.cron, now, zone) or now
+    return now + timedelta(seconds=rule.wait or 0)
+
+
+def _until_settled(written_at: datetime, digest: Digest, now: datetime) -> Waiting | None:
+    remaining = SETTLED - (digest.read_at - written_at)
+    return Waiting(now + remaining) if remaining > timedelta() else None
+
+
+def _application(item: Notification) -> str:
+    """The name of the API key with which an item was sent, or "" if it came another way."""
+    name = item.labels.get(APPLICATION_LABEL, "")
+    return name if item.id.startswith(f"{name}:") else ""
+
+
+def _group(item: Notification, by: Any) -> str:
+    """Items share a digest if its messages would go the same way for each of them."""
+    route: Mapping[str, Any] = {
+        "application": _application(item),
+        "person": item.recipient,
+        "workflow": item.template,
+        "by": None if by is None else str(by),
+        "to": dict(item.to),
+        "callback": item.callback,
+    }
+    return hashlib.sha256(json.dumps(route, sort_keys=True).encode()).hexdigest()[:32]
+
+
+def _local_time(digest: Digest, zone: tzinfo) -> str:
+    """The digest's due time, such as "09:00 Europe/Berlin", with the date if it is far ahead."""
+    due = digest.due.astimezone(zone)
+    day = f" on {due.day} {due:%B}" if digest.due - digest.opened_at > timedelta(days=1) else ""
+    return f"{due:%H:%M} {zone}{day}"

@@ -245,9 +245,9 @@ WAYS = {
     "JSON Lines": Way(by_json_lines),
     "CSV": Way(by_csv, ("file", "content")),
     "schedule": Way(by_schedule),
-    "HTTP": Way(by_http, ("file", "to")),
-    "HTTP batch": Way(by_http_batch, ("file", "to")),
-    "HTTP send_at": Way(by_http_later, ("file", "to")),
+    "HTTP": Way(by_http, ("file",)),
+    "HTTP batch": Way(by_http_batch, ("file",)),
+    "HTTP send_at": Way(by_http_later, ("file",)),
     "Alertmanager": Way(by_alertmanager, ("body", "data", "variables", "provider_template")),
 }
 

@@ -217,6 +217,19 @@ def test_the_preview_shows_the_steps_and_sends_nothing(site):
     assert site.ledger.record(who.run) is None
 
 
+def test_to_over_http_needs_the_scope_people(site):
+    who = Someone()
+    request = {"channel": "person", "recipient": who.id, "id": who.run, "to": {"sms": who.sms}}
+    request |= {"template": site.workflow(ONLY_SMS), "variables": {"code": 7}}
+    refused = site.limited.call("POST", "notifications", request)
+    assert (refused.status_code, "people" in refused.text) == (403, True)
+    assert site.shop.call("POST", "notifications", request).status_code == 202
+    site.until_state(f"shop:{who.run}:sms", "sent")
+    site.until_state(f"shop:{who.run}", "routed")
+    assert site.shop.call("GET", f"notifications/{who.run}").json()["state"] == "routed"
+    assert site.shop.call("DELETE", f"notifications/{who.run}").status_code == 409
+
+
 @pytest.mark.promise
 @pytest.mark.parametrize("steps", [ONLY_SMS, sms_then_email()], ids=["finished", "waiting"])
 def test_cancelling_a_run_stops_its_later_steps_and_its_unsent_messages(site, steps):

@@ -149,7 +149,7 @@ class NewNotification(_Request):
 
     channel: Channel
     recipient: str
-    """A phone number, an email address, a URL, or a device's address such as `android:TOKEN`."""
+    """A phone number, email address, URL, device such as `android:TOKEN`, or a person's id."""
     id: Annotated[str | None, BeforeValidator(integer_as_text)] = None
     """The idempotency key: letters, digits, `_`, `:` and `-`. It is prefixed with the
     application's name if necessary: `order-7` becomes `shop:order-7`. The prefix counts towards the
@@ -176,6 +176,12 @@ class NewNotification(_Request):
     """The template's values."""
     language: str | None = Field(default=None, examples=["de", "pt-BR"])
     """The recipient's language. The template's nearest translation is used, or its own text."""
+    to: Annotated[dict[str, Any], BeforeValidator(empty_as_map)] = Field(
+        default_factory=dict, examples=[{"email": "bo@example.com", "language": "de"}]
+    )
+    """For the channel `person`: `email`, `sms`, `webhook`, `push` (a list), `language`, `zone` or
+    `quiet`, which replace the person's stored ones for this notification. Needs the scope
+    `people`."""
     provider_template: Annotated[str | None, BeforeValidator(integer_as_text)] = None
     """For an SMS: a template that is stored at the provider, by its id there or by a name from the
     provider's configuration. `body` is then optional, and is sent by providers that lack it."""

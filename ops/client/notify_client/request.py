@@ -36,6 +36,7 @@ class Fields(TypedDict, total=False):
     template: str
     variables: Mapping[str, Any]
     language: str
+    to: Mapping[str, str | Sequence[str]]
     provider_template: str
     provider_variables: Mapping[str, str] | Sequence[str]
     provider_language: str

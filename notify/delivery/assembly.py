@@ -10,9 +10,11 @@ from typing import NoReturn
 
 from notify.config import Settings
 from notify.core.notification import Notification
+from notify.core.inbox import INBOX_CHANNEL
 from notify.core.runs import PERSON
 from notify.delivery.consent import start_watching
 from notify.delivery.health import ProviderHealth
+from notify.delivery.inbox import InboxProvider
 from notify.delivery.pipeline import Pipeline
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
@@ -95,6 +97,8 @@ class PipelineFactory:
         providers, attachments = self._settings.channel(name).providers, self._settings.attachments
         if name == PERSON:
             return {each.name: RouterEntry(each.name) for each in providers}
+        if name == INBOX_CHANNEL:
+            return {each.name: InboxProvider(each.name, self.publisher) for each in providers}
         return {each.name: build_provider(each, attachments) for each in providers}
 
     def _pipeline_type(self, name: str) -> Callable[..., Pipeline]:

@@ -9,8 +9,8 @@ from functools import partial
 from typing import NoReturn
 
 from notify.config import Settings
-from notify.core.notification import Notification
 from notify.core.inbox import INBOX_CHANNEL
+from notify.core.notification import Notification
 from notify.core.runs import PERSON
 from notify.delivery.consent import start_watching
 from notify.delivery.health import ProviderHealth

@@ -13,6 +13,7 @@ from notify_client.errors import (
     TooLate,
     Unavailable,
 )
+from notify_client.inbox import InboxItem, InboxPage
 from notify_client.people import Person
 from notify_client.request import Attachment, Fields, Notification
 from notify_client.results import Accepted, CallbackEvent, Status
@@ -24,6 +25,8 @@ __all__ = [
     "Client",
     "Fields",
     "IdReused",
+    "InboxItem",
+    "InboxPage",
     "InvalidCallback",
     "InvalidRequest",
     "NotAllowed",

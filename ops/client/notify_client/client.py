@@ -9,7 +9,8 @@ from urllib.parse import quote
 
 from notify_client.batches import send_all
 from notify_client.errors import InvalidRequest, NotifyError
-from notify_client.people import Person, PersonFields
+from notify_client.inbox import Inbox
+from notify_client.people import Person, PersonFields, person_path
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status
 from notify_client.transport import Transport
@@ -35,6 +36,11 @@ class Client:
         url = url or os.environ.get("NOTIFY_API_URL") or "http://127.0.0.1:8460"
         key = key or os.environ.get("NOTIFY_API_KEY", "")
         self._transport = Transport(url.strip(), key.strip(), timeout=timeout, retry_for=retry_for)
+
+    @property
+    def inbox(self) -> Inbox:
+        """Lists and marks the items in people's inboxes."""
+        return Inbox(self._transport)
 
     def send(self, channel: str, recipient: str, **fields: Unpack[Fields]) -> Accepted:
         """Returns once Notify has stored the notification.
@@ -99,30 +105,30 @@ class Client:
 
     def put_person(self, id: str, **fields: Unpack[PersonFields]) -> Person:
         """Stores a person. Fields that are left out are removed; preferences and devices stay."""
-        return Person.from_json(self._send("PUT", _person_path(id), fields))
+        return Person.from_json(self._send("PUT", person_path(id), fields))
 
     def person(self, id: str, *, reveal: bool = False) -> Person:
         """Returns a stored person, with masked addresses unless ``reveal``. Raises ``NotFound``."""
         query = {"reveal": "true"} if reveal else None
-        return Person.from_json(self._call("GET", _person_path(id), query=query))
+        return Person.from_json(self._call("GET", person_path(id), query=query))
 
     def erase_person(self, id: str) -> None:
         """Erases a person for good, with everything that was sent to them. Opt-outs stay."""
-        self._call("DELETE", _person_path(id))
+        self._call("DELETE", person_path(id))
 
     def set_preferences(
         self, id: str, preferences: Mapping[str, Mapping[str, bool | None]]
     ) -> Person:
         """Changes preferences such as ``{"news": {"email": False}}``; None removes one."""
-        return Person.from_json(self._send("PATCH", f"{_person_path(id)}/preferences", preferences))
+        return Person.from_json(self._send("PATCH", f"{person_path(id)}/preferences", preferences))
 
     def add_device(self, id: str, address: str) -> Person:
         """Registers or renews a device, such as ``android:TOKEN``."""
-        return Person.from_json(self._post(f"{_person_path(id)}/devices", {"address": address}))
+        return Person.from_json(self._post(f"{person_path(id)}/devices", {"address": address}))
 
     def remove_device(self, id: str, address: str) -> None:
         """Removes a device, given by its address or its key, if the person has it."""
-        self._send("DELETE", f"{_person_path(id)}/devices", {"address": address})
+        self._send("DELETE", f"{person_path(id)}/devices", {"address": address})
 
     def close(self) -> None:
         self._transport.close()
@@ -156,14 +162,6 @@ def _path(id: str) -> str:
     if id in ("", ".", ".."):
         raise InvalidRequest("id: must not be empty or only full stops", id=id)
     return f"/notifications/{quote(id, safe=':')}"
-
-
-def _person_path(id: str) -> str:
-    # The server checks the rest. These ids would address another route.
-    if not isinstance(id, str) or id in ("", ".", "..") or "/" in id:
-        problem = "must be text that begins with a letter or digit, and has no slash"
-        raise InvalidRequest(f"id: {problem}", fields={"id": problem})
-    return f"/people/{quote(id, safe=':')}"
 
 
 def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:

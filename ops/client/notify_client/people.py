@@ -4,6 +4,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Self, TypedDict
+from urllib.parse import quote
+
+from notify_client.errors import InvalidRequest
 
 
 class PersonFields(TypedDict, total=False):
@@ -71,3 +74,11 @@ class Person:
                 for each in values["preferences"]
             ),
         )
+
+
+def person_path(id: str) -> str:
+    # The server checks the rest. These ids would address another route.
+    if not isinstance(id, str) or id in ("", ".", "..") or "/" in id:
+        problem = "must be text that begins with a letter or digit, and has no slash"
+        raise InvalidRequest(f"id: {problem}", fields={"id": problem})
+    return f"/people/{quote(id, safe=':')}"

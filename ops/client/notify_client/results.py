@@ -7,10 +7,8 @@ from typing import Any, Self
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Result:
-    id: str
-    """With the application's name as its prefix, as in ``shop:order-7``."""
-    state: str
+class JsonValue:
+    """The base of values that are read from a JSON object with the same field names."""
 
     @classmethod
     def from_json(cls, values: Mapping[str, Any]) -> Self:
@@ -21,6 +19,13 @@ class _Result:
             if name in known and value is not None
         }
         return cls(**read)
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Result(JsonValue):
+    id: str
+    """With the application's name as its prefix, as in ``shop:order-7``."""
+    state: str
 
 
 @dataclass(frozen=True, kw_only=True)

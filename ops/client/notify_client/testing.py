@@ -11,6 +11,7 @@ from uuid import uuid4
 from notify_client.callbacks import sign
 from notify_client.client import Client
 from notify_client.errors import NotifyError, from_problem
+from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
 from notify_client.request import Notification
 from notify_client.transport import Reply, Transport
@@ -68,6 +69,7 @@ class _FakeServer(Transport):
         self._statuses: dict[str, dict[str, Any]] = {}
         self._sequence = 0
         self._people = FakePeople(f"api:{application}")
+        self._inbox = FakeInbox(self._full)
         self.accepted: dict[str, dict[str, Any]] = {}
         self.suppressed: list[tuple[str, str]] = []
         self.failures: list[NotifyError] = []
@@ -79,6 +81,7 @@ class _FakeServer(Transport):
         *,
         body: bytes | None = None,
         query: Mapping[str, Any] | None = None,
+        etag: str = "",
     ) -> Reply:
         if self.failures:
             raise self.failures.pop(0)
@@ -98,7 +101,15 @@ class _FakeServer(Transport):
                 self._cancel(self.find(unquote(id)))
             case "POST", ["suppressions"]:
                 self.suppressed.append((content["channel"], content["recipient"]))
+            case "GET", ["people", id, "inbox"]:
+                return self._inbox.page(unquote(id), query or {}, etag)
+            case "POST", ["people", id, "inbox", action]:
+                result = self._inbox.mark(unquote(id), action, content)
+            case "POST", ["people", id, "links"]:
+                result = {"inbox_url": f"https://notify.invalid/p/{id}/inbox"}
             case _, ["people", id, *below]:
+                if (method, below) == ("DELETE", []):
+                    self._inbox.erase(unquote(id))
                 result = self._people.respond(method, unquote(id), below, content)
         return Reply(result, 0.0)
 
@@ -131,6 +142,8 @@ class _FakeServer(Transport):
         state = "scheduled" if new.get("send_at") else "queued"
         if earlier is None:
             self.accepted[id] = new
+            if new["channel"] == "inbox" and state == "queued":
+                self._inbox.add(id, new)
             shown = {name: new.get(name) for name in ("channel", "recipient", "template", "labels")}
             shown["send_at"] = new.get("send_at")
             self.change(id, state=state, priority=new.get("priority", "normal"), **shown)

@@ -16,6 +16,7 @@ _BACKOFF: Final = tenacity.wait_random_exponential(multiplier=0.25, max=5)
 class Reply(NamedTuple):
     json: Any
     retry_after: float
+    etag: str = ""
 
 
 class Transport:
@@ -57,15 +58,22 @@ class Transport:
         *,
         body: bytes | None = None,
         query: Mapping[str, Any] | None = None,
+        etag: str = "",
     ) -> Reply:
-        """Makes one request. Raises the ``NotifyError`` for its problem."""
+        """Makes one request. Raises the ``NotifyError`` for its problem.
+
+        The reply has no JSON if the resource still has this ``etag``.
+        """
+        headers = {"Content-Type": "application/json"} if body else {}
+        if etag:
+            headers["If-None-Match"] = etag
         try:
             response = self._session.request(
                 method,
                 self._base + path,
                 params=query,
                 data=body,
-                headers={"Content-Type": "application/json"} if body else {},
+                headers=headers,
                 timeout=self._timeout,
                 # A redirect would turn a POST into a GET.
                 allow_redirects=False,
@@ -81,7 +89,7 @@ class Transport:
 def _read(response: requests.Response) -> Reply:
     status, header = response.status_code, response.headers.get("Retry-After", "")
     retry_after = float(header) if header.isdecimal() else 0.0
-    if status == 204:
+    if status in (204, 304):
         return Reply(None, retry_after)
     try:
         content = response.json()
@@ -92,7 +100,7 @@ def _read(response: requests.Response) -> Reply:
             raise from_problem(content, retry_after)
         # A batch has a result for each notification, whatever its status.
         if status < 300 or "results" in content:
-            return Reply(content, retry_after)
+            return Reply(content, retry_after, response.headers.get("ETag", ""))
     message = f"The response (HTTP {status}) is not from Notify; check the URL and the proxy"
     if status >= 500 or status in (408, 429):
         raise Unavailable(message, retry_after=retry_after)

@@ -1,0 +1,58 @@
+"""The inboxes of ``FakeClient``."""
+
+import json
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from hashlib import sha256
+from typing import Any
+
+from notify_client.transport import Reply
+
+
+class FakeInbox:
+    """Responds to requests below ``/people/ID/inbox``. ``full_id`` adds the application's name."""
+
+    def __init__(self, full_id: Callable[[str], str]) -> None:
+        self._full_id = full_id
+        self._items: dict[str, list[dict[str, Any]]] = {}
+
+    def add(self, id: str, new: Mapping[str, Any]) -> None:
+        """Stores a notification at once. Its template, if it has one, is not rendered."""
+        item = {"id": id, "at": datetime.now(UTC).isoformat(), "title": new.get("subject")}
+        item |= {"body": new.get("body", ""), "link": new.get("link"), "data": new.get("data")}
+        marks = {"read_at": None, "archived_at": None}
+        self._items.setdefault(new["recipient"], []).insert(0, item | marks)
+
+    def page(self, person: str, query: Mapping[str, Any], etag: str) -> Reply:
+        items, limit = self._items.get(person, []), query["limit"]
+        # A cursor is the id of the previous page's last item.
+        ids = [each["id"] for each in items]
+        start = ids.index(query["cursor"]) + 1 if query.get("cursor") in ids else 0
+        found = [
+            each
+            for each in items[start:]
+            if bool(each["archived_at"]) == bool(query.get("archived"))
+            and not (query.get("unread") and each["read_at"])
+        ]
+        page = {
+            "items": found[:limit],
+            "unread": sum(not each["read_at"] for each in items),
+            "next": found[limit - 1]["id"] if 0 < limit < len(found) else None,
+        }
+        tag = sha256(json.dumps(page).encode()).hexdigest()
+        return Reply(None if tag == etag else page, 0.0, tag)
+
+    def mark(self, person: str, action: str, content: Mapping[str, Any]) -> dict[str, int]:
+        mark, now = "read_at" if action == "read" else "archived_at", datetime.now(UTC).isoformat()
+        ids = {*map(self._full_id, content.get("ids", ()))}
+        changed = [
+            each
+            for each in self._items.get(person, [])
+            if not each[mark] and (content.get("all") or each["id"] in ids)
+        ]
+        for each in changed:
+            each.update({"read_at": each["read_at"] or now, mark: now})
+        return {"changed": len(changed)}
+
+    def erase(self, person: str) -> None:
+        self._items.pop(person, None)

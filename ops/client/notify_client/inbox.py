@@ -1,0 +1,114 @@
+"""People's in-app inboxes."""
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final
+
+from notify_client.errors import NotFound
+from notify_client.people import person_path
+from notify_client.results import JsonValue
+from notify_client.transport import Reply, Transport
+
+_IDS_PER_REQUEST: Final = 100
+
+
+@dataclass(frozen=True, kw_only=True)
+class InboxItem(JsonValue):
+    """One notification in an inbox. ``title`` and ``body`` are plain text, never HTML."""
+
+    id: str
+    at: datetime
+    body: str
+    title: str | None = None
+    link: str | None = None
+    data: Any = None
+    category: str | None = None
+    read_at: datetime | None = None
+    archived_at: datetime | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class InboxPage:
+    """Items, newest first. ``unread`` counts the whole inbox, and ``next`` is a cursor."""
+
+    items: tuple[InboxItem, ...]
+    unread: int
+    next: str | None
+    etag: str
+
+
+class Inbox:
+    """``Client.inbox``. The key needs the scope ``people``; ``person`` is always a person's id."""
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+
+    def list(
+        self,
+        person: str,
+        *,
+        cursor: str | None = None,
+        limit: int = 20,
+        unread: bool = False,
+        archived: bool = False,
+    ) -> InboxPage:
+        """Returns the newest items that are not archived, or only unread or archived ones.
+
+        ``cursor`` is the ``next`` of the previous page.
+        """
+        query = {"cursor": cursor, "limit": limit, "unread": unread, "archived": archived}
+        return _page(self._call("GET", person, "inbox", query=query))
+
+    def poll(self, person: str, etag: str, *, limit: int = 20) -> InboxPage | None:
+        """Returns the first page, or None if it still has this ``etag``."""
+        reply = self._call("GET", person, "inbox", query={"limit": limit}, etag=etag)
+        return None if reply.json is None else _page(reply)
+
+    def unread_count(self, person: str) -> int:
+        return self.list(person, limit=0).unread
+
+    def mark_read(self, person: str, ids: Iterable[str]) -> int:
+        """Marks items as read, and returns how many were unread. Unknown ids are ignored.
+
+        A workflow that waits for one of them to be read ends.
+        """
+        return self._mark_each(person, "read", ids)
+
+    def mark_all_read(self, person: str) -> int:
+        """Like ``mark_read``, for all of the person's items."""
+        return self._mark(person, "read", {"all": True})
+
+    def archive(self, person: str, ids: Iterable[str]) -> int:
+        """Marks items as read, and moves them to the archived list. Returns how many were moved."""
+        return self._mark_each(person, "archive", ids)
+
+    def url(self, person: str) -> str:
+        """Returns the URL at which the person's browser can use the inbox for a limited time."""
+        url: str | None = self._call("POST", person, "links").json.get("inbox_url")
+        if url is None:
+            raise NotFound("The channel inbox is not configured")
+        return url
+
+    def _mark_each(self, person: str, action: str, ids: Iterable[str]) -> int:
+        wanted = [ids] if isinstance(ids, str) else [*ids]
+        return sum(
+            self._mark(person, action, {"ids": wanted[start : start + _IDS_PER_REQUEST]})
+            for start in range(0, len(wanted), _IDS_PER_REQUEST)
+        )
+
+    def _mark(self, person: str, action: str, content: Mapping[str, Any]) -> int:
+        body = json.dumps(content).encode()
+        return int(self._call("POST", person, f"inbox/{action}", body=body).json["changed"])
+
+    def _call(self, method: str, person: str, path: str, **content: Any) -> Reply:
+        path, transport = f"{person_path(person)}/{path}", self._transport
+        return transport.retrying(lambda: transport.request(method, path, **content))
+
+
+def _page(reply: Reply) -> InboxPage:
+    items = tuple(map(InboxItem.from_json, reply.json["items"]))
+    return InboxPage(
+        items=items, unread=reply.json["unread"], next=reply.json["next"], etag=reply.etag
+    )

@@ -19,7 +19,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from notify.broker import Publisher
-from notify.config import ChannelSettings, EmailSettings, Settings
+from notify.config import ChannelSettings, EmailSettings
 from notify.config.senders import SenderList
 from notify.core.message import Envelope
 from notify.core.notification import PRIORITIES, Notification, check_size
@@ -209,9 +209,6 @@ class Pipeline:
         )
         self._policies = {priority: settings.policy(priority) for priority in PRIORITIES}
         self.providers.adopt(settings)
-
-    def follow(self, settings: Settings) -> None:
-        """Applies what the pipeline uses of the rest of the configuration, after a reload."""
 
     # Reserve a provider. A notification that must not be sent gets a ``PermanentFailure`` in place
     # of the reservation: it is claimed and recorded like any other, with that as its outcome.

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
-from notify.config import ChannelSettings, Settings
+from notify.config import ChannelSettings
 from notify.core.message import Envelope
 from notify.core.outcomes import (
     DeliveryFailure,
@@ -22,6 +22,7 @@ from notify.core.outcomes import (
     Waiting,
     delay_within,
 )
+from notify.core.preferences import ERASED_TEXT
 from notify.core.record import State
 from notify.core.runs import ROUTER, EventKind, message_ids
 from notify.delivery.pipeline import (
@@ -38,8 +39,6 @@ from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, Claimed, NextStep
 from notify.people.router import Router, RunOutcome
 
-_MERGED: Final = ("channels", "categories")
-
 
 class RunPipeline(Pipeline):
     """Evaluates the runs from one queue. Thread-safe."""
@@ -53,13 +52,6 @@ class RunPipeline(Pipeline):
     def adopt(self, settings: ChannelSettings) -> None:
         super().adopt(settings)
         self.terms = replace(self.terms, resend_unknown=True)  # an evaluation is safe to repeat
-
-    def follow(self, settings: Settings) -> None:
-        """A new workflow may need a new category. What has become invalid stays as it was."""
-        super().follow(settings)
-        old = self.router.settings
-        kept = {name: getattr(old, name) | getattr(settings, name) for name in _MERGED}
-        self.router.settings = settings.model_copy(update=kept)
 
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
@@ -82,7 +74,10 @@ class RunPipeline(Pipeline):
         started, begun = self.now(), time.monotonic()
         outcome: RunOutcome
         events: Sequence[AttemptRecord]
-        if isinstance(reserved, PermanentFailure) and self._ends_run(envelope, reserved):
+        # This comes first, so that no dead letter keeps the content of an erased person.
+        if reads.person.reply.erased_since(envelope.notification.created_at):
+            outcome, events = Skipped(Reason.ERASED, ERASED_TEXT), ()
+        elif isinstance(reserved, PermanentFailure) and self._ends_run(envelope, reserved):
             outcome, events = reserved, ()
         else:
             outcome, events = self._until_durable(lambda: self.router.evaluate(envelope, reads))
@@ -144,7 +139,8 @@ class RunPipeline(Pipeline):
         if isinstance(outcome, Skipped):
             self._log("closed", envelope, outcome=state, reason=outcome.reason)
         else:
-            self._log("routed", envelope, outcome=state)
+            # Alerts compare a channel's dead letters and heartbeats with what it has "delivered".
+            self._log("delivered", envelope, outcome=state)
         return state
 
     def _continue(

@@ -183,7 +183,6 @@ def make_reloader(
                 channel = adoptable(old.channel(pipeline.name), new.channel(pipeline.name))
                 pipeline.adopt(channel)
                 channels[pipeline.name] = channel
-                pipeline.follow(new)
         return kept.model_copy(update={"channels": channels})
 
     own = dict.fromkeys(f"channels.{pipeline.name}" for pipeline in pipelines)

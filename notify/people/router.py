@@ -14,9 +14,8 @@ from notify.broker.topology import direct_to_queue
 from notify.config import Settings
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
+from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
 from notify.core.person import Person
-from notify.core.preferences import ERASED_TEXT
 from notify.core.record import State
 from notify.core.runs import PERSON, EventKind, message_id
 from notify.core.status import StatusEvidence, derive_state
@@ -55,7 +54,7 @@ class Plan(NamedTuple):
 
 
 class Router:
-    """Thread-safe. ``settings`` may be replaced after a reload."""
+    """Thread-safe."""
 
     def __init__(
         self, settings: Settings, stores: Stores, now: Callable[[], datetime] | None = None
@@ -88,8 +87,6 @@ class Router:
 
         Raises ``Unavailable`` and ``PublishError``, after which the call may be repeated.
         """
-        if reads.person.reply.erased_since(envelope.notification.created_at):
-            return Skipped(Reason.ERASED, ERASED_TEXT), ()
         events: list[AttemptRecord] = []
         try:
             evaluation = self._begin(envelope, reads, events)

@@ -4,7 +4,7 @@
 sandbox of ``environment``. ``positions`` keeps a value from becoming markup, and ``links`` keeps it
 from becoming a link. ``formats`` writes dates and numbers for a language.
 
-Workers get rendered content, and never load this package. It only reads files, and uses no server.
+Only a worker that evaluates runs loads this package. It only reads files, and uses no server.
 """
 
 from notify.templates.template import RenderedContent, Template, Templates, check_templates

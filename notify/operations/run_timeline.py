@@ -16,6 +16,7 @@ from notify.core.times import read_time
 from notify.operations.story import RunEvent, Story
 from notify.providers.explanations import explain
 from notify.stores import Stores
+from notify.templates.formats import find_locale
 
 ITEM: Final = "item"
 """The kind of the event that lists one item of a digest."""
@@ -69,6 +70,8 @@ def _events(run: Story, read: Reader, stores: Stores) -> Iterator[RunEvent]:
             yield replace(event, text=said, id=code, channel=text, state=message.state)
         elif kind == EventKind.DIGEST and code and code != run.id:
             yield replace(event, id=code)
+        elif kind == EventKind.STARTED and code and (locale := find_locale(code)):
+            yield replace(event, text=f"{text.removesuffix(code)}{locale.english_name or code}")
         elif kind == EventKind.HELD:
             yield replace(event, until=read_time(code))
         elif kind == EventKind.PASSED:

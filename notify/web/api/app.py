@@ -9,6 +9,7 @@ from notify.web.api import (
     callback_schema,
     docs,
     inbox,
+    links,
     people,
     receipts,
     sending,
@@ -56,6 +57,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(templates.router)
     app.include_router(suppressions.router)
     app.include_router(people.router)
+    app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())
     app.include_router(receipts.router)

@@ -8,7 +8,9 @@ import hashlib
 import logging
 import time
 from base64 import b64encode
+from collections import defaultdict
 from collections.abc import Mapping
+from contextlib import suppress
 from importlib.resources import files
 from typing import Any, Final
 
@@ -21,7 +23,7 @@ from markupsafe import Markup
 from notify.config.links import LINKS_PATH, Link
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.preferences import PREFERENCE_CHANNELS
-from notify.errors import LedgerUnavailable
+from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.ledger.people import Choices
 from notify.telemetry.logs import recurring
 from notify.web.preferences.form import changes, sections
@@ -109,10 +111,15 @@ def _respond(
 
 def _offered_channels(services: Services) -> dict[str, list[str]]:
     """The channels that each category's workflows use. Without any, those of the site."""
-    settings = services.settings
+    settings, templates = services.settings, services.templates
+    used = defaultdict[str, set[str]](set)
+    for name in templates.names():
+        with suppress(ConfigError, InvalidNotification):
+            if workflow := templates.get(name).workflow:
+                used[workflow.category].update(workflow.channels)
     usual = settings.channels.keys() - {"webhook"}
     return {
-        name: [each for each in PREFERENCE_CHANNELS if each in usual]
+        name: [each for each in PREFERENCE_CHANNELS if each in (used[name] or usual)]
         for name in settings.categories
     }
 

@@ -9,10 +9,10 @@ from importlib.resources import files
 from typing import Final
 
 from notify.config.preference_page import PageTexts
+from notify.templates.formats import text_direction
 from notify.templates.languages import fallbacks, read_language
 
 _DEFAULT: Final = "en"
-_RIGHT_TO_LEFT: Final = ("ar", "fa", "he", "ps", "ur", "yi")
 _ACCEPTED: Final = re.compile(
     r"\s*([a-z]{2,3}(?:-[a-z0-9]{1,8}){0,7})\s*(?:;\s*q=([01]\.?\d*))?\s*"
 )
@@ -29,7 +29,7 @@ class Translation:
 
     @property
     def direction(self) -> str:
-        return "rtl" if self.language.partition("-")[0] in _RIGHT_TO_LEFT else "ltr"
+        return text_direction(self.language)
 
     def choose(self, by_language: Mapping[str, str]) -> str:
         """Returns the best translation of a category's text, or else its first."""

@@ -1,0 +1,49 @@
+"""``POST /v1/people/ID/links``: the URLs that an application passes on to a person."""
+
+import time
+from datetime import UTC, datetime
+
+from fastapi import APIRouter, Response
+from pydantic import BaseModel, ConfigDict
+
+from notify.core.person import person_key
+from notify.web.api.access import KeyedRoute, PeopleKey
+from notify.web.api.people import PersonId
+from notify.web.api.problems import ProblemError, documented
+from notify.web.services import ServicesDep
+
+router = APIRouter(prefix="/v1/people/{id}", tags=["people"], route_class=KeyedRoute)
+
+
+class PersonLinks(BaseModel):
+    """URLs that work without an API key. Give them only to the person."""
+
+    model_config = ConfigDict(use_attribute_docstrings=True)
+
+    preferences_url: str
+    """The person's preference page. The link does not expire."""
+    inbox_url: str | None = None
+    """Where a browser reads the person's inbox. Null if the site has no inbox."""
+    inbox_expires_at: datetime | None = None
+
+
+@router.post("/links", response_description="The links.", responses=documented(["misconfigured"]))
+async def create_links(
+    id: PersonId, key: PeopleKey, services: ServicesDep, response: Response
+) -> PersonLinks:
+    """Returns a person's links. The person need not be stored, and nothing is changed."""
+    settings = services.settings
+    # A test key must not reach real people, and nobody has the empty id.
+    person = person_key("" if key.test or key.isolated else id)
+    preferences_url = settings.links.preferences_url(person)
+    if preferences_url is None:
+        raise ProblemError("misconfigured", "Links need the table [links] in notify.toml")
+    response.headers["Cache-Control"] = "no-store"
+    if "inbox" not in settings.channels:
+        return PersonLinks(preferences_url=preferences_url)
+    expiry = int(time.time() + settings.inbox.token_lifetime)
+    return PersonLinks(
+        preferences_url=preferences_url,
+        inbox_url=settings.links.inbox_url(person, expiry),
+        inbox_expires_at=datetime.fromtimestamp(expiry, UTC),
+    )

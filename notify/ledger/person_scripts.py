@@ -78,6 +78,9 @@ end
 for _, each in ipairs(update.preferences or {}) do prefer(unpack(each)) end
 
 local function renewed(value) return tonumber(string.match(value, '^%d+')) end
+-- Apps register at every start, and the history is permanent. So only the first renewal in each
+-- period of 30 days is logged, and a restored device may seem that much older.
+local function period(time) return math.floor(time / (30 * 86400e6)) end
 local function register(name, address, known_at)
   local at, owner = math.min(tonumber(known_at) or now, now), owner_of(name) or person
   local owners_hash = prefix .. ':person:' .. owner
@@ -85,8 +88,9 @@ local function register(name, address, known_at)
   if at + lifetime <= now or known_at and old and renewed(old) >= at then return end
   if owner ~= person then
     change(log, owners_hash, 'device moved', by, {}, {name})
-  elseif old and at - renewed(old) < 86400e6 and string.match(old, ' (.*)') == address then
-    -- Applications register at every start. One renewal a day is enough for the history.
+  elseif old and string.match(old, ' (.*)') == address and period(renewed(old)) == period(at) then
+    stored[name] = exact(at) .. ' ' .. address
+    redis.call('HSET', hash, name, stored[name])
     return
   end
   write(name, exact(at) .. ' ' .. address)

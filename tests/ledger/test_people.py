@@ -23,7 +23,8 @@ PHONE, TABLET = "android:phone-token", "android:tablet-token"
 
 class Clock:
     def __init__(self):
-        self.seconds = int(time.time())
+        # The start of a period in which a device's renewals are logged once.
+        self.seconds = int(time.time()) // (30 * DAY) * 30 * DAY
 
     def __call__(self):
         return self.seconds
@@ -159,12 +160,12 @@ def test_a_device_is_dropped_270_days_after_its_last_renewal(store, clock, raw, 
     assert TABLET not in str(raw.hgetall(f"{prefix}:person:{ADA}"))
 
 
-def test_a_device_is_renewed_at_most_once_a_day(store, clock):
-    first = update(store, register=[PHONE]).devices
-    clock.seconds += DAY - 1
-    assert update(store, register=[PHONE]).devices == first
-    clock.seconds += 1
-    assert update(store, register=[PHONE]).devices[0].renewed_at == clock.now
+def test_daily_renewals_are_logged_once_in_30_days(store, clock, raw, prefix):
+    for _ in range(61):
+        assert update(store, register=[PHONE]).devices[0].renewed_at == clock.now
+        clock.seconds += DAY
+    logged = [fields["s"] for _, fields in raw.xrange(f"{prefix}:consent:log")]
+    assert logged.count(f"person:{ADA}") == 3
 
 
 def test_one_device_too_many_drops_the_oldest(store, clock):

@@ -10,14 +10,16 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, fields
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from sqlalchemy import Connection, delete, func, select, update
 
 from notify.archive.columns import instant, micros
 from notify.archive.database import Database, insert_rows
 from notify.archive.schema import CALLBACKS
-from notify.core.callbacks import callback_for, is_reported
+from notify.core.callbacks import OptOutReason, callback_for, is_reported, opt_out_callback_for
+from notify.core.consent import OPTED_OUT
+from notify.core.notification import Notification
 from notify.core.record import NotificationRecord
 from notify.errors import InvalidNotification
 
@@ -41,19 +43,40 @@ def insert_callbacks(connection: Connection, changes: Iterable[NotificationRecor
     for record in filter(is_reported, changes):
         # The dead letter of an invalid message may hold what no webhook can.
         with suppress(InvalidNotification):
-            webhook = callback_for(record)
-            rows.append(
-                {
-                    "id": record.id,
-                    "generation": record.generation,
-                    "name": record.callback,
-                    "channel": record.channel,
-                    "state": record.state.value,
-                    "at": micros(record.changed_at),
-                    "webhook": json.dumps(webhook.to_dict()),
-                }
-            )
+            rows.append(_row(record, record.state.value, record.changed_at, callback_for(record)))
     insert_rows(connection, CALLBACKS, rows)
+
+
+def add_opt_out_callback(
+    database: Database,
+    record: NotificationRecord,
+    reason: OptOutReason,
+    at: datetime,
+    identity: str = "",
+) -> None:
+    """Store the webhook that reports an opt-out to the record's application, unless it is there."""
+    if not is_reported(record):
+        return
+    columns = CALLBACKS.c
+    with suppress(InvalidNotification), database.writing() as connection:
+        webhook = opt_out_callback_for(record, reason, at, identity)
+        earlier = select(columns.webhook).where(columns.id == record.id, columns.state == OPTED_OUT)
+        if all(json.loads(each)["id"] != webhook.id for each in connection.scalars(earlier).all()):
+            insert_rows(connection, CALLBACKS, [_row(record, OPTED_OUT, at, webhook)])
+
+
+def _row(
+    record: NotificationRecord, state: str, at: datetime, webhook: Notification
+) -> dict[str, Any]:
+    return {
+        "id": record.id,
+        "generation": record.generation,
+        "name": record.callback,
+        "channel": record.channel,
+        "state": state,
+        "at": micros(at),
+        "webhook": json.dumps(webhook.to_dict()),
+    }
 
 
 def waiting_callbacks(

@@ -5,10 +5,14 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from notify.archive.callbacks import add_opt_out_callback
 from notify.archive.columns import clean
 from notify.archive.records import RecordStore
+from notify.archiver.replies import carry_out_reply
+from notify.core.callbacks import OptOutReason
 from notify.core.receipts import DeliveryReceipt, ReceiptState, decode_receipt
 from notify.core.record import State
+from notify.core.replies import REPLY_TYPE, Reply, decode_reply
 from notify.core.settlement import awaiting_run, is_of_recipient, whom_to_suppress
 from notify.errors import MessageError
 from notify.ledger import Ledger
@@ -25,10 +29,10 @@ _EFFECTS_AT_ONCE: Final = 50
 _STRAYS_AT_ONCE: Final = 2000
 
 
-def read_receipt(method: Any, properties: Any, body: bytes) -> DeliveryReceipt | None:
+def read_receipt(method: Any, properties: Any, body: bytes) -> DeliveryReceipt | Reply | None:
     """Read a message of the queue of receipts. One that cannot be read is logged, and None."""
     try:
-        return decode_receipt(body)
+        return (decode_reply if properties.type == REPLY_TYPE else decode_receipt)(body)
     except MessageError as error:
         log.error("unreadable receipt dropped", extra=recurring(problem=str(error)))
         return None
@@ -37,7 +41,8 @@ def read_receipt(method: Any, properties: Any, body: bytes) -> DeliveryReceipt |
 class ReceiptArchive:
     """Takes receipts from the archiver. Every method may be repeated, and raises ``Unavailable``.
 
-    ``add`` needs only the database, so receipts are stored and shown while Redis is away.
+    ``add`` needs only the database, so receipts are stored and shown while Redis is away. Only
+    a STOP or START reply needs Redis, and holds up the queue until Redis is back.
     """
 
     def __init__(
@@ -55,11 +60,11 @@ class ReceiptArchive:
     def create(self) -> None:
         self._records.create()
 
-    def add(self, items: Sequence[DeliveryReceipt | None]) -> int:
+    def add(self, items: Sequence[DeliveryReceipt | Reply | None]) -> int:
         """Store and apply a batch in one transaction, and return how many events were new."""
-        receipts = [*filter(None, items)]
+        receipts = [each for each in items if isinstance(each, DeliveryReceipt)]
         new = self._records.add_receipts(receipts) if receipts else 0
-        self._metrics.receipts_unused.labels("unreadable").inc(len(items) - len(receipts))
+        self._metrics.receipts_unused.labels("unreadable").inc(items.count(None))
         self._metrics.receipts_unused.labels("repeated").inc(len(receipts) - new)
         for each in receipts:
             provider = clean(each.provider, 32)
@@ -67,6 +72,8 @@ class ReceiptArchive:
             if each.state is ReceiptState.UNLISTED:
                 fields = recurring(provider=provider, status=clean(each.code, 64))
                 log.warning("receipt has an unknown status", extra=fields)
+        for reply in (each for each in items if isinstance(each, Reply)):
+            carry_out_reply(reply, self._suppressions, self._records)
         return new
 
     def carry_out(self) -> bool:
@@ -89,6 +96,10 @@ class ReceiptArchive:
             named = whom_to_suppress(receipt, record)
             if named and self._suppressions.add_for(named, receipt):
                 log.info("recipient suppressed by a receipt", extra=fields)
+            # The application would take an opt-out of a copy's address for the recipient's.
+            own = named is not None and named.recipient_key == record.recipient_key
+            if own and receipt.state is ReceiptState.OPTED_OUT:
+                add_opt_out_callback(self._records, record, _opt_out_reason(receipt), receipt.at)
         self._ledger.runs.note_receipts(for_runs)
         if due:
             self._records.finish_receipts(due)
@@ -108,3 +119,9 @@ class ReceiptArchive:
             fields = event(count=len(providers), providers=sorted(set(providers)))
             log.warning("receipts match no notification", extra=fields)
         return _STRAYS_AT_ONCE in (len(providers), deleted)
+
+
+def _opt_out_reason(receipt: DeliveryReceipt) -> OptOutReason:
+    if receipt.unsubscribe:
+        return "unsubscribe"
+    return "stop" if receipt.channel == "sms" else "complaint"

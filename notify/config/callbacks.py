@@ -13,7 +13,15 @@ from notify.core.channels import CHANNELS, ChannelName
 CALLBACKS_FILE: Final = "callbacks.toml"
 SigningSecret = Annotated[SecretStr, BeforeValidator(read_signing_secret)]
 EventName = Literal[
-    "sent", "delivered", "undelivered", "failed", "unknown", "cancelled", "routed", "skipped"
+    "sent",
+    "delivered",
+    "undelivered",
+    "failed",
+    "unknown",
+    "cancelled",
+    "routed",
+    "skipped",
+    "opted_out",
 ]
 
 
@@ -35,7 +43,8 @@ class CallbackSettings(Strict):
     """The previous signing key, during a rotation."""
     events: tuple[EventName, ...] = ("delivered", "undelivered", "failed", "unknown")
     """The statuses to report. You can also add "cancelled", "skipped", "routed" and "sent"; the
-    last two cost one webhook per notification."""
+    last two cost one webhook per notification.
+    "opted_out" reports that a recipient has unsubscribed, complained or replied STOP."""
     channels: tuple[ChannelName, ...] = CHANNELS
     """The channels whose notifications are reported."""
     proxy: ProxyUrl = Field(default=None, repr=False)

@@ -495,6 +495,8 @@ class ReceiptSpec(Strict):
     states: dict[ReceiptState, tuple[Scalar, ...]] = Field(min_length=1)
     # Statuses, or values by their paths, of the events that are dropped.
     ignored: tuple[EventValues | Scalar, ...] = ()
+    # Statuses, or values by their paths, of the events that are clearly an unsubscribe from email.
+    unsubscribes: tuple[EventValues | Scalar, ...] = ()
     # Bounces with these values and without a failure status are automatic replies.
     auto_replies: tuple[EventValues, ...] = ()
     # The codes that only classify a mail server's reply. If the event quotes it, the reply decides.
@@ -516,6 +518,25 @@ class ReceiptSpec(Strict):
         if self.check != "secret" and self.format != signed:
             raise ValueError(f"format: check {self.check} goes with {signed}")
         return self
+
+
+class ReplySpec(Strict):
+    """Where a recipient's reply is in an event. Format and signature are those of the receipts."""
+
+    source: Page | None = None
+    # An event is a reply if it has these values and a text.
+    when: dict[str, Scalar] = Field(default_factory=dict)
+    sender: Paths = Field(min_length=1)
+    # How a sender without "+" is read. National numbers are those of texts.default_region.
+    numbers: Literal["international", "national"] = "international"
+    text: Paths = Field(min_length=1)
+    # What the vendor's repeats of a reply share.
+    id: Paths = ()
+    at: Paths = ()
+    # Of times without an offset.
+    zone: Zone = "UTC"
+    # Replies with these values are never a keyword, such as one part of a long SMS.
+    ignored: tuple[EventValues, ...] = ()
 
 
 class MailProfile(Strict):
@@ -584,6 +605,7 @@ class Profile(Strict):
     text: TextSpec = TextSpec()
     answers: ResponseSpec = ResponseSpec()
     receipts: ReceiptSpec | None = None
+    replies: ReplySpec | None = None
 
     @field_validator("receipts", mode="before")
     @classmethod
@@ -677,6 +699,14 @@ class Profile(Strict):
             raise ValueError(f"receipts.secret: check {spec.check} needs the name of a secret")
         elif spec.handshake is not None and spec.handshake.secret not in self.secrets:
             raise ValueError("receipts.handshake.secret: must be the name of a secret")
+        return self
+
+    @model_validator(mode="after")
+    def _check_replies(self) -> Self:
+        if self.replies is not None and self.receipts is None:
+            raise ValueError("replies: needs [receipts], whose URL, format and signature it uses")
+        if self.replies is not None and self.channels != ("sms",):
+            raise ValueError('replies: needs channels = ["sms"]')
         return self
 
     @cached_property

@@ -44,6 +44,7 @@ from notify.config.web import ApiSettings, ConsoleSettings
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, ChannelName
 from notify.core.notification import PRIORITIES
 from notify.core.outcomes import DEFAULT_RETRY_DELAYS, Reason
+from notify.core.replies import keyword_form
 from notify.errors import ConfigError
 
 WORKERS: Final = {"urgent": ("urgent",), "normal": ("normal", "bulk")}
@@ -219,12 +220,35 @@ class ArchiveSettings(Strict):
         return self.keep is not None or self.keep_most is not None or bool(self.keep_less)
 
 
+def _read_keyword(text: str) -> str:
+    keyword = keyword_form(text)
+    if not 0 < len(keyword) <= 32 or not keyword.isprintable():
+        raise ValueError("must be 1 to 32 printable characters")
+    return keyword
+
+
+_Keyword = Annotated[str, AfterValidator(_read_keyword)]
+
+
 class SuppressionSettings(Strict):
     """Opt-outs."""
 
     unsubscribe_scope: Literal["optional", "all"] = "optional"
     """What a vendor's unsubscribe event stops. With "optional", the address still gets urgent email
     and that of required categories. With "all" it gets nothing, also after earlier events."""
+    stop_words: tuple[_Keyword, ...] = (
+        *("STOP", "STOPALL", "UNSUBSCRIBE", "CANCEL", "END"),
+        *("QUIT", "REVOKE", "OPTOUT", "OPT OUT"),
+    )
+    """An SMS reply that is exactly one of these, in any case, suppresses its sender."""
+    start_words: tuple[_Keyword, ...] = ("START", "UNSTOP")
+    """An SMS reply that is exactly one of these removes its sender's earlier opt-out."""
+
+    @model_validator(mode="after")
+    def _check_words(self) -> Self:
+        if both := sorted({*self.stop_words} & {*self.start_words}):
+            raise ValueError(f"start_words: {both[0]} is also in stop_words")
+        return self
 
 
 class LogSettings(Strict):

@@ -3,10 +3,13 @@
 import hashlib
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final
+from typing import Any, Final, Literal
 
+from notify.core.consent import OPTED_OUT
 from notify.core.notification import CALLBACK_NAME, Notification
 from notify.core.record import NotificationRecord, State
+
+OptOutReason = Literal["unsubscribe", "complaint", "stop"]
 
 CALLBACK_PREFIX: Final = "status:"
 """How the id of a callback begins. No publisher may use such an id."""
@@ -61,12 +64,11 @@ def callback_for(record: NotificationRecord) -> Notification:
     """The webhook that reports a record's state. The same record gives the same id and body."""
     # The time tells this use of an id from a later one.
     event = f"{record.id} {record.created_at.timestamp()} {record.generation} {record.state}"
-    name, at = record.callback or "", record.changed_at.isoformat()
     data = {
         "id": record.id,
         "state": record.state.value,
         "sequence": record.generation * 10 + _RANKS[record.state],
-        "at": at,
+        "at": record.changed_at.isoformat(),
         "channel": record.channel,
         "provider": record.provider,
         "reason": record.reason,
@@ -74,11 +76,41 @@ def callback_for(record: NotificationRecord) -> Notification:
         "generation": record.generation,
         "labels": dict(record.labels),
     }
+    return _webhook(record, event, f"notification.{record.state}", record.changed_at, data)
+
+
+def opt_out_callback_for(
+    record: NotificationRecord, reason: OptOutReason, at: datetime, identity: str = ""
+) -> Notification:
+    """The webhook that reports an opt-out of a record's recipient.
+
+    ``identity`` tells several opt-outs of one kind apart. The time does not count for the id,
+    because a vendor's repeat of an event may have another.
+    """
+    event = f"{record.id} {record.created_at.timestamp()} {OPTED_OUT} {reason} {identity}"
+    data = {
+        "id": record.id,
+        "state": OPTED_OUT,
+        "sequence": 0,
+        "at": at.isoformat(),
+        "channel": record.channel,
+        "provider": record.provider,
+        "reason": reason,
+        "generation": record.generation,
+        "labels": dict(record.labels),
+    }
+    return _webhook(record, event, f"recipient.{OPTED_OUT}", at, data)
+
+
+def _webhook(
+    record: NotificationRecord, event: str, kind: str, at: datetime, data: dict[str, Any]
+) -> Notification:
+    name = record.callback or ""
     return Notification(
         id=CALLBACK_PREFIX + hashlib.sha256(event.encode()).hexdigest()[:32],
         channel="webhook",
         recipient=f"https://{callback_host(name)}/",
-        data={"type": f"notification.{record.state}", "timestamp": at, "data": data},
+        data={"type": kind, "timestamp": at.isoformat(), "data": data},
         labels={"callback": name},
-        created_at=record.changed_at,
+        created_at=at,
     )

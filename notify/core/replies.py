@@ -34,6 +34,11 @@ class Reply:
 _TYPES: Final = get_type_hints(Reply)
 
 
+def keyword_form(text: str) -> str:
+    """Returns a text as keywords are compared: in capitals, and without spare white space."""
+    return " ".join(text.upper().split())
+
+
 def encode_reply(reply: Reply) -> Message:
     """Builds the message for the exchange ``notify.receipts``."""
     return Message(

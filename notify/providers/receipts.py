@@ -9,6 +9,7 @@ not redact; a receipt has the profile's words for its code instead.
 
 import hmac
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any, Final
@@ -56,6 +57,8 @@ class IgnoredEvent(StrEnum):
     """The profile lists it as ``ignored``, like the opening of an email."""
     UNIDENTIFIED = "unidentified"
     """It names no notification, or another one than its URL was made for."""
+    OTHER_REPLY = "other_reply"
+    """It is a recipient's reply, but neither a STOP nor a START."""
 
 
 def authorize(
@@ -134,9 +137,8 @@ def read_receipt(
 ) -> DeliveryReceipt | IgnoredEvent:
     """Translates one event, which may be any JSON value."""
     word = first(event, spec.state)
-    for each in spec.ignored:
-        if has_values(event, each) if isinstance(each, dict) else same_code(word, each):
-            return IgnoredEvent.IGNORED
+    if _is_listed(event, word, spec.ignored):
+        return IgnoredEvent.IGNORED
     states = (s for s, words in spec.states.items() if any(same_code(word, w) for w in words))
     state = next(states, ReceiptState.UNLISTED)
 
@@ -164,11 +166,12 @@ def read_receipt(
             state = ReceiptState.PENDING
             failure = DeliveryFailure(Reason.REFUSED, "an automatic reply, such as out of office")
     undelivered = state is ReceiptState.UNDELIVERED
+    suppress = state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress)
     return DeliveryReceipt(
         channel=scope.channel,
         provider=scope.provider,
         state=state,
-        at=_read_time(first(event, spec.at), spec.zone, now),
+        at=read_time(first(event, spec.at), spec.zone, now),
         received_at=now,
         id=id or None,
         generation=int(generation) if id and generation else None,
@@ -176,7 +179,8 @@ def read_receipt(
         code=failure.code,
         reason=failure.reason.value if undelivered else "",
         detail=failure.detail,
-        suppress=state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress),
+        suppress=suppress,
+        unsubscribe=suppress and _is_listed(event, word, spec.unsubscribes),
         recipient_key=digest(scope.channel, address) if address else "",
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
@@ -187,6 +191,14 @@ def bare_address(text: str) -> str:
     """Returns the address in ``rfc822; ada@example.com`` or ``Ada <ada@example.com>``, or ""."""
     address = text.rpartition("<")[2].partition(">")[0].rpartition(";")[2].strip()
     return address if "@" in address else ""
+
+
+def _is_listed(event: Any, word: Any, listed: Iterable[Any]) -> bool:
+    """Whether the list has the event's status ``word``, or a table of values that the event has."""
+    return any(
+        has_values(event, each) if isinstance(each, dict) else same_code(word, each)
+        for each in listed
+    )
 
 
 def _read_reply(event: Any, spec: ReceiptSpec, address: str) -> DeliveryFailure | None:
@@ -207,7 +219,7 @@ def _read_failure(event: Any, spec: ReceiptSpec, reply: DeliveryFailure | None) 
     return DeliveryFailure(reason, rule.means, code=code, suppress=rule.action == "suppress")
 
 
-def _read_time(value: Any, zone_name: str, now: datetime) -> datetime:
+def read_time(value: Any, zone_name: str, now: datetime) -> datetime:
     """Reads ISO 8601 or seconds since 1970. Returns ``now`` for a missing or impossible time."""
     try:
         if isinstance(value, str) and "-" in value:

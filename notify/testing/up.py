@@ -18,6 +18,7 @@ from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.folders import private_file
 from notify.config.load import WEBHOOK_SANDBOX
 from notify.config.providers import ProfileProvider
+from notify.config.receipts import ReceiptScope
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
 from notify.stores import provision
@@ -92,6 +93,8 @@ def run_up(
             links=settings.links.url is None,
         )
         environ |= application.environ
+        if "NOTIFY_RECEIPTS_URL" in application.environ:
+            sandbox.post_replies_to(_replies_url(load_settings(config, environ)))
         console = settings.console.listen or _CONSOLE
         environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
         if first_port := settings.metrics.first_port:
@@ -164,6 +167,14 @@ def _needs_local_receipts(settings: Settings, sandbox: Sandbox) -> bool:
         isinstance(each, ProfileProvider) and sandbox.http_url in str(each.values.get("url"))
         for each in settings.channel("sms").providers
     )
+
+
+def _replies_url(settings: Settings) -> str:
+    """Returns the receipt URL of the first SMS provider, which takes its replies too."""
+    address = settings.receipts.address(
+        ReceiptScope("sms", settings.channel("sms").providers[0].name)
+    )
+    return (address and address.url) or ""
 
 
 def _follow_logs(logs: Path, names: Iterable[str]) -> Iterator[None]:

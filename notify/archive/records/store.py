@@ -35,6 +35,7 @@ from notify.archive.schema import (
 )
 from notify.core.callbacks import CallbackEvent
 from notify.core.channels import CHANNELS
+from notify.core.consent import OPTED_OUT
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.settlement import apply_receipt
@@ -126,8 +127,9 @@ class RecordStore(Database):
         return providers, deleted
 
     def callbacks(self, id: str) -> list[CallbackEvent]:
-        """Return what is reported to the application of a notification, oldest first."""
-        query = select(CALLBACKS).where(CALLBACKS.c.id == clean(id)).order_by(CALLBACKS.c.seq)
+        """Return the states that are reported to a notification's application, oldest first."""
+        own = CALLBACKS.c.id == clean(id), CALLBACKS.c.state != OPTED_OUT
+        query = select(CALLBACKS).where(*own).order_by(CALLBACKS.c.seq)
         with self.reading() as connection:
             return [
                 CallbackEvent(

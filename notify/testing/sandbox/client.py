@@ -51,6 +51,10 @@ class SandboxClient:
         posted = (PostedReceipt(**each) for each in self._call("GET", "receipts"))
         return [each for each in posted if id in (None, each.id)]
 
+    def reply(self, sender: str, text: str) -> None:
+        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply."""
+        self._call("POST", "reply", {"from": sender, "text": text})
+
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True
     ) -> list[Received]:

@@ -148,6 +148,9 @@ class _GatewayHandler(BaseHTTPRequestHandler):
                 return {"items": [item.to_json() for item in items], "next": following}
             case "GET", "receipts":
                 return [vars(each) for each in self.server.receipts.posted]
+            case "POST", "reply":
+                self.server.receipts.reply(*_parse_reply(body))
+                return {"status": "replied"}
             case "DELETE", "received":
                 log.clear()
                 return {"status": "cleared"}
@@ -323,6 +326,15 @@ def _parse_sms(headers: Mapping[str, str], body: bytes) -> tuple[str, str, str, 
         if not isinstance(values.get(key), str):
             raise InvalidInput(f"sms: {key}: must be a string")
     return values["to"], values["text"], values["id"], values["receipt_url"]
+
+
+def _parse_reply(body: bytes) -> tuple[str, str]:
+    """Read sender and text from the body of ``POST /_sandbox/reply``."""
+    with suppress(ValueError):
+        match json.loads(body):
+            case {"from": str(sender), "text": str(text)}:
+                return sender, text
+    raise InvalidInput('a reply is JSON such as {"from": "+491701234567", "text": "STOP"}')
 
 
 def _parse_script(body: bytes) -> tuple[str, list[Answer], Answer]:

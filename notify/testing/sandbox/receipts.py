@@ -13,7 +13,9 @@ from http.client import HTTPConnection, HTTPException
 from threading import Event, Thread
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
+from uuid import uuid4
 
+from notify.errors import InvalidInput
 from notify.testing.sandbox.records import Received
 
 _TIMEOUT: Final = 10.0
@@ -69,6 +71,15 @@ class ReceiptSender:
     def __init__(self, stopping: Event) -> None:
         self._stopping = stopping
         self.posted: list[PostedReceipt] = []
+        self.replies_url = ""
+
+    def reply(self, sender: str, text: str) -> None:
+        """Post a reply to ``replies_url``. Raises ``InvalidInput`` unless it is taken."""
+        if not self.replies_url.startswith("http://"):
+            raise InvalidInput("no URL for replies is set; notify up sets it for its SMS provider")
+        body = {"type": "reply", "id": uuid4().hex, "from": sender, "text": text}
+        if (status := _post_json(self.replies_url, body)) != 200:
+            raise InvalidInput(f"the reply was not taken: {status or 'no response'}")
 
     def send(self, kind: str, url: str, text: Received, provider_id: str) -> None:
         """Begin to post the receipts of a text, each after the one before it was answered.
@@ -102,17 +113,7 @@ class ReceiptSender:
         if receipt.code:
             body["code"] = receipt.code
         at = time.time()
-        try:
-            parts = urlsplit(url)
-            base, _, secret = parts.path.rpartition("/")
-            target = f"{base}/{secret[::-1] if receipt.forged else secret}?{parts.query}"
-            with closing(HTTPConnection(parts.netloc, timeout=_TIMEOUT)) as connection:
-                headers = {"Content-Type": "application/json"}
-                connection.request("POST", target, json.dumps(body).encode(), headers)
-                with connection.getresponse() as response:
-                    answered = response.status
-        except (OSError, HTTPException, ValueError):
-            answered = None
+        answered = _post_json(url, body, forged=receipt.forged)
         self.posted.append(
             PostedReceipt(
                 id=text.id,
@@ -125,6 +126,21 @@ class ReceiptSender:
             )
         )
         return answered
+
+
+def _post_json(url: str, body: Mapping[str, str], *, forged: bool = False) -> int | None:
+    """Return the HTTP status, or None without a response. ``forged`` spoils the URL's secret."""
+    try:
+        parts = urlsplit(url)
+        base, _, secret = parts.path.rpartition("/")
+        target = f"{base}/{secret[::-1] if forged else secret}?{parts.query}"
+        with closing(HTTPConnection(parts.netloc, timeout=_TIMEOUT)) as connection:
+            headers = {"Content-Type": "application/json"}
+            connection.request("POST", target, json.dumps(body).encode(), headers)
+            with connection.getresponse() as response:
+                return response.status
+    except (OSError, HTTPException, ValueError):
+        return None
 
 
 def bounce(mail: Received, reply: str = "550 5.1.1 No such user") -> bytes:

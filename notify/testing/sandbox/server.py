@@ -75,6 +75,14 @@ class Sandbox:
         """Return each attempt to post a receipt, for one notification or for all."""
         return [each for each in self._gateway.receipts.posted if id in (None, each.id)]
 
+    def post_replies_to(self, url: str) -> None:
+        """Set where ``reply`` posts: the URL that ``notify providers receipts`` prints."""
+        self._gateway.receipts.replies_url = url
+
+    def reply(self, sender: str, text: str) -> None:
+        """Answer an SMS as the number ``sender``. Returns when Notify has taken the reply."""
+        self._gateway.receipts.reply(sender, text)
+
     def wait_for(
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True
     ) -> list[Received]:

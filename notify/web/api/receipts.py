@@ -1,10 +1,12 @@
 """``/receipts``: takes the providers' receipts, and answers once RabbitMQ has confirmed them.
 
 Neither Redis nor the archive is asked, because some vendors wait less than a second. The archiver
-finds out later which notification a receipt belongs to.
+finds out later which notification a receipt belongs to. STOP and START replies are queued too, and
+are also applied in Redis at once, so that they work while the archiver is down.
 """
 
 import logging
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -18,9 +20,18 @@ from notify.config import AnyProvider
 from notify.config.profiles import ReceiptSpec
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, encode_receipt
-from notify.errors import ConfigError, ForgedReceipt, InvalidInput, PublishError, Unavailable
+from notify.core.replies import Reply, encode_reply
+from notify.errors import (
+    ConfigError,
+    ForgedReceipt,
+    InvalidInput,
+    LedgerUnavailable,
+    PublishError,
+    Unavailable,
+)
 from notify.providers.receipt_signatures import VendorRequest
 from notify.providers.receipts import answer_handshake, authorize, read_events, read_receipt
+from notify.providers.replies import read_reply
 from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
 from notify.web.api.json_outline import outline_of
@@ -87,8 +98,19 @@ def _publish(
     if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
         raise ProblemError("too-large", f"the body has more than {exceeded}")
     events = read_events(request, provider, spec)
-    results = [read_receipt(event, spec, scope, request.received_at) for event in events]
+    now = request.received_at
+    results = [
+        read_reply(event, provider, scope, services.settings, now)
+        or read_receipt(event, spec, scope, now)
+        for event in events
+    ]
+    replies = [each for each in results if isinstance(each, Reply)]
     messages = [encode_receipt(each) for each in results if isinstance(each, DeliveryReceipt)]
+    messages += map(encode_reply, replies)
+    # This comes first because some vendors do not repeat a reply that RabbitMQ fails to take.
+    with suppress(LedgerUnavailable):
+        for reply in replies:
+            services.stores.suppressions.apply_reply(reply)
     if len(messages) == 1:  # ``publish_many`` would take a connection for each request
         services.stores.publisher.publish(RECEIPTS, messages[0], timeout=_CONFIRM_TIMEOUT)
     else:
@@ -97,5 +119,8 @@ def _publish(
             if published.error is not None:
                 raise published.error
     for result in results:
-        state = result.state if isinstance(result, DeliveryReceipt) else result
+        if isinstance(result, Reply):
+            state = "stop" if result.stop else "start"
+        else:
+            state = result.state if isinstance(result, DeliveryReceipt) else result
         services.metrics.receipt_events.labels(scope.channel, scope.provider, state).inc()

@@ -16,7 +16,7 @@ from notify_client.errors import (
 from notify_client.inbox import InboxItem, InboxPage
 from notify_client.people import Person
 from notify_client.request import Attachment, Fields, Notification
-from notify_client.results import Accepted, CallbackEvent, Status
+from notify_client.results import Accepted, CallbackEvent, Status, Suppression
 
 __all__ = [
     "Accepted",
@@ -36,6 +36,7 @@ __all__ = [
     "Person",
     "RateLimited",
     "Status",
+    "Suppression",
     "TooLate",
     "Unavailable",
     "verify_callback",

@@ -8,11 +8,11 @@ from typing import Any, Self, Unpack
 from urllib.parse import quote
 
 from notify_client.batches import send_all
-from notify_client.errors import InvalidRequest, NotifyError
+from notify_client.errors import InvalidRequest, NotFound, NotifyError
 from notify_client.inbox import Inbox
 from notify_client.people import Person, PersonFields, person_path
 from notify_client.request import Encoded, Fields, Notification, encode
-from notify_client.results import Accepted, Status
+from notify_client.results import Accepted, Status, Suppression
 from notify_client.transport import Transport
 
 
@@ -99,9 +99,45 @@ class Client:
         page = self._call("GET", "/notifications", query={"changed_after": after, "limit": 250})
         return [Status.from_json(each) for each in page["notifications"]], page["next"]
 
-    def suppress(self, channel: str, recipient: str, *, reason: str = "requested") -> None:
-        """Stops all applications from sending to a recipient."""
-        self._post("/suppressions", {"channel": channel, "recipient": recipient, "reason": reason})
+    def suppress(
+        self, channel: str, recipient: str, *, reason: str = "requested", scope: str = "all"
+    ) -> None:
+        """Stops all applications from sending to a recipient.
+
+        With the ``scope`` "optional", urgent email and that of required categories is still sent.
+        """
+        new = {"channel": channel, "recipient": recipient, "reason": reason}
+        self._post("/suppressions", new if scope == "all" else new | {"scope": scope})
+
+    def suppression(self, channel: str, recipient: str) -> Suppression | None:
+        """Returns a recipient's suppression, or None. The key needs the scope ``suppressions``."""
+        page = self._post("/suppressions/search", {"channel": channel, "recipient": recipient})
+        return next(map(Suppression.from_json, page["suppressions"]), None)
+
+    def suppressions(
+        self, channel: str | None = None, *, page_size: int = 250
+    ) -> Iterator[Suppression]:
+        """Iterates over the suppressions, newest first, and fetches pages as needed."""
+        query = {"channel": channel, "limit": page_size}
+        items = _items(
+            lambda page: self._call("GET", "/suppressions", query=query | page), "suppressions"
+        )
+        return map(Suppression.from_json, items)
+
+    def unsuppress(self, channel: str, recipient: str) -> bool:
+        """Removes a recipient's suppression; returns False if there was none.
+
+        Raises ``NotAllowed`` for a STOP or a complaint.
+        """
+        existed = False
+        while found := self.suppression(channel, recipient):
+            existed = True
+            try:
+                self._call("DELETE", f"/suppressions/{quote(found.id, safe='')}")
+            except NotFound:  # It was replaced, or a retry has found it removed: look again.
+                continue
+            break
+        return existed
 
     def put_person(self, id: str, **fields: Unpack[PersonFields]) -> Person:
         """Stores a person. Fields that are left out are removed; preferences and devices stay."""
@@ -165,8 +201,12 @@ def _path(id: str) -> str:
 
 
 def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:
+    return map(Status.from_json, _items(fetch, "notifications"))
+
+
+def _items(fetch: Callable[[dict[str, Any]], Any], name: str) -> Iterator[Any]:
     page = fetch({})
-    yield from map(Status.from_json, page["notifications"])
+    yield from page[name]
     while page["next"] is not None:
         page = fetch({"cursor": page["next"]})
-        yield from map(Status.from_json, page["notifications"])
+        yield from page[name]

@@ -74,7 +74,32 @@ class Status(_Outcome):
 
 @dataclass(frozen=True, kw_only=True)
 class CallbackEvent(_Outcome):
-    """A change of state. Ignore it unless its ``sequence`` is the highest seen for its ``id``."""
+    """A change of state. Ignore it unless its ``sequence`` is the highest seen for its ``id``.
+
+    The ``state`` "opted_out" is about the recipient, has the ``sequence`` 0, and is posted only to
+    an application that asks for it. Its ``reason`` is "unsubscribe", "complaint" or "stop".
+    """
 
     sequence: int
     at: datetime
+
+
+@dataclass(frozen=True, kw_only=True)
+class Suppression:
+    """A recipient that gets nothing on a channel or, with the ``scope`` "optional", only urgent
+    email and that of required categories. A STOP or a complaint is not ``removable``."""
+
+    id: str
+    channel: str
+    recipient: str
+    """Masked."""
+    reason: str
+    scope: str
+    source: str
+    since: datetime
+    removable: bool
+
+    @classmethod
+    def from_json(cls, values: Mapping[str, Any]) -> Self:
+        known = {each.name: values[each.name] for each in fields(cls)}
+        return cls(**known | {"since": datetime.fromisoformat(values["since"])})

@@ -1,6 +1,7 @@
 """A client for an application's tests, which needs no server."""
 
 import json
+import re
 import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -16,6 +17,7 @@ from notify_client.fake_people import FakePeople
 from notify_client.request import Notification
 from notify_client.transport import Reply, Transport
 
+_STOP_OR_COMPLAINT: Final = re.compile(r"(?i)^opted_out$|(?<![a-z])stop|complain|spam|abuse")
 _CANCELLABLE: Final = ("queued", "scheduled", "waiting", "cancelled")
 
 
@@ -72,6 +74,7 @@ class _FakeServer(Transport):
         self._inbox = FakeInbox(self._full)
         self.accepted: dict[str, dict[str, Any]] = {}
         self.suppressed: list[tuple[str, str]] = []
+        self._suppressions: dict[tuple[str, str], dict[str, Any]] = {}
         self.failures: list[NotifyError] = []
 
     def request(
@@ -100,7 +103,11 @@ class _FakeServer(Transport):
             case "DELETE", ["notifications", id]:
                 self._cancel(self.find(unquote(id)))
             case "POST", ["suppressions"]:
-                self.suppressed.append((content["channel"], content["recipient"]))
+                self._suppress(content)
+            case ("POST", ["suppressions", "search"]) | ("GET", ["suppressions"]):
+                result = self._list_suppressions(query or content)
+            case "DELETE", ["suppressions", id]:
+                self._unsuppress(id)
             case "GET", ["people", id, "inbox"]:
                 return self._inbox.page(unquote(id), query or {}, etag)
             case "POST", ["people", id, "inbox", action]:
@@ -150,6 +157,31 @@ class _FakeServer(Transport):
         elif self._statuses[id]["state"] == "cancelled":
             state = "cancelled"
         return {"id": id, "state": state, "duplicate": earlier is not None}
+
+    def _suppress(self, new: Mapping[str, Any]) -> None:
+        key, scope = (new["channel"], new["recipient"]), new.get("scope", "all")
+        self.suppressed.append(key)
+        entry = {**new, "id": uuid4().hex, "scope": scope, "source": "api", "removable": True}
+        entry["since"] = datetime.now(UTC).isoformat()
+        if scope == "all" and self._suppressions.get(key, entry)["scope"] != "all":
+            del self._suppressions[key]
+        stored = self._suppressions.setdefault(key, entry)
+        if scope == "all" and _STOP_OR_COMPLAINT.search(new["reason"]):
+            stored["removable"] = False
+
+    def _list_suppressions(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
+        found = [
+            each
+            for each in reversed(self._suppressions.values())
+            if all(wanted.get(name) in (None, each[name]) for name in ("channel", "recipient"))
+        ]
+        return {"suppressions": found, "next": None}
+
+    def _unsuppress(self, id: str) -> None:
+        (key,) = (key for key, each in self._suppressions.items() if each["id"] == id)
+        if not self._suppressions[key]["removable"]:
+            raise from_problem(_problem(403, "not-allowed", "It is a STOP or a complaint"))
+        del self._suppressions[key]
 
     def _cancel(self, status: Mapping[str, Any]) -> None:
         if status["state"] not in _CANCELLABLE:

@@ -4,10 +4,8 @@ import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from sqlalchemy import select
 
 from notify import Notification, People
-from notify.archive.schema import METADATA
 from notify.core.inbox import InboxItem, NewItem
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord, State
@@ -18,6 +16,7 @@ from notify.operations.person import parse_person
 from notify.recipients import digest, mask
 from notify.stores import Stores
 from tests.archive.letters import dead
+from tests.privacy.contents import everything
 
 pytestmark = pytest.mark.redis
 
@@ -100,22 +99,6 @@ def filled(stores, people):
 
     people.put("42", sms=OTHER)
     notify_by_id(stores, "42", "order-2", "bo@example.com", "harmless")
-
-
-def everything(stores):
-    """All that Redis and the archive hold, as text."""
-    redis = stores.redis.client
-    read = {
-        "string": redis.get,
-        "hash": redis.hgetall,
-        "zset": lambda key: redis.zrange(key, 0, -1),
-        "stream": redis.xrange,
-    }
-    keys = redis.scan_iter(f"{stores.settings.redis.prefix}:*", count=10_000)
-    found = [(key, read[redis.type(key)](key)) for key in keys]
-    with stores.database.reading() as connection:
-        found += [connection.execute(select(table)).all() for table in METADATA.sorted_tables]
-    return str([[tuple(row) for row in each] if isinstance(each, list) else each for each in found])
 
 
 def erase(data, recipient):

@@ -191,7 +191,9 @@ class HttpClient:
 
     def drop_connections(self) -> None:
         """Make later requests use new connections. Requests in flight are not affected."""
-        self._pool = _Pool()
+        dropped, self._pool = self._pool, _Pool()
+        if on_loop():
+            dropped.close_if_idle()
 
     def check(self, request: Request) -> None:
         """Raise ``PermanentFailure`` if the request is malformed or its scheme is forbidden.
@@ -302,6 +304,8 @@ class HttpClient:
         finally:
             if handle.on_loop is not None:
                 pool.idle_on_loop.append(handle)
+                if pool is not self._pool:
+                    pool.close_if_idle()
 
     def _handle(self, pool: "_Pool") -> "_Handle":
         """Return the calling thread's handle, or lend one to a greenlet."""
@@ -319,6 +323,7 @@ class HttpClient:
             # Publishers choose these hosts. Name lookups that hang must not delay those of others.
             transfers = LoopTransfers()
         transfers.keep_more_connections(_MAX_CONNECTIONS)
+        pool.handles_on_loop += 1
         return _Handle(self._options, guard, transfers)
 
     def _resolve(self, url: str, guard: AddressGuard, ends: float) -> list[str]:
@@ -362,7 +367,14 @@ class _Pool:
 
     of_thread: local = field(default_factory=local)
     idle_on_loop: list["_Handle"] = field(default_factory=list)
+    handles_on_loop: int = 0
     shared_transfers: LoopTransfers | None = None
+
+    def close_if_idle(self) -> None:
+        """Close the loop's connections, which the garbage collector would find only much later."""
+        if len(self.idle_on_loop) == self.handles_on_loop:
+            for transfers in {each.on_loop for each in self.idle_on_loop if each.on_loop}:
+                transfers.close()
 
 
 class _Transfer:

@@ -1,5 +1,6 @@
 """Runs libcurl's transfers on the worker's event loop, without a thread for each."""
 
+import asyncio
 from collections.abc import Callable
 from typing import Final
 
@@ -8,6 +9,8 @@ import pycurl
 from notify.loop import Wakeup
 
 _CHECK_EVERY: Final = 0.1
+# The loop itself keeps only weak references to its tasks.
+_CLOSING: Final[set[asyncio.Task[None]]] = set()
 
 
 class LoopTransfers:
@@ -24,6 +27,12 @@ class LoopTransfers:
         """Raises the number of idle connections that stay open."""
         self._max_idle += count
         self._multi.setopt(pycurl.M_MAXCONNECTS, self._max_idle)
+
+    def close(self) -> None:
+        """Closes the connections in the loop's next turn. No transfer may be running."""
+        task = asyncio.create_task(self._multi.aclose())
+        _CLOSING.add(task)
+        task.add_done_callback(_CLOSING.discard)
 
     def perform(self, curl: pycurl.Curl, abort: Callable[[], bool] | None) -> None:
         """Like ``curl.perform``, but parks. Raises ``pycurl.error``.

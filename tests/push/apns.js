@@ -1,5 +1,5 @@
 // Imitates APNs on Node's own HTTP/2 server. Arguments: certificate, its key, the provider's public key.
-// It prints its port, then one line of JSON for each request, before it responds.
+// It prints its port, then one line of JSON for each request, before it responds, and for each closed connection.
 // The payload's "reply" lists what to do with the first, second, ... request for a device token.
 const crypto = require("node:crypto");
 const fs = require("node:fs");
@@ -30,7 +30,10 @@ function respond(stream, reply) {
     if (held.push(stream) === reply.together) held.splice(0).forEach((each) => respond(each, {}));
     return;
   }
-  if (reply.do === "goaway") stream.session.goaway(0, stream.id);
+  if (reply.do === "goaway") {
+    stream.session.last = stream.session.highest;
+    stream.session.goaway(0, stream.session.last);
+  }
   stream.respond({ ":status": reply.status ?? 200, "apns-id": crypto.randomUUID(), ...reply.headers });
   stream.end(reply.body);
 }
@@ -38,6 +41,7 @@ function respond(stream, reply) {
 server.on("session", (session) => {
   session.number = ++sessions;
   session.on("error", () => {});
+  session.on("close", () => fs.writeSync(1, `{"closed":${session.number}}\n`));
 });
 server.on("stream", (stream, headers) => {
   const chunks = [];
@@ -45,6 +49,9 @@ server.on("stream", (stream, headers) => {
   stream.on("error", () => {});
   stream.on("data", (chunk) => chunks.push(chunk));
   stream.on("end", () => {
+    // GOAWAY promises that no later stream is processed.
+    if (stream.destroyed || stream.id > stream.session.last) return;
+    stream.session.highest = Math.max(stream.session.highest ?? 0, stream.id);
     const payload = JSON.parse(Buffer.concat(chunks));
     const attempt = attempts.get(headers[":path"]) ?? 0;
     attempts.set(headers[":path"], attempt + 1);

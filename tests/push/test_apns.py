@@ -1,5 +1,6 @@
 """The profile apns against Node's HTTP/2 server, from threads and from the worker's greenlets."""
 
+import gc
 import json
 import subprocess
 from datetime import timedelta
@@ -44,7 +45,7 @@ class Apple:
     def seen(self, *notifications):
         paths = {f"/3/device/{each.recipient.removeprefix('ios:')}" for each in notifications}
         requests = map(json.loads, self.lines()[1:])
-        return [each for each in requests if each["headers"][":path"] in paths]
+        return [each for each in requests if each.get("headers", {}).get(":path") in paths]
 
     def sessions(self, *notifications):
         return {each["session"] for each in self.seen(*notifications)}
@@ -192,9 +193,32 @@ def test_a_request_without_a_response_is_unknown_and_not_repeated(apple, provide
     sent(provider)
 
 
+def test_goaway_among_concurrent_requests_loses_and_repeats_none(apple, loop):
+    provider = apple.provider()
+
+    def send_three(number):
+        return [sent(provider, {"do": "goaway"} if (number, n) == (4, 1) else {}) for n in range(3)]
+
+    batches = results(loop, *(partial(send_three, number) for number in range(10)))
+    assert len(apple.seen(*(each for batch in batches for each in batch))) == 30
+
+
+def test_a_dropped_connection_is_closed_without_the_garbage_collector(apple, loop):
+    provider = apple.provider()
+    refused = to_new_device({"status": 400, "body": '{"reason": "IdleTimeout"}'})
+    gc.disable()
+    try:
+        results(loop, partial(failure, provider, refused, 60))
+        (session,) = apple.sessions(refused)
+        eventually(lambda: f'{{"closed":{session}}}' in apple.lines(), "it is closed")
+    finally:
+        gc.enable()
+
+
 def test_a_silent_connection_is_not_used_again(apple, provider):
     first = sent(provider)
-    assert failure(provider, to_new_device({"do": "hang"}), 0.5).kind != "permanent"
+    hanging = to_new_device({"do": "hang"})
+    eventually(lambda: failure(provider, hanging, 0.5).reason == "deadline_passed", "it times out")
     assert len(apple.sessions(first, sent(provider))) == 2
 
 

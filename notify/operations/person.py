@@ -22,6 +22,7 @@ from notify.errors import InvalidInput, InvalidNotification
 from notify.recipients import (
     canonical,
     channel_of,
+    destination,
     digest,
     national_digits,
     read_recipient,
@@ -100,9 +101,11 @@ def parse_person(
     if recipient_kind(channel) is PERSON_ID:
         channel = PERSON
     try:
-        recipient = canonical(channel, read_recipient(channel, recipient, region))
+        recipient = read_recipient(channel, recipient, region)
     except InvalidNotification as error:
         raise InvalidInput(f"recipient: {error.problem}") from None
+    if channel != "push":  # the canonical form of a browser's address lacks its keys
+        recipient = canonical(channel, recipient)
     if problem := RECIPIENT_CHECKS[channel](recipient):
         raise InvalidInput(f"recipient: {problem}")
     return subject_for(channel, recipient)
@@ -121,7 +124,9 @@ def subject_for(channel: str, recipient: str) -> DataSubject:
     elif kind is URL:
         patterns, hint = _url_patterns(recipient), urlsplit(recipient).netloc
     else:
-        patterns, hint = _literal_patterns(recipient), recipient
+        # An application mentions a device by its token alone.
+        hint = destination(channel, recipient)
+        patterns = _literal_patterns(hint)
     compiled = tuple(re.compile(each, re.IGNORECASE) for each in patterns)
     return DataSubject(
         channel=channel, recipient=recipient, patterns=compiled, hint=hint.casefold()

@@ -325,6 +325,9 @@ def test_a_provider_is_critical_only_if_its_channel_has_no_other(
     healthy = ProviderState(ok=9, failed=1, daily_used=79)
     found = providers.check_channel("webhook", [(provider, state), (provider, healthy)])
     assert [*found] == [warning("providers", f"webhook a: {message}")]
+    # No other provider can reach a push provider's devices.
+    found = providers.check_channel("push", [(provider, state), (provider, healthy)])
+    assert severe(found) == {"providers": alone}
 
 
 def test_causes_come_before_their_effects() -> None:

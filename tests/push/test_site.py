@@ -2,11 +2,13 @@
 
 import json
 from contextlib import closing
+from datetime import UTC, datetime
 from uuid import uuid4
 
 import pytest
 
 from notify import Client, InvalidNotification
+from notify.batches.replay_rules import ReplayEdits
 from notify.providers.web_push import public_key
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox, example_device
@@ -111,14 +113,36 @@ def test_a_browser_that_asks_for_a_pause_holds_up_no_other(site):
     assert token_of(busy.recipient) not in site.processes[0].text()
 
 
+def test_erasing_a_device_removes_its_dead_letters(site):
+    notification = push(new_device("web", dead=True), **CONTENT)
+    site.send(notification)
+
+    def revealed():
+        return site.cli("dead", "show", notification.id, "--reveal").stdout
+
+    eventually(lambda: CONTENT["link"] in revealed(), "it is archived")
+    ran = site.cli("privacy", "erase", notification.recipient, "--yes")
+    assert ran.returncode in (0, 5), ran.stderr
+    assert CONTENT["link"] not in revealed()
+    listed = site.cli("suppression", "list", "--reveal", "--json").stdout
+    assert token_of(notification.recipient) not in revealed() + listed
+
+
+def test_a_corrected_body_leaves_the_data_alone(site):
+    notification = push(new_device("ios"), **CONTENT)
+    edited = ReplayEdits(body="Corrected").apply(notification, site.settings, datetime.now(UTC))
+    assert (edited.body, edited.data) == ("Corrected", CONTENT["data"])
+
+
 @pytest.mark.parametrize(
     ("address", "problem"),
     [
         (f"phone:{'a' * 64}", "must begin with a provider's name: android:, ios:, web:"),
         (f"web:{'a' * 64}", "must have the form web:ENDPOINT#P256DH.AUTH"),
         (example_device("web").replace("web:", "ios:"), "must have the form ios:TOKEN"),
+        (example_device("web").replace("push.notify", "shop.Callback"), "reserved for callbacks"),
     ],
-    ids=["unknown", "token", "endpoint"],
+    ids=["unknown", "token", "endpoint", "callback"],
 )
 def test_an_address_must_fit_its_provider(site, address, problem):
     with Client(site.settings) as client, pytest.raises(InvalidNotification, match=problem):
@@ -188,3 +212,15 @@ def test_config_check_reads_the_keys(site, tmp_path, monkeypatch, file, content,
 
     (tmp_path / "channels/push.toml").write_text(live.replace("\nsecrets", "\n# secrets"))
     assert "is required by the profile" in site.cli("config", "check").stderr
+
+
+def test_a_paused_provider_holds_up_only_its_own_devices(site):
+    waiting, other = (push(new_device(kind), priority="urgent") for kind in ("ios", "android"))
+    site.cli("providers", "disable", "push", "ios")
+    try:
+        site.send(waiting, other)
+        site.worker("push", "urgent")  # a new worker knows of the pause from its start
+        site.until_sent(other.id)
+        assert site.sandbox.received(waiting.recipient) == []
+    finally:
+        site.cli("providers", "enable", "push", "ios")

@@ -106,6 +106,14 @@ profile = "twilio"
 values = { account_sid = "AC1", from = "+15005550006" }
 secrets = { auth_token_file = "twilio-token" }
 """
+PUSH = """
+[[providers]]
+name = "android"
+type = "profile"
+profile = "fcm"
+values = { project = "shop" }
+secrets = { service_account_file = "fcm.json" }
+"""
 SIGNED = """
 secrets.secret_file = "hook-key"
 """
@@ -125,6 +133,7 @@ SECRETS = {
     "publisher-password": "four",
     "receipts-secret": "6" * 32,
     "twilio-token": "seven",
+    "fcm.json": '{"private_key": "ten"}',
     "shop-key": "8" * 32,
     "chat-url": "https://chat.example/nine",
 }
@@ -141,8 +150,10 @@ LINKS = {"links-secret", "links-of-last-year"}
         ("sms-urgent", {*WORKER, "twilio-token"}),
         (
             "normal.2",
-            {*WORKER, *LINKS, "hook-key", "shop-key", "twilio-token", "mail-password", "mail-key"},
+            {*WORKER, *LINKS, "hook-key", "shop-key", "twilio-token", "mail-password", "mail-key"}
+            | {"fcm.json"},
         ),
+        ("push-urgent", {*WORKER, "fcm.json"}),
         ("person-normal", WORKER | LINKS),
         ("api", {*WORKER, *LINKS, "archive-password", "twilio-token", "chat-url"}),
         ("archiver", {"redis-password", "archive-password"}),
@@ -156,6 +167,7 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
         "channels/webhook.toml": WEBHOOK.replace("plain", "standard-webhooks") + SIGNED,
         "channels/email.toml": EMAIL + MAILS,
         "channels/sms.toml": TWILIO,
+        "channels/push.toml": PUSH,
         "callbacks.toml": '[shop]\nurl = "https://shop.example/"\nsecret_file = "shop-key"',
     }
     stored.mkdir(parents=True)
@@ -172,7 +184,7 @@ def test_a_unit_gets_the_secrets_that_it_uses(tmp_path: Path, unit: str, given: 
     found = {path.name: path.read_text().strip() for path in handed.iterdir()}
     assert found.keys() == SECRETS.keys()
     assert {name for name, text in found.items() if text == SECRETS[name]} == given
-    load_settings(stored, {"CREDENTIALS_DIRECTORY": str(handed)})
+    assert "push" in load_settings(stored, {"CREDENTIALS_DIRECTORY": str(handed)}).channels
 
 
 def test_the_api_gets_the_key_of_each_shipped_profile_whose_receipts_are_signed() -> None:

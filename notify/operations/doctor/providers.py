@@ -22,12 +22,16 @@ def check(settings: Settings) -> list[Finding]:
 def check_channel(
     channel: str, providers: Sequence[tuple[AnyProvider, ProviderState]]
 ) -> Iterator[Finding]:
-    """A provider that is out of use is critical if its channel has no other one left."""
+    """A provider that is out of use is critical if its channel has no other one left.
+
+    Push providers cannot stand in for each other.
+    """
     reasons = [_out_of_use(provider, state) for provider, state in providers]
     for (provider, state), reason in zip(providers, reasons, strict=True):
         name, sends = f"{channel} {provider.name}", state.ok + state.failed
         if reason:
-            yield (critical if all(reasons) else warning)("providers", f"{name}: {reason}")
+            is_last = all(reasons) or channel == "push"
+            yield (critical if is_last else warning)("providers", f"{name}: {reason}")
         elif sends and state.failed / sends >= provider.breaker.error_rate:
             # The breaker waits for more sends than a quiet night has.
             failures = f"{state.failed} of {sends} sends failed in {provider.breaker.window:g} s"

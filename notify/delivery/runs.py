@@ -63,7 +63,11 @@ class RunPipeline(Pipeline):
             reserved = self._reserve(envelope, on_trial)
             if isinstance(reserved, Postponed):
                 return self.postpone(envelope, reserved)
-            claim, reserved = self._claim(envelope, reserved, redelivered, reads)
+            # A new run has no history. If it is not new, it only publishes its messages again.
+            is_new = envelope.attempt == envelope.generation == 1
+            reads.history.reply = ()
+            lookups = (reads.person, reads.state) if is_new else reads
+            claim, reserved = self._claim(envelope, reserved, redelivered, lookups)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         self._release(reserved)

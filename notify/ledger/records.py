@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from datetime import UTC, datetime
-from typing import Any, Literal, Self
+from typing import Any, Final, Literal, Self
 
 from notify.compat.ledger import renamed_step
 from notify.core.outcomes import Reason
@@ -62,8 +62,14 @@ class AttemptRecord:
     """The start of what the provider said, escaped and redacted."""
 
     def to_json(self) -> str:
-        values = {k: v for k, v in asdict(self).items() if k != "answer" or v}
-        return json.dumps(values, ensure_ascii=False)
+        values = {name: getattr(self, name) for name in _ATTEMPT_FIELDS}
+        if not self.answer:
+            del values["answer"]
+        return _encode(values)
+
+
+_ATTEMPT_FIELDS: Final = tuple(each.name for each in fields(AttemptRecord))
+_encode: Final = json.JSONEncoder(ensure_ascii=False).encode
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -9,6 +9,7 @@ import pytest
 
 from notify import Client, InvalidNotification
 from notify.batches.replay_rules import ReplayEdits
+from notify.operations.heartbeat import heartbeat
 from notify.providers.web_push import public_key
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox, example_device
@@ -21,16 +22,16 @@ from .values import CONTENT, EC_KEY, push, service_account
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
 SHIPPED = (ROOT / "config/channels/optional/push.toml").read_text()
+ONLY_PUSH = dict.fromkeys(("sms", "email", "webhook"))
+ONLY_PUSH["push"] = SHIPPED[SHIPPED.index("[[providers]]") :]
 KINDS = ("android", "ios", "web")
 
 
 @pytest.fixture(scope="module")
 def site(servers, tmp_path_factory):
     directory, prefix = tmp_path_factory.mktemp("push"), f"t{uuid4().hex[:8]}"
-    providers = {"sms": None, "email": None, "webhook": None}
-    providers["push"] = SHIPPED[SHIPPED.index("[[providers]]") :]
     with new_vhost(servers) as vhost, Sandbox() as sandbox:
-        options = {"providers": providers, "deadline": "30s"}
+        options = {"providers": ONLY_PUSH, "deadline": "30s"}
         with closing(Deployment(directory, sandbox, servers, vhost.url, prefix, options)) as site:
             site.worker("push")
             site.archiver()
@@ -214,13 +215,18 @@ def test_config_check_reads_the_keys(site, tmp_path, monkeypatch, file, content,
     assert "is required by the profile" in site.cli("config", "check").stderr
 
 
-def test_a_paused_provider_holds_up_only_its_own_devices(site):
-    waiting, other = (push(new_device(kind), priority="urgent") for kind in ("ios", "android"))
+def test_a_heartbeat_passes_the_queue_and_reaches_no_service(site):
+    envelope = heartbeat("push", "normal", datetime.now(UTC), 3600)
+    site.publish_raw(envelope)
+    site.until_sent(envelope.notification.id)
+    assert site.sandbox.received(envelope.notification.recipient) == []
+
+
+def test_a_paused_provider_holds_up_only_its_own_devices(deploy):
+    site = deploy(providers=ONLY_PUSH)
+    waiting, other = push(new_device("ios")), push(new_device("android"))
     site.cli("providers", "disable", "push", "ios")
-    try:
-        site.send(waiting, other)
-        site.worker("push", "urgent")  # a new worker knows of the pause from its start
-        site.until_sent(other.id)
-        assert site.sandbox.received(waiting.recipient) == []
-    finally:
-        site.cli("providers", "enable", "push", "ios")
+    site.send(waiting, other)
+    site.worker("push")
+    site.until_sent(other.id)
+    assert site.sandbox.received(waiting.recipient) == []

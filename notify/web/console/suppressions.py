@@ -131,7 +131,7 @@ def lift(
     found = _find(services, channel, since)
     masked = mask(found.recipient)
     record_action(request, "suppression remove", f"{channel} {masked}", found.failure.detail)
-    services.stores.suppressions.remove_by_key(channel, found.digest)
+    services.stores.suppressions.remove_by_key(channel, found.digest, by=user.name)
     back = url("/notifications", id) if id else "/suppressions"
     return redirect(back, f"{masked} is no longer suppressed.")
 

@@ -2,8 +2,8 @@
 
 The demo publishes the notifications of ``demo.csv`` and a batch, and a shop sends texts through the
 HTTP API. One is retried, some are archived, one of those is replayed, and a schedule fires.
-Receipts say which texts arrived, and the shop is called back. At the end every notification must
-be accounted for.
+Receipts say which texts arrived, and the shop is called back. ``demo_people`` adds workflows for
+three people. At the end every notification must be accounted for.
 """
 
 import json
@@ -48,6 +48,7 @@ from notify.testing.application import (
     callback_events,
     free_address,
 )
+from notify.testing.demo_people import PeopleStory, is_for_a_person, write_people_config
 from notify.testing.linked_config import LINKED_CONFIG, link_config
 from notify.testing.local import PrivateServers, servers_from_environment
 from notify.testing.processes import (
@@ -121,7 +122,7 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
         shutil.rmtree(config, ignore_errors=True)
         (config / "channels").mkdir(parents=True)
         (config / "channels" / "sms.toml").write_text(_TEXTS, encoding="utf-8")
-        link_config(find_config({}) / "channels", config / "channels")
+        write_people_config(find_config({}), config)
         link_config(find_config({}), config)
         shop = SampleApplication(
             "shop", config, free_address(), callbacks_to=sandbox, receipts=True
@@ -177,19 +178,21 @@ class _Demo:
         self.ledger = self.stores.ledger
         self.store = self.stores.dead_letters
         self.records = self.stores.records
+        self.people = PeopleStory(self.stores, sandbox, screen.announce)
 
     def close(self) -> None:
         self.stores.close()
 
     def play(self) -> bool:
         self._script_gateways()
+        self.people.send()
         self._plan_occurrence()
         self._publish()
         self._publish_batch()
         self._send_as_shop()
         self._show_until(lambda: bool(self.store.get(self._id_of(CLOSED))))
         self._replay()
-        self._show_until(self._all_settled)
+        self._show_until(lambda: self._all_settled() and self.people.is_settled())
         account, times = self._account(), self._latencies()
         self.screen.announce("all settled: each notification has its record")
         self.screen.finish(account, times, self._attempts())
@@ -290,12 +293,21 @@ class _Demo:
         for item in received[self._narrated :]:
             self._narrate(item)
         self._narrated = len(received)
-        sends = [item for item in received if item.recipient != CALLBACK_PATH]
-        self.screen.show(self.published, sends, len(self._open_letters()))
+        self.screen.show(self.published, self._sends(), len(self._open_letters()))
+
+    def _sends(self) -> list[Received]:
+        """The requests to the sandbox, without callbacks and the messages of runs."""
+        return [
+            item
+            for item in self.sandbox.received()
+            if item.recipient != CALLBACK_PATH and not is_for_a_person(item.id)
+        ]
 
     def _narrate(self, item: Received) -> None:
         """Announce a callback, a failure, a success after one, and the schedule."""
-        if events := callback_events([item]):
+        if is_for_a_person(item.id):
+            self.people.narrate(item)
+        elif events := callback_events([item]):
             id, state = events[0]["id"], events[0]["state"]
             if state in (State.DELIVERED, State.UNDELIVERED):
                 receipt = self.records.receipts([id])[id][-1].receipt
@@ -348,7 +360,8 @@ class _Demo:
         return {each.id: each.state for each in records if each.id in self.published}
 
     def _open_letters(self) -> Sequence[ArchivedLetter]:
-        return self.store.find(Filter(state="open", limit=1000))
+        rows = self.store.find(Filter(state="open", limit=1000))
+        return [row for row in rows if not is_for_a_person(row.letter.id)]
 
     def _replay(self) -> None:
         row = self.store.get(self._id_of(CLOSED))[0]
@@ -380,13 +393,12 @@ class _Demo:
 
     def _account(self) -> dict[str, Any]:
         """Count at the sandbox and in the archive, without any of the pipeline's own counters."""
-        received = self.sandbox.received()
-        said = {each.id: each.status for each in self.sandbox.receipts()}
+        said = {
+            each.id: each.status for each in self.sandbox.receipts() if each.id in self.published
+        }
         # The gateway has also taken the text on which it hung up, as its receipt shows.
         sends = Counter(
-            item.id
-            for item in received
-            if item.recipient != CALLBACK_PATH and (item.accepted or item.answered == "reset")
+            item.id for item in self._sends() if item.accepted or item.answered == "reset"
         )
         published, sent = set(self.published), set(sends)
         archived = {row.letter.id for row in self._open_letters() if row.letter.id}
@@ -395,6 +407,7 @@ class _Demo:
         recorded = sum(1 for id, state in self._states().items() if state == expected.get(id))
         receipts = Counter(said.values())
         complete = published == sent | archived and recorded == len(published)
+        people, people_add_up = self.people.account()
         return {
             "published": len(published),
             "sent": len(sent),
@@ -404,7 +417,8 @@ class _Demo:
             "records that say the same": recorded,
             "sent more than once": repeated,
             "lost": len(published - sent - archived),
-            "adds up": complete and not (sent & archived or repeated),
+            **people,
+            "adds up": complete and people_add_up and not (sent & archived or repeated),
         }
 
     def _latencies(self) -> list[dict[str, Any]]:

@@ -48,9 +48,14 @@ def test_the_demo_tells_the_whole_story_adds_up_and_leaves_something_to_see(
         "receipt: shop:order-2 is undelivered",
         "receipt: shop:order-3 is delivered after all",
         "callback: the shop is told that shop:order-1 is delivered",
+        "fallback: Bo's SMS was not delivered, so the code went by email",
+        "digest: Ada has one email",
+        "push: Chen's phone has it",
+        "push: dead tokens are removed; Chen has 1 device left",
+        "inbox: Chen has 1 unread item, so the email follows",
         "The console: http://127.0.0.1:",
     ):
         assert event in done.output
-    for row in (r"archived\W+2 ", r"lost\W+0 ", r"adds up\W+yes"):
+    for row in (r"archived\W+2 ", r"lost\W+0 ", r"each once\W+5 ", r"adds up\W+yes"):
         assert re.search(row, done.output), done.output
     assert [path for path, text in SCREENS.items() if text not in pages[path]] == []

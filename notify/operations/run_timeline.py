@@ -47,7 +47,8 @@ def run_timeline(run: Story, read: Reader, stores: Stores) -> list[RunEvent]:
 
 def describe_run(run: Story, now: datetime) -> str | None:
     """Says what a waiting run waits for, or returns None if it waits for a retry."""
-    if not run.run or (run.ledger and run.ledger.attempts[-1]["outcome"] != EVENT):
+    latest = run.ledger.attempts[-1:] if run.ledger else ()
+    if not run.run or any(each["outcome"] != EVENT for each in latest):
         return None
     last = run.run[-1]
     if last.until and last.until > now:

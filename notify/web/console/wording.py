@@ -63,7 +63,8 @@ def channel_title(channel: str) -> str:
 
 
 def upper_first(text: str) -> str:
-    return text[:1].upper() + text[1:]
+    length = 3 if text.startswith("sms ") else 1
+    return text[:length].upper() + text[length:]
 
 
 def sentence(text: object) -> str:

@@ -136,9 +136,12 @@ def _generation(story: Story, generation: int) -> Iterator[Event]:
     own = [each for each in letters if each["reason"] != Reason.CONFLICT]
     # A letter without a record is the only source of its attempts.
     attempts = story.attempts or (own[-1]["attempts"] if own and not story.run else ())
-    failures = (_attempt(each) for each in attempts if each["generation"] == generation)
+    failures = [_attempt(each) for each in attempts if each["generation"] == generation]
+    # An evaluation starts before its events, but the one that ends the run is told after them.
+    last = [failures.pop()] if failures and story.state in (*DEAD_STATES, State.SKIPPED) else []
     steps = (_run_event(each) for each in story.run if each.generation == generation)
     yield from merge(steps, failures, key=lambda each: each.at.timestamp() if each.at else 0)
+    yield from last
 
     for letter in own:
         yield from _ending(letter)

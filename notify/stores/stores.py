@@ -134,10 +134,9 @@ class Stores:
         redis = self.settings.redis
         return DigestStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
-    @_Once
+    @property
     def runs(self) -> Runs:
-        redis = self.settings.redis
-        return Runs(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+        return self.ledger.runs
 
     @_Once
     def admissions(self) -> Admissions:

@@ -4,6 +4,7 @@ import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from notify_client import Client as LightClient
 
 from notify.core.person import person_key
 from notify.core.runs import message_ids
@@ -217,13 +218,27 @@ def test_the_preview_shows_the_steps_and_sends_nothing(site):
     assert site.ledger.record(who.run) is None
 
 
+def test_a_file_of_people_is_a_batch_of_runs(site, tmp_path):
+    stored, guest, path = site.someone(), Someone(), tmp_path / "people.csv"
+    path.write_text(f"recipient,var.code,to.sms\n{stored.id},1,NULL\n{guest.id},2,{guest.sms}\n")
+    options = ("--file", str(path), "--channel", "person", "--template", site.workflow(ONLY_SMS))
+    assert guest.sms not in cli(site, "send", *options, "--preview")
+    cli(site, "send", *options, "--name", "people", "--yes")
+    for line in (2, 3):
+        site.until_state(f"people:{line}", "routed")
+        site.until_state(f"people:{line}:sms", "sent")
+    assert [site.accepted(who.sms)[0].body for who in (stored, guest)] == ["Code 1", "Code 2"]
+    assert "routed" in cli(site, "batch", "show", "people")
+
+
 def test_to_over_http_needs_the_scope_people(site):
     who = Someone()
     request = {"channel": "person", "recipient": who.id, "id": who.run, "to": {"sms": who.sms}}
     request |= {"template": site.workflow(ONLY_SMS), "variables": {"code": 7}}
     refused = site.limited.call("POST", "notifications", request)
     assert (refused.status_code, "people" in refused.text) == (403, True)
-    assert site.shop.call("POST", "notifications", request).status_code == 202
+    with LightClient(site.deployment.api_url, site.shop.key) as light:
+        light.send_to(who.id, request["template"], {"code": 7}, id=who.run, to={"sms": who.sms})
     site.until_state(f"shop:{who.run}:sms", "sent")
     site.until_state(f"shop:{who.run}", "routed")
     assert site.shop.call("GET", f"notifications/{who.run}").json()["state"] == "routed"

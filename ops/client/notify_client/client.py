@@ -54,6 +54,23 @@ class Client:
             error.id = encoded.id
             raise
 
+    def send_to(
+        self,
+        person: str,
+        workflow: str,
+        values: Mapping[str, Any] | None = None,
+        /,
+        **fields: Unpack[Fields],
+    ) -> Accepted:
+        """Sends a workflow, with these values for its variables, to the person with this id.
+
+        ``to`` gives addresses instead of the stored ones, and needs the scope ``people``.
+        """
+        fields["template"] = workflow
+        if values is not None:
+            fields["variables"] = values
+        return self.send("person", person, **fields)
+
     def send_many(self, notifications: Iterable[Notification]) -> list[Accepted | NotifyError]:
         """Sends any number of notifications; returns a result or an error for each, in order."""
         return send_all(self._transport, map(_encode_or_error, notifications))

@@ -11,6 +11,7 @@ from benching.scenarios import (
     delivering,
     emailing,
     end_to_end,
+    inbox,
     publishing,
     schedules,
     urgent,
@@ -37,4 +38,5 @@ SCENARIOS: Final = (
     Scenario("publish", "Publishing", publishing.run),
     Scenario("schedules", "Schedules", schedules.run, by_default=False),
     Scenario("console", "Searches and the console", console.run, by_default=False),
+    Scenario("inbox", "Listing an inbox", inbox.run, by_default=False),
 )

@@ -33,6 +33,8 @@ class Sizes:
     """In the archives behind the console."""
     archives: Path | None = None
     """Where those archives are kept for the next run."""
+    inbox_items: int
+    """In the larger of the two tables of inbox items."""
     schedules: int
     due: int
     ahead: int
@@ -56,6 +58,7 @@ SHORT: Final = Sizes(
     urgent_rate=20.0,
     urgent_seconds=0.5,
     records=2_000,
+    inbox_items=20_000,
     schedules=100,
     due=20,
     ahead=8,
@@ -77,6 +80,7 @@ USUAL: Final = Sizes(
     urgent_rate=50.0,
     urgent_seconds=6.0,
     records=200_000,
+    inbox_items=10_000_000,
     schedules=10_000,
     due=2_000,
     ahead=20,

@@ -31,7 +31,7 @@ def site(servers, tmp_path_factory, origin):
     """Its ``keys`` has each of ``KEYS``. Its processes have the installed permissions."""
     directory = tmp_path_factory.mktemp("inbox")
     inbox = f'[inbox]\norigins = ["{origin}"]\n'
-    channels = {"inbox": inbox, "person": "\n", "sms": None, "webhook": None}
+    channels = {"inbox": inbox, "person": "\n", "webhook": None}
     options = {"providers": channels, "give_up_after": "1h"}
     with (
         new_vhost(servers) as vhost,

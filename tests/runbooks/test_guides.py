@@ -46,6 +46,8 @@ def shell(
     if page.stem == "push":
         shipped = (ROOT / "config/channels/optional/push.toml").read_text()
         providers["push"] = shipped[shipped.index("[[providers]]") :]
+    if page.stem == "inbox":
+        providers["inbox"] = "\n"
     deployment = deploy(providers=providers)
     config = Path(deployment.environ["NOTIFY_CONFIG"])
     shutil.copytree(ROOT / "config" / "templates", config / "templates")

@@ -184,13 +184,13 @@ def test_given_servers_are_not_installed(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("commands", "problem"),
     [
-        ("PATH=/nowhere\ncheck_apt a b", "no apt-get here: install a b"),
-        ("PATH=/nowhere\ncheck_python", "no python3 here: install Python 3.11 or later"),
+        ("PATH=/nowhere\ncheck_apt a b", "apt-get is not available: install a b"),
+        ("PATH=/nowhere\ncheck_python", "python3 was not found: install Python 3.11 or later"),
         (
             'python3() { [[ $1 == -V ]] && echo "Python 3.9.2"; }\ncheck_python',
             "Python 3.11 or later is needed; python3 is Python 3.9.2",
         ),
-        ("df() { printf 'h\\nd 9 9 2048 9%% /\\n'; }\ncheck_free_space", "only 2 MB free on"),
+        ("df() { printf 'h\\nd 9 9 2048 9%% /\\n'; }\ncheck_free_space", "only 2 MB are free"),
     ],
 )
 def test_one_line_says_what_is_wrong(commands: str, problem: str, tmp_path: Path) -> None:
@@ -207,7 +207,7 @@ def test_without_root_and_sudo_one_line_says_what_to_do() -> None:
     assert outcome.code == 1
     assert outcome.lines == [
         "ops/setup: installing packages needs root: "
-        "run 'apt-get install a b' as root and start again"
+        "run 'apt-get install a b' as root, and run this again"
     ]
 
 
@@ -217,4 +217,4 @@ def test_the_log_of_a_step_that_fails_is_shown(tmp_path: Path) -> None:
     assert outcome.code == 1
     assert outcome.lines[0] == "a step"
     assert "    why" in outcome.lines
-    assert outcome.lines[-1].startswith("ops/setup: failed: a step (all of its output: ")
+    assert outcome.lines[-1].startswith("ops/setup: failed: a step (full log: ")

@@ -1,5 +1,6 @@
 """The page in the guide works in Chromium, from another origin than Notify's."""
 
+import json
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -8,23 +9,29 @@ import pytest
 from playwright.sync_api import expect
 
 from notify.core.person import person_key
+from notify.testing.sandbox.push import example_device
 from tests.console.conftest import browser as browser
 from tests.inbox.items import fill, ids
 from tests.runbooks.reading import MANUAL
 from tests.runbooks.test_guides import fenced
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
-PAGE = dict(fenced(MANUAL.with_name("inbox.md"), "html"))["inbox.html"]
+GUIDE = MANUAL.with_name("inbox.md")
+FILES = dict(fenced(GUIDE, "html") + fenced(GUIDE, "js"))
 MARKUP = '<img src=x onerror="document.title = 1">'
 
 
 class Application(BaseHTTPRequestHandler):
-    """Serves the page, and the next of the server's ``inbox_urls``."""
+    """Serves the guide's files, and the next of the server's ``inbox_urls``."""
 
     def do_GET(self):
-        text = self.server.inbox_urls.pop(0) if self.path == "/inbox-url" else PAGE
+        kind, text = "text/html", FILES["inbox.html"]
+        if self.path == "/inbox-url":
+            kind, text = "text/plain", self.server.inbox_urls.pop(0)
+        elif self.path == "/sw.js":
+            kind, text = "text/javascript", FILES["sw.js"]
         self.send_response(200)
-        self.send_header("Content-Type", "text/html")
+        self.send_header("Content-Type", kind)
         self.end_headers()
         self.wfile.write(text.encode())
 
@@ -71,3 +78,22 @@ def test_the_page_shows_marks_and_archives_items(site, inbox, person, applicatio
         expect(page.get_by_role("button", name="Mark as read")).to_have_count(0)
     assert errors == []
     assert (inbox.unread_count(person), ids(inbox.list(person, archived=True))) == (0, ["a"])
+
+
+def test_the_page_turns_a_subscription_into_a_device_address(inbox, application, origin, browser):
+    """The subscription is a stand-in, because a real one needs the browser vendor's service."""
+    address = example_device("web")
+    endpoint, _, keys = address.removeprefix("web:").partition("#")
+    p256dh, auth = keys.split(".")
+    subscription = json.dumps({"endpoint": endpoint, "keys": {"p256dh": p256dh, "auth": auth}})
+    application.inbox_urls = [inbox.url("nobody")]
+    with browser.new_context() as context:
+        page = context.new_page()
+        page.add_init_script(
+            f"PushManager.prototype.subscribe = async () => ({{toJSON: () => ({subscription})}})"
+        )
+        page.goto(origin)
+        expect(page.get_by_role("heading")).to_have_text("Inbox (0 unread)")
+        with page.expect_request(f"{origin}/devices") as posted:
+            page.get_by_role("button", name="Notify me in this browser").click()
+        assert posted.value.post_data_json == {"address": address}

@@ -63,7 +63,7 @@ def test_a_template_gives_title_body_and_link(site, inbox, person):
     folder = site.settings.templates / "comment"
     folder.mkdir(parents=True)
     files = {
-        "template.toml": 'description = "A comment"\nvariables.name = { type = "line", sample = "Bo" }',
+        "template.toml": 'description = "Hi"\nvariables.name = { type = "line", sample = "Bo" }',
         "title.txt": "New comment",
         "inbox.txt": "{{ name }} has commented",
         "link.txt": "/people/{{ name }}",

@@ -50,6 +50,8 @@ inhibit_rules:
     target_matchers: [alertname="NotifyOutcomesHeld"]
   - source_matchers: [cause="NotifyRedisEvicts"]
     target_matchers: [alertname=~"Notify(LedgerLostKeys|RedisMemory)"]
+  - source_matchers: [cause="NotifyConsentLost"]
+    target_matchers: [alertname=~"Notify(HeartbeatSilent|QueueOld|QueueGrows)", priority!="urgent"]
   - source_matchers: [cause="NotifyArchiveAway"]
     target_matchers: [alertname=~"Notify(ArchiverLate|ArchiverStopped|RecordsWait)"]
   - source_matchers:

@@ -116,7 +116,7 @@ groups:
           runbook_url: "{{ $externalURL }}/user/notify/worker-paused.md"
 
       - alert: NotifyProviderDown
-        expr: max by (channel, provider) (notify_breaker_open) == 1
+        expr: max by (channel, provider) (notify_breaker_open{channel!="push"}) == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -125,6 +125,18 @@ groups:
             The circuit breaker of {{ $labels.provider }} has been open or half-open for five minutes
             because most sends fail. Traffic fails over to other {{ $labels.channel }} providers, if
             there are any.
+          runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
+      # A device belongs to one push service, so there is no failover, and the queue does not pause
+      # while another service works.
+      - alert: NotifyProviderDown
+        expr: max by (channel, provider) (notify_breaker_open{channel="push"}) == 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.channel }}: provider {{ $labels.provider }} is down"
+          description: >-
+            The circuit breaker of {{ $labels.provider }} has been open or half-open for five minutes
+            because most sends fail. Notifications to its devices wait.
           runbook_url: "{{ $externalURL }}/user/notify/provider-down.md"
 
       # This indicates a Redis or RabbitMQ problem as seen by the worker, not provider retries.
@@ -335,6 +347,18 @@ groups:
             Redis has lost acknowledged writes: it was flushed, restored, or failed over to a lagging
             replica. Notifications that were already sent may be sent again if they are republished.
           runbook_url: "{{ $externalURL }}/user/notify/ledger-lost-keys.md"
+
+      # A running archiver ends the wait by itself, so a short one pages nobody.
+      - alert: NotifyConsentLost
+        expr: max(notify_consent_wait_seconds) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "notifications wait for lost people and suppressions to be restored"
+          description: >-
+            Redis has lost people, preferences or suppressions, and no archiver has restored them.
+            Until then, only urgent notifications are sent.
+          runbook_url: "{{ $externalURL }}/user/notify/consent-lost.md"
 
       - alert: NotifyBrokerDown
         expr: max(notify_broker_up) == 0

@@ -127,6 +127,12 @@ _PAIRS: dict[str, Pair] = {
     "NotifyLedgerLostKeys": Pair(
         series="notify_ledger_losses_total", fires="0x10 1x9", silent="1x20", labels=_page()
     ),
+    "NotifyConsentLost": Pair(
+        series="notify_consent_wait_seconds",
+        fires="0x9 60+60x10",
+        silent="0x17 60 120 180",
+        labels=_page(),
+    ),
     "NotifyBrokerDown": Pair(
         series="notify_broker_up", fires="1x10 0x9", silent="1x10 0 1x8", labels=_page()
     ),
@@ -279,6 +285,12 @@ def _more() -> list[Case]:
         return Case(alert=alert, what=what, series=series, at=at, fires=labels)
 
     return [
+        case(
+            "NotifyProviderDown",
+            "pages for a push service",
+            {'notify_breaker_open{channel="push",provider="ios"}': "1x20"},
+            _page(channel="push", provider="ios"),
+        ),
         case(
             "NotifyHeartbeatSilent",
             "fires for urgent",

@@ -203,6 +203,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     for name in OFFSETS:
         stage.start(name)
     healthy(stage)
+    somebody_opts_out(stage)
     the_last_receipts_come(stage)
     a_callback_has_no_application(stage)
     stage.see(a_stranger_joins, a_schedule_breaks, gateways_fail, letters_die)
@@ -253,6 +254,13 @@ class Calm:
         if self._witness.look():
             self._since = time.monotonic()
         return time.monotonic() - self._since
+
+
+def somebody_opts_out(stage: Stage) -> None:
+    """A suppression that the archive has, and that Redis will lose."""
+    added = stage.deployment.run("suppression", "add", "sms", "+491700000999")
+    assert added.returncode == 0, added.stderr
+    eventually(lambda: stage.deployment.ledger.consent.state().position, "the archived change")
 
 
 def the_last_receipts_come(stage: Stage) -> None:
@@ -444,7 +452,9 @@ def redis_is_in_trouble(stage: Stage) -> None:
         stage.witness.until("NotifyRedisEvicts")
         server.config_set("maxmemory", 0)
         server.flushall()
-        stage.witness.until("NotifyLedgerLostKeys", "NotifySchedulesLost")
+        stage.witness.until("NotifyLedgerLostKeys", "NotifySchedulesLost", "NotifyConsentLost")
+    ended = stage.deployment.run("consent", "end-wait", "--yes")
+    assert ended.returncode == 0, ended.stderr
     stage.hook("slow", Answer(delay=4.0), count=1)
     eventually(lambda: stage.deployment.sandbox.received("/hook/slow0"), "the request")
     os.kill(stage.servers.redis_pid, signal.SIGSTOP)

@@ -7,7 +7,7 @@
 - ``cancel``, ``retry``: stopping what has not left yet, and ending the wait for a retry
 - ``doctor``: checks of the configuration, the servers and this machine
 - ``exporter``, ``heartbeat``: the process that measures what belongs to no worker
-- ``people``, ``people_files``: the stored people, and their import and export
+- ``people``, ``person_facts``, ``people_files``: the stored people, as JSON and as files
 - ``privacy``, ``privacy_people``, ``person``: finding, exporting and erasing one person's data
 
 Touches RabbitMQ, Redis and the archive through their packages. The doctor also reads file

@@ -1,21 +1,20 @@
 """``People``: the stored people, for Python programs, the command line and the HTTP API."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Any, Final, Self
 
 from notify.config import Settings
-from notify.core.person import ADDRESS_CHANNELS, Person, Preference, person_key
+from notify.core.person import Person, Preference, person_key
 from notify.errors import InvalidInput, NotFound
 from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
 from notify.ledger.people import Choices, PersonUpdate
-from notify.recipients import digest, mask
+from notify.operations.person_facts import DEVICE_KEY_LENGTH, device_key
 from notify.stores import Stores
 
 _MAX_AUTHOR: Final = 64
-_SHOWN_KEY: Final = 12
 _PAGE: Final = 500
 
 
@@ -103,7 +102,9 @@ class People:
         """Removes a device, given by its address or its key. Returns whether the person had it."""
         person = self._read(id)
         owned = {device_key(each): each for each in person.recipients("push")}
-        is_key = isinstance(address, str) and len(address) == _SHOWN_KEY and ":" not in address
+        is_key = (
+            isinstance(address, str) and len(address) == DEVICE_KEY_LENGTH and ":" not in address
+        )
         found = owned.get(address) if is_key else read_device(address, None)
         if found is None:
             return False
@@ -180,30 +181,3 @@ def _as_new_person(update: PersonUpdate, by: str) -> Person:
     )
     person = Person(key=update.key, id=update.id, preferences=preferences)
     return person.overlaid({name: value for name, value in to.items() if value})
-
-
-def device_key(address: str) -> str:
-    """Names a device where its token is masked, as in ``notify suppression list``."""
-    return digest("push", address)[:_SHOWN_KEY]
-
-
-def person_facts(person: Person, *, reveal: bool = False) -> dict[str, Any]:
-    """The person as commands and the API show them. Addresses are masked, unless ``reveal``."""
-    shown = str if reveal else mask
-    addresses = {channel: shown(address) for channel, address in person.addresses.items()}
-    return {
-        "id": person.id,
-        **{channel: addresses.get(channel) for channel in ADDRESS_CHANNELS},
-        "language": person.language,
-        "zone": person.zone,
-        "quiet": list(person.quiet),
-        "devices": [
-            {
-                "address": shown(each.address),
-                "key": device_key(each.address),
-                "renewed_at": each.renewed_at.isoformat(),
-            }
-            for each in person.devices
-        ],
-        "preferences": [asdict(each) | {"at": each.at.isoformat()} for each in person.preferences],
-    }

@@ -45,7 +45,8 @@ class DataSubject:
     ``patterns`` find the recipient in a text. ``hint`` is a cheap test that comes first: a text
     without it cannot match. For a number, the hint is looked for with the separators removed.
     ``people`` are the digests of the people who are covered as a whole, and ``sharing`` those of
-    the stored people of whom only this address is covered.
+    the stored people of whom only this address is covered. ``excluded`` are the digests of
+    the covered people's addresses that somebody else has too.
     """
 
     channel: str
@@ -55,6 +56,7 @@ class DataSubject:
     others: tuple["DataSubject", ...] = ()
     people: tuple[str, ...] = ()
     sharing: tuple[str, ...] = ()
+    excluded: frozenset[str] = frozenset()
 
     @property
     def key(self) -> str:

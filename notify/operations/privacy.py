@@ -163,7 +163,7 @@ class PersonalData:
         The report's ``person`` also has the people and addresses that belong to the given one.
         """
         own = [] if person.channel == PERSON else self._addressed(person)
-        person = self._people.widen(person, (each.labels for each in own))
+        person = self._people.widen(person, (each.labels for each in own), search=search)
         copied = self._copied(person)
         addressed = self._addressed(person)
         notifications = [each for each in addressed if isinstance(each, NotificationRecord)]

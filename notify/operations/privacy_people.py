@@ -3,6 +3,7 @@ the records and dead letters."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import starmap
 from typing import Any, Final
 
 from notify.core.inbox import InboxItem
@@ -12,8 +13,8 @@ from notify.ledger.digests import Digest
 from notify.ledger.people import PersonUpdate
 from notify.ledger.runs import RunState
 from notify.operations.consent import erase_history, require_restored
-from notify.operations.people import person_facts
 from notify.operations.person import DataSubject, subject_for
+from notify.operations.person_facts import person_facts
 from notify.recipients import digest
 from notify.stores import Stores
 
@@ -56,23 +57,49 @@ class PeopleData:
     def __init__(self, stores: Stores) -> None:
         self._stores = stores
 
-    def widen(self, subject: DataSubject, labels: Iterable[Labels]) -> DataSubject:
+    def widen(self, subject: DataSubject, labels: Iterable[Labels], *, search: bool) -> DataSubject:
         """Adds the people to an address, and their addresses to the people.
 
         ``labels`` are those of the notifications to the address. An address leads to the stored
         person who has it, unless several have it, and to the people who are not stored and got a
-        message there. Finding the stored ones reads all people.
+        message there. An address that another person has too is not added. With ``search``, all
+        people are read to find those; otherwise only webhooks count as shared.
         """
-        store = self._stores.people
         if subject.channel == PERSON:
-            return _with_people(subject, [store.get_whole(subject.key)])
-        owners = [each for each in store.scan(whole=True) if _has_address(each, subject)]
-        whole = owners if len(owners) == 1 else []
+            whole = [self._stores.people.get_whole(subject.key)]
+        else:
+            subject, whole = self._people_at(subject, labels)
+        theirs = {each.key for each in whole}
+        addresses = {digest(*each): each[0] for one in whole for each in one.addresses.items()}
+        if search and addresses:
+            rest = (each for each in self._stores.people.scan() if each.key not in theirs)
+            shared = {
+                key
+                for one in rest
+                for key in starmap(digest, one.addresses.items())
+                if key in addresses
+            }
+        else:
+            shared = {key for key, channel in addresses.items() if channel == _SHARED_CHANNEL}
+        return _with_people(replace(subject, excluded=frozenset(shared)), whole)
+
+    def _people_at(
+        self, address: DataSubject, labels: Iterable[Labels]
+    ) -> tuple[DataSubject, list[Person]]:
+        """Returns the address with those who share it, and the people whom it covers as a whole."""
+        store, owners, named = self._stores.people, [], []
+        for person in store.scan(whole=True):
+            # Some applications use an email address as the id.
+            if person.id and address.is_in(person.id):
+                named.append(person)
+            if _has_address(person, address):
+                owners.append(person)
+        whole = owners.copy() if len(owners) == 1 else []
         keys = {each[PERSON_LABEL] for each in labels if PERSON_LABEL in each}
         whole += [each for each in map(store.get_by_key, sorted(keys)) if not each.stored]
-        whole = [] if subject.channel == _SHARED_CHANNEL else whole
+        whole = [] if address.channel == _SHARED_CHANNEL else whole + named
         sharing = tuple(each.key for each in owners if each not in whole)
-        return _with_people(replace(subject, sharing=sharing), whole)
+        return replace(address, sharing=sharing), whole
 
     def find(self, subject: DataSubject, labels: Sequence[Labels]) -> PeopleReport:
         """``labels`` are those of all the subject's notifications."""
@@ -162,6 +189,7 @@ def _with_people(subject: DataSubject, people: Sequence[Person]) -> DataSubject:
         recipients = [*person.addresses.items(), *(("push", d.address) for d in person.devices)]
         recipients += [(PERSON, id), ("inbox", id)] if id else []
         found |= {digest(*each): subject_for(*each) for each in recipients}
-    found.pop(subject.key, None)
+    for key in (subject.key, *subject.excluded):
+        found.pop(key, None)
     keys = dict.fromkeys((*subject.people, *(each.key for each in people)))
     return replace(subject, others=tuple(found.values()), people=tuple(keys))

@@ -215,6 +215,27 @@ def test_people_who_share_an_address_lose_only_that(data, stores, people, ids, c
         assert history(stores, f"person:{person.key}")[0].by == "shop"
 
 
+@pytest.mark.parametrize("recipient", ["person:u1", NUMBER])
+def test_erasing_a_person_leaves_an_address_that_another_has_too(data, stores, people, recipient):
+    people.put("u1", sms=NUMBER, email=EMAIL)
+    people.put("u2", email=EMAIL)
+    stores.records.add([record("to-both", "email", EMAIL)])
+
+    erase(data, recipient)
+
+    redis = stores.redis.client
+    redis.delete(*redis.scan_iter(f"{stores.settings.redis.prefix}:*", count=10_000))
+    restore(stores)
+    assert [(each.id, each.addresses) for each in people] == [("u2", {"email": EMAIL})]
+    assert stores.records.get("to-both")
+
+
+def test_an_address_leads_to_the_person_whose_id_it_is(data, stores, people):
+    people.put(EMAIL, sms=NUMBER)
+    erase(data, EMAIL)
+    assert [each for each in SECRETS if each in everything(stores)] == []
+
+
 def test_an_id_is_not_searched_for_in_texts(data, stores, people):
     people.put("42", sms=OTHER)
     stores.records.add([record("order-42", "sms", NUMBER, {"order": "42"})])

@@ -105,7 +105,7 @@ def _upcoming(entry: Entry) -> Upcoming:
         id=entry.name,
         generation=1,
         state=State.SCHEDULED,
-        channel=schedule.channel,
+        channel=schedule.channel or "",
         priority=schedule.priority,
         recipient=schedule.audience,
         recipient_key="",

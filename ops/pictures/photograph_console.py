@@ -1,4 +1,4 @@
-"""Runs a site with the sandbox, and photographs two pages of its console in Chromium.
+"""Runs a site with the sandbox, and photographs three pages of its console in Chromium.
 
 The notifications, queues and findings are real. The day before them, in the charts, is made up.
 """
@@ -11,6 +11,7 @@ import shutil
 import tempfile
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
+from itertools import product
 from pathlib import Path
 
 from PIL import Image
@@ -19,10 +20,11 @@ from sqlalchemy import insert
 
 from notify import Client, Notification, load_settings
 from notify.archive.columns import micros
-from notify.archive.schema import ACTIVITY
+from notify.archive.schema import ACTIVITY, APPLICATION_ACTIVITY, PROVIDER_ERRORS
 from notify.config import Settings
 from notify.config.folders import private_file
 from notify.stores import Stores, provision
+from notify.templates import Templates
 from notify.testing.local import PrivateServers
 from notify.testing.local.ports import choose
 from notify.testing.processes import Supervisor, commands, environment, notify, wait_until_consumed
@@ -30,6 +32,8 @@ from notify.testing.sandbox import Answer, Sandbox
 
 HERE = Path(__file__).parent
 WRONG, RIGHT = "+491701234576", "+491701234567"
+# A channel, its application, and the notifications of its busiest quarter hour.
+TRAFFIC = (("sms", "shop", 1000), ("email", "accounts", 420), ("webhook", "billing", 150))
 
 
 def main() -> None:
@@ -63,33 +67,48 @@ def main() -> None:
             for order, number in (("4710", WRONG), ("4711", RIGHT)):
                 text = Notification(channel="sms", recipient=number, body="It is on its way.")
                 client.send(text.evolve(id=f"shop:order-{order}", labels={"order": order}))
+            send_some_more(client, sandbox)
 
         chromium = stack.enter_context(sync_playwright()).chromium
         browser = chromium.launch(executable_path=shutil.which("chromium"))
         page = browser.new_page(base_url=f"http://{console}")
         photograph(page, "/notifications/shop:order-4711", ".answer .badge.good", "notification")
+        photograph(page, "/activity", "tbody tr:nth-child(5)", "activity")
         photograph(page, "/overview", "h2 time", "overview")
 
 
 def make_up_a_day(settings: Settings) -> None:
-    """Writes the sums of a day with a quiet night, and an outage of an hour."""
+    """Writes the sums of a day with a quiet night, and an SMS outage of an hour."""
     now, chance = datetime.now(UTC), random.Random(1)
     now = now.replace(minute=now.minute // 15 * 15, second=0, microsecond=0)
     with Stores(settings) as stores, stores.database.writing() as connection:
-        for ago in range(1, 96):
-            at, outage = now - timedelta(minutes=15 * ago), max(0, 3 - abs(ago - 22))
-            usual = (560 + 480 * math.cos((ago - 20) * math.pi / 48)) * chance.uniform(0.85, 1.15)
-            sent = round(usual / (1 + outage / 2))
-            failed = round(usual * (chance.uniform(0, 0.006) + outage / 150))
+        for ago, (channel, application, peak) in product(range(1, 100), TRAFFIC):
+            at = micros(now - timedelta(minutes=15 * ago))
+            outage = max(0, 3 - abs(ago - 22)) if channel == "sms" else 0
+            usual = peak * (0.55 + 0.45 * math.cos((ago - 20) * math.pi / 48))
+            failed = round(usual * (chance.uniform(0, 0.004) + outage / 8))
+            sent = round(usual * chance.uniform(0.85, 1.15)) - failed
+            delivered = 0 if channel == "webhook" else round(sent * 0.98)
+            provider = settings.channel(channel).providers[0].name
             seconds = chance.uniform(0.2, 0.35) + outage / 2
-            for state, count in (
-                ("sent", sent),
-                ("delivered", sent - failed),
-                ("undelivered", failed),
-            ):
-                row = (micros(at), "sms", "sandbox-sms", state, count, count * seconds)
+            for state, count in (("sent", sent), ("delivered", delivered), ("failed", failed)):
+                row = (at, channel, provider, state, count, count * seconds)
                 connection.execute(insert(ACTIVITY).values(row))
-            stores.ledger.note_backlog(round(usual * (chance.random() + 2 * outage) / 60), at)
+                connection.execute(
+                    insert(APPLICATION_ACTIVITY).values((at, application, state, count))
+                )
+            connection.execute(insert(PROVIDER_ERRORS).values((at, channel, provider, 2 * failed)))
+
+
+def send_some_more(client: Client, sandbox: Sandbox) -> None:
+    sandbox.script("bo@example.org", Answer(smtp_stage="rcpt", smtp_reply="550 5.1.1 no such user"))
+    for id, name, channel, recipient in (
+        ("accounts:welcome-81", "welcome", "email", "ada@example.com"),
+        ("accounts:welcome-82", "welcome", "email", "bo@example.org"),
+        ("accounts:login-5519", "code", "sms", "+491701234512"),
+    ):
+        samples = Templates(HERE.parents[1] / "config" / "templates").get(name).samples
+        client.send_template(name, samples, id=id, channel=channel, recipient=recipient)
 
 
 def photograph(page: Page, path: str, awaited: str, name: str) -> None:

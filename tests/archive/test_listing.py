@@ -118,7 +118,7 @@ def test_sums_by_application_count_each_state_once(records):
     late = {"changed_at": NOW + 2 * HOUR, "state": State.UNDELIVERED}
     for _ in range(2):
         records.add(map(sent, ["shop:1", "shop:2", "crm:1", "plain", "status:1", "A.b:1"]))
-        records.add([sent("shop:2", **late)])
+        records.add([sent("shop:2", **late), sent("order-7:sms", labels={"notify.run": "order-7"})])
     periods = Periods(start=quarters(NOW, NOW).start, length=HOUR, number=3)
     counts = records.application_activity(periods, ["shop"], [State.SENT, State.UNDELIVERED])
     assert sorted((each.at, each.state, each.count) for each in counts) == [

@@ -90,8 +90,8 @@ class _Range:
         return query.where(*checks)
 
     @property
-    def reads_records(self) -> bool:
-        return self.hide_internal or len(self.criteria) > 1
+    def may_skip_callbacks(self) -> bool:
+        return self.hide_internal and self.channel == "webhook"
 
     def _checks(self) -> Iterator[ColumnElement[bool]]:
         columns = NOTIFICATIONS.c
@@ -116,7 +116,7 @@ def select_positions(
     """
     ranges, horizons = [], []
     for each in _ranges(connection, listing):
-        if len(each.criteria) > 1 or (bounded and each.reads_records):
+        if len(each.criteria) > 1 or (bounded and each.may_skip_callbacks):
             each, horizon = _by_sparsest_index(connection, each, listing)
             horizons += [horizon] if horizon and bounded else []
         ranges.append(each)

@@ -140,7 +140,7 @@ def _listing(wanted: RecordFilter) -> Listing:
         if (value := getattr(wanted, name)) is not None
     ]
     # No record has the number -1, so these positions lie just before all records of their time.
-    since, until = (each and (micros(each), -1) for each in (wanted.since, wanted.until))
+    since, until = ((micros(at), -1) if at else None for at in (wanted.since, wanted.until))
     return Listing(
         states=wanted.states or STATES,
         channels=CHANNELS if wanted.channel is None else [clean(wanted.channel, MAX_TEXT)],

@@ -2,6 +2,7 @@
 
 import json
 import time
+from contextlib import closing
 
 import notify_client
 import pytest
@@ -10,11 +11,14 @@ from notify_client.testing import FakeClient
 
 from notify import Client, Notification
 from notify.broker import Publisher
+from notify.broker.management import Management
 from notify.broker.topology import INBOX
 from notify.core.inbox import encode_item
 from notify.core.message import Message
 from notify.core.person import person_key
 from notify.errors import InvalidInput
+from notify.operations.exporter import Sampler
+from notify.telemetry.metrics import ExporterMetrics
 from tests.inbox.items import fill, ids, new_item
 from tests.waiting import eventually
 from tests.web.calling import Application, problem
@@ -258,6 +262,14 @@ def test_queues_doctor_and_console_know_the_inbox(site):
     eventually(lambda: "was added to the inbox" in call(page).text, "the console's answer")
     tested = site.cli("providers", "test", "inbox", "--to", "ada", "--yes")
     assert (tested.returncode, "notify send" in tested.stderr) == (2, True)
+
+
+def test_the_exporter_reports_the_queue(site):
+    metrics = ExporterMetrics()
+    with closing(Management(site.settings.broker)) as api:
+        Sampler(site.settings, api, site.ledger, metrics).sample()
+    labels = {"queue": INBOX, "role": "inbox", "channel": "", "priority": "", "state": "ready"}
+    assert metrics.registry.get_sample_value("notify_queue_messages", labels) is not None
 
 
 def test_erasing_a_person_shows_and_removes_their_items(site, inbox, person):

@@ -514,6 +514,12 @@ def test_a_405_lists_all_allowed_methods(shop: Application, path: str, allowed: 
     assert shop.call("PUT", path).headers["Allow"] == allowed
 
 
+def test_a_site_without_the_channel_has_no_inbox(shop: Application) -> None:
+    response = requests.get(f"{shop.url}/p/token/inbox", timeout=60)
+    assert problem(response) == (404, "not-found")
+    assert "The channel inbox is not configured" in response.text
+
+
 def test_every_problem_has_its_page(shop: Application) -> None:
     assert problem(shop.call("GET", "nothing")) == (404, "not-found")
     assert problem(shop.call("PUT", "notifications")) == (405, "wrong-method")

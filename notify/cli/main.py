@@ -174,7 +174,7 @@ def _seal_files_before(command: click.Command) -> None:
 @click.version_option(package_name="notify-pipeline")
 @click.pass_context
 def cli(context: click.Context, directory: Path | None) -> None:
-    """Send SMS, email and webhooks reliably through RabbitMQ."""
+    """Send SMS, email, push and webhooks reliably through RabbitMQ."""
     caller: Caller = context.obj
     # A configuration can read secrets and run programs; so can the data directory of a drill.
     if context.get_parameter_source("directory") is ParameterSource.COMMANDLINE:

@@ -185,6 +185,7 @@ def _sms_profile(keys: OldSmsKeys) -> Profile:
         "priorities": {"bulk": "normal"},
         "answers": ResponseSpec(id=keys.id_field or None),
         "receipts": None,
+        "replies": None,
     }
     return shipped("generic-http").model_copy(update=changes)
 

@@ -7,7 +7,7 @@ from uuid import uuid4
 from notify import Client, People, load_settings
 from notify.stores import Stores
 from notify.testing.sandbox import Sandbox
-from tests.deployment import Deployment
+from tests.deployment import PROVIDERS, Deployment
 from tests.links import links_environ
 from tests.vhosts import new_vhost
 from tests.waiting import eventually
@@ -112,7 +112,9 @@ class PeopleSite:
 @contextmanager
 def people_site(directory, servers, channels=None):
     """Starts no process."""
-    options = {"providers": {"webhook": None}, "retry_delays": [1, 2]}
+    # The failures that one test scripts must not open the breaker for the others.
+    providers = {"sms": f"{PROVIDERS['sms']}breaker.enabled = false\n", "webhook": None}
+    options = {"providers": providers, "retry_delays": [1, 2]}
     with (
         Sandbox() as sandbox,
         new_vhost(servers) as vhost,

@@ -11,6 +11,7 @@ from notify.core.message import Envelope
 from notify.core.outcomes import Routed, Waiting
 from notify.core.runs import message_ids
 from notify.delivery.assembly import PipelineFactory
+from notify.delivery.health import ProviderHealth
 from notify.people.router import Router
 from notify.testing.sandbox import Answer
 from tests.people.site import PERSON_CHANNEL, Someone, people_site, sms_then_email
@@ -59,7 +60,8 @@ def test_a_worker_that_dies_after_fixing_a_step_loses_nothing_and_sends_nothing_
     before_publishing, after_publishing, moved = site.someone(), site.someone(), Someone()
     runs = [new_run(site, who, workflow) for who in (before_publishing, after_publishing)]
     with closing(PipelineFactory(site.settings, lambda _: False)) as factory:
-        pipeline = factory.pipeline("person")
+        with patch.object(ProviderHealth, "start"):  # its thread would outlive the test
+            pipeline = factory.pipeline("person")
         points = (factory.publisher, "publish"), (factory.ledger, "record_closed")
         for run, point in zip(runs, points, strict=True):
             with patch.object(*point, side_effect=Death), pytest.raises(Death):

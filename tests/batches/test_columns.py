@@ -202,7 +202,7 @@ def test_headings_may_have_capitals_spaces_and_hyphens(read):
 def test_every_field_of_a_request_is_a_column_or_has_a_reason_not_to_be():
     name_of = file_columns({}).name_of
     mappings = {"labels": "label", "variables": "var", "headers": "header"}
-    mappings["provider_variables"] = "provider_variable"
+    mappings |= {"provider_variables": "provider_variable", "to": "to"}
     assert all(name_of(f"{prefix}.x") for prefix in mappings.values())
     without = {*TIMING, "template_version", "attachments", "created_at"}
     assert set(FIELDS) - set(COLUMNS) - set(mappings) == without

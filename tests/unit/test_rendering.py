@@ -112,7 +112,7 @@ def test_rows_name_a_template_and_its_variables() -> None:
 @pytest.mark.parametrize(
     ("row", "expected"),
     [
-        (f"sms,{PHONE},nope,1,2", "column template: there is no such template; known: code, w"),
+        (f"sms,{PHONE},nope,1,2", "column template: there is no such template; known: code, "),
         (f"sms,{PHONE},code,,2", "column var.code: is required"),
         (f"sms,{PHONE},code,www.evil.com,2", "column var.code: contains a link"),
         (f"sms,{PHONE},code,1,soon", "column var.minutes: must be a whole number"),

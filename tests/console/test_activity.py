@@ -12,6 +12,7 @@ import pytest
 from playwright.sync_api import expect
 
 from notify.archive import RecordStore
+from notify.archive.callbacks import finish_callbacks, waiting_callbacks
 from notify.config import load_settings
 from notify.core.deadletter import DeadLetter
 from notify.core.notification import Notification
@@ -312,6 +313,18 @@ def test_applications_show_keys_and_the_failures_of_callbacks(page, http, shop):
     check_page(page, "applications")
     press(page, "All callbacks")
     expect(page.locator("tbody tr")).to_have_count(13)
+
+
+def test_the_timeline_ticks_a_callback_that_was_received(site, http):
+    long_ago = MIDNIGHT - 30 * DAY
+    with closing(RecordStore(site.settings.archive.url)) as records:
+        records.add([record("reported", long_ago, callback="shop")])
+        published = [each.seq for each in waiting_callbacks(records, ["shop"], 10)]
+        finish_callbacks(records, published=published, dropped=[], now=long_ago)
+        assert "Open the callback" in http.get("/notifications/reported").text
+        (callback,) = records.callbacks("reported")
+        records.add([record(callback.id, long_ago, channel="webhook", provider="callback-shop")])
+    assert "✓ received" in http.get("/notifications/reported").text
 
 
 def test_dead_letters_are_counted_and_filtered_by_days_of_the_zone(plain_page):

@@ -341,7 +341,7 @@ def test_the_overview_shows_the_last_day_and_what_waits(site: Deployment, page: 
     page.goto("/overview")
     expect(page.locator("section", has_text="In queues now")).to_contain_text("peak")
     chart = page.locator("section", has=page.get_by_role("link", name="SMS", exact=True))
-    expect(chart).to_contain_text(re.compile(r"[1-9][\d,]* sent · [1-9][\d,]* failed"))
+    expect(chart).to_contain_text(re.compile(r"[1-9][\d,]* sent ·\s+[1-9][\d,]* failed"))
     exporter.stop()
     expect(page.locator("section", has_text="Doctor")).to_contain_text("critical")
     expect(page.locator("tr", has_text="email.normal").locator("td").first).to_have_text("1")

@@ -9,12 +9,14 @@ import click
 
 from notify.cli.context import FAILED
 from notify.testing.demo import run_demo
+from notify.testing.drill.people_run import run_people_drill
 from notify.testing.drill.plan import (
     DRILLS,
     HOST_LOSS_RATE,
     HOST_LOSS_SECONDS,
     LONGEST_OUTAGE,
     OUTAGE,
+    PEOPLE_RATE,
     RATE,
     REPLAY_RATE,
     DrillPlan,
@@ -41,7 +43,7 @@ _DEMO = "demo"
     type=click.FloatRange(1.0),
     help=f"Publish this many per second (default: {RATE:g}; in provider-outage fewer"
     f" if publishing would end before the outage; in outage-replay the replay's rate,"
-    f" {REPLAY_RATE:g}; in host-loss {HOST_LOSS_RATE:g}).",
+    f" {REPLAY_RATE:g}; in host-loss {HOST_LOSS_RATE:g}; in people {PEOPLE_RATE:g}).",
 )
 @click.option(
     "--outage",
@@ -98,6 +100,10 @@ def drill(
     outage-replay makes notifications fail for four reasons, then finds and replays those that
     failed because of an outage while urgent ones flow. The replay is killed halfway.
 
+    people sends runs with fallbacks and digests while workers, RabbitMQ, Redis and the archiver are
+    killed. Each digest item must appear exactly once, and nobody who has opted out may receive
+    anything.
+
     host-loss runs three hosts as network namespaces, each with RabbitMQ, Redis, a sentinel, workers
     and a beat. One host is killed and rebooted, and then another is partitioned. Urgent
     notifications must flow again within 30 s of the kill and 90 s of the partition. It takes four
@@ -139,7 +145,8 @@ def drill(
         outage=lasts,
         archive=archive or "",
     )
-    command.exit(0 if run_drill(plan, data, DrillScreen(as_json=as_json)) else FAILED)
+    run = run_people_drill if chosen.people else run_drill
+    command.exit(0 if run(plan, data, DrillScreen(as_json=as_json)) else FAILED)
 
 
 def _refuse(options: Mapping[str, object], name: str) -> None:

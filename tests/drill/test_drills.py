@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from notify.errors import UsageError
+from notify.testing.drill.people_traffic import RunCase
 from notify.testing.drill.plan import FaultKind
 from notify.testing.local import servers_from_environment
 from tests.drill.command import invoke_drill
@@ -128,6 +129,24 @@ def test_each_schedule_fires_once_when_the_leading_beat_is_killed(tmp_path: Path
     assert facts["recovery"]["beat-kill"]["faults"] >= 1
 
 
+@drill
+@on_own_servers
+def test_runs_digests_and_opt_outs_survive_when_everything_is_killed(tmp_path: Path) -> None:
+    facts = run("people", tmp_path, "--count", "270")
+    account = facts["account"]
+    assert (account["runs"], account["lost"], facts["wrong ids"]) == (270, 0, {})
+    correct = {case: account[f"correct: {case}"] for case in RunCase}
+    assert (correct.pop(RunCase.ITEM), correct.pop(RunCase.OPTED_OUT_ITEM)) == (108, 27)
+    assert set(correct.values()) == {15}
+    assert facts["recovery"].keys() == {
+        FaultKind.WORKER_KILL,
+        FaultKind.ARCHIVER_KILL,
+        FaultKind.BROKER_RESTART,
+        FaultKind.BROKER_KILL,
+        FaultKind.REDIS_KILL,
+    }
+
+
 def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:
     arguments = ["worker-kill", "--outage", "60", "--data", str(tmp_path)]
     done = invoke_drill(arguments)
@@ -135,7 +154,7 @@ def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:
     assert "--outage is for provider-outage only" in done.output
 
 
-@pytest.mark.parametrize("name", ["broker-restart", "redis-restart", "mixed"])
+@pytest.mark.parametrize("name", ["broker-restart", "redis-restart", "people", "mixed"])
 def test_servers_that_are_not_ours_are_not_restarted(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

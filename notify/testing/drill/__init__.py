@@ -3,5 +3,6 @@
 ``run`` conducts a drill from a ``plan``. It starts a ``site``, publishes the ``traffic`` and
 injects the ``faults``. Then ``account`` judges what arrived, and ``report`` shows the result.
 ``disk``, ``hosts``, ``replay`` and ``receipts`` each serve one drill: full-disk, host-loss,
-outage-replay and receipts.
+outage-replay and receipts. The drill people counts runs, so it has its own ``people_run``,
+``people_traffic`` and ``people_account``.
 """

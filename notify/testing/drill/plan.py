@@ -38,6 +38,7 @@ _OUTAGE_SHARE: Final = 0.6
 
 RATE: Final = 100.0
 REPLAY_RATE: Final = 200.0
+PEOPLE_RATE: Final = 25.0
 _AT_ONCE: Final = 10_000.0
 OUTAGE: Final = 30.0
 LONGEST_OUTAGE: Final = 1200.0
@@ -106,6 +107,8 @@ class Drill:
     """Texts die while their provider is down, and are then replayed while urgent ones flow."""
     receipts: bool = False
     """All are texts that come through the HTTP API, and get receipts and callbacks."""
+    people: bool = False
+    """All are runs: fallbacks from SMS to email, and digest items."""
     max_p99: float = 1.0
     """Seconds within which 99 of 100 must arrive, of those that nothing should hold up."""
     count: int = 5000
@@ -116,12 +119,19 @@ class Drill:
         return FaultKind.NOISY_RECEIVERS in self.kinds
 
     @property
+    def uses_api(self) -> bool:
+        """Whether the API runs, to take notifications or receipts."""
+        return self.people or FaultKind.API_KILL in self.kinds
+
+    @property
     def three_hosts(self) -> bool:
         """Whether the drill runs on three hosts, with the settings that Notify ships."""
         return not self.kinds.isdisjoint(RECOVERY_LIMITS)
 
     @property
     def channels(self) -> tuple[str, ...]:
+        if self.people:
+            return ("sms", "email", "person")
         if self.receipts:
             return ("sms", "webhook")
         return ("webhook",) if self.noisy else ("sms",) if self.replayed else CHANNELS
@@ -139,6 +149,8 @@ class Drill:
             return REPLAY_RATE
         if self.three_hosts:
             return HOST_LOSS_RATE
+        if self.people:
+            return PEOPLE_RATE
         if FaultKind.PROVIDER_OUTAGE not in self.kinds:
             return RATE
         return min(RATE, count * _OUTAGE_SHARE / outage)
@@ -173,6 +185,17 @@ DRILLS: Final[Mapping[str, Drill]] = {
         once={0.0: FaultKind.HOST_KILL, 0.001: FaultKind.HOST_CUT},
         failing=0.03,
         max_p99=max(RECOVERY_LIMITS.values()),
+    ),
+    "people": Drill(
+        recurring=(FaultKind.WORKER_KILL, FaultKind.WORKER_KILL, FaultKind.ARCHIVER_KILL),
+        every=8.0,
+        once={
+            0.15: FaultKind.REDIS_KILL,
+            0.3: FaultKind.BROKER_RESTART,
+            0.5: FaultKind.REDIS_KILL,
+            0.7: FaultKind.BROKER_KILL,
+        },
+        people=True,
     ),
     "mixed": Drill(
         recurring=(

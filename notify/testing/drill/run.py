@@ -86,6 +86,18 @@ def run_drill(plan: DrillPlan, directory: Path, screen: DrillScreen) -> bool:
     return result.passed
 
 
+def open_letters(store: Store) -> list[OpenLetter]:
+    return [
+        OpenLetter(
+            id=row.letter.id,
+            reason=row.letter.reason,
+            at=row.archived_at.timestamp(),
+            unanswered=any(each.get("outcome") == "unknown" for each in row.letter.attempts),
+        )
+        for row in store.find(_OPEN)
+    ]
+
+
 class _DrillRun:
     """The phases of one drill, and what they observe for its result."""
 
@@ -217,15 +229,7 @@ class _DrillRun:
                 if len(own.providers) > 1 and self._plan.drill.spare
             },
             arrivals=arrivals,
-            letters=[
-                OpenLetter(
-                    id=r.letter.id,
-                    reason=r.letter.reason,
-                    at=r.archived_at.timestamp(),
-                    unanswered=any(each.get("outcome") == "unknown" for each in r.letter.attempts),
-                )
-                for r in self._store.find(_OPEN)
-            ],
+            letters=open_letters(self._store),
             faults=faults,
             longest_delay=LONGEST_DELAY,
             scheduled={

@@ -95,9 +95,9 @@ def wait_until_settled(
 
 
 def changed_records(
-    store: RecordStore, application: str, after: str
+    store: RecordStore, application: str | None, after: str
 ) -> tuple[list[NotificationRecord], str]:
-    """Returns an application's records that changed after a cursor, and the next cursor."""
+    """Returns the records that changed after a cursor, and the next cursor."""
     wanted = RecordFilter(application=application, limit=_RECORDS_PER_PAGE)
     found: list[NotificationRecord] = []
     while True:

@@ -16,16 +16,18 @@ from typing import Any, Final
 from notify.archive import Filter, Store
 from notify.broker.management import Management
 from notify.config import WORKERS, Settings, load_settings
+from notify.core.runs import PERSON
 from notify.errors import UsageError
 from notify.stores import provision
 from notify.testing.application import SampleApplication, free_address
 from notify.testing.drill.disk import SmallDisk
 from notify.testing.drill.faults import API, ARCHIVER, BEATS, DrillGateways, FaultInjector
 from notify.testing.drill.hosts import DrillHosts
+from notify.testing.drill.people_traffic import CONFIG_FILES
 from notify.testing.drill.plan import Drill, DrillPlan, FaultKind
 from notify.testing.drill.traffic import TrafficItem
 from notify.testing.local import PrivateServers, servers_from_environment
-from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS
+from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS, RABBITMQ_ADVANCED_SETTINGS
 from notify.testing.local.network import BRIDGE_ADDRESS
 from notify.testing.processes import (
     Supervisor,
@@ -63,6 +65,7 @@ _QUEUES: Final[Mapping[str, Any]] = {
     "urgent": {"concurrency": _CONCURRENCY},
     "normal": {"concurrency": _CONCURRENCY},
 }
+_RUNS: Final[Mapping[str, Any]] = {"queues": _QUEUES, "retry": _RETRY, "send": _SEND}
 UNKNOWN: Final[Mapping[str, str]] = {"sms": "archive", "email": "resend", "webhook": "resend"}
 # Quick, so that a short outage has a breaker open, half open and closed again.
 _BREAKER: Final[Mapping[str, Any]] = {
@@ -149,7 +152,11 @@ def start_site(
     with ExitStack() as stack:
         private = None
         if servers is None:
-            private = PrivateServers(directory / "servers", progress=announce, fresh=True)
+            # Otherwise a run that falls due while RabbitMQ starts would wait three minutes more.
+            advanced = RABBITMQ_ADVANCED_SETTINGS if plan.drill.people else ""
+            private = PrivateServers(
+                directory / "servers", progress=announce, fresh=True, advanced=advanced
+            )
             servers = stack.enter_context(private)
         _clear_directory(directory)
         spare = directory / SPARE_RECORD if plan.drill.spare else None
@@ -166,13 +173,13 @@ def start_site(
         if plan.archive:
             environ["NOTIFY_ARCHIVE_URL"] = plan.archive
         application = None
-        if FaultKind.API_KILL in plan.drill.kinds:
+        if plan.drill.uses_api:
             application = SampleApplication(
                 plan.application,
                 directory / "config",
                 free_address(),
                 callbacks_to=gateways.sandbox if plan.drill.receipts else None,
-                receipts=plan.drill.receipts,
+                receipts=plan.drill.receipts or plan.drill.people,
             )
             environ |= application.environ
         settings = load_settings(environ=environ)
@@ -186,7 +193,7 @@ def start_site(
                 store.create()
             letters = round(plan.count * plan.drill.refused)
             disk = SmallDisk(directory / "archive.sqlite3", letters, plan.count)
-        logs, commands = directory / "log", _commands(plan, settings, disk)
+        logs, commands = directory / "log", _commands(plan, disk)
         processes = stack.enter_context(
             Supervisor(commands, logs=logs, environ=environ, announce=announce)
         )
@@ -197,7 +204,7 @@ def start_site(
         injector = FaultInjector(
             processes=processes,
             gateways=gateways,
-            workers=_workers(settings),
+            workers=_workers(plan.drill),
             servers=private,
             disk=disk,
             application=application,
@@ -261,18 +268,21 @@ def _clear_directory(directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
 
 
-def _workers(settings: Settings) -> list[str]:
-    """Name separate workers for each channel, so that a kill strikes one of many."""
-    return [f"{channel}-{worker}" for channel in settings.channels for worker in WORKERS]
+def _workers(drill: Drill) -> list[str]:
+    """Names separate workers for each channel, so that a kill strikes one of many.
+
+    With people, each worker has all channels, so that a kill strikes runs and their messages.
+    """
+    if drill.people:
+        return list(WORKERS)
+    return [f"{channel}-{worker}" for channel in drill.channels for worker in WORKERS]
 
 
-def _commands(
-    plan: DrillPlan, settings: Settings, disk: SmallDisk | None
-) -> Mapping[str, list[str]]:
+def _commands(plan: DrillPlan, disk: SmallDisk | None) -> Mapping[str, list[str]]:
     """The workers and the archiver; the API and two beats where the drill uses them."""
-    wanted = {name: notify("worker", name) for name in _workers(settings)}
+    wanted = {name: notify("worker", name) for name in _workers(plan.drill)}
     wanted[ARCHIVER] = notify(ARCHIVER)
-    if FaultKind.API_KILL in plan.drill.kinds:
+    if plan.drill.uses_api:
         wanted[API] = notify(API)
     if plan.drill.scheduled:
         wanted |= dict.fromkeys(BEATS, notify("beat"))
@@ -283,12 +293,18 @@ def _commands(
 
 
 def write_config(directory: Path, drill: Drill) -> None:
-    """Writes ``notify.toml`` and one file for each channel that the drill uses."""
+    """Writes ``notify.toml``, a file for each channel that the drill uses, and its workflows."""
     channels = directory / "channels"
     channels.mkdir(parents=True, exist_ok=True)
     main = THREE_HOSTS if drill.three_hosts else _MAIN
     (directory / "notify.toml").write_text(to_toml(main), encoding="utf-8")
+    for name, text in CONFIG_FILES.items() if drill.people else ():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text, encoding="utf-8")
     for name in drill.channels:
+        if name == PERSON:
+            (channels / f"{name}.toml").write_text(to_toml(_RUNS), encoding="utf-8")
+            continue
         provider = {**_PROVIDERS[name], "breaker": _BREAKER}
         values = {
             "queues": _QUEUES,

@@ -117,7 +117,9 @@ class Identity:
         return f"redis://:{self.password}@{self.address}:{self.ports['redis']}/0"
 
 
-def rabbitmq_program(executable: Path, directory: Path, identity: Identity) -> Program:
+def rabbitmq_program(
+    executable: Path, directory: Path, identity: Identity, advanced: str = ""
+) -> Program:
     """Write a node's configuration into ``directory``, and return how to run the node."""
     for part in ("home", "data", "log", "conf.d"):
         (directory / part).mkdir(parents=True, exist_ok=True)
@@ -125,7 +127,7 @@ def rabbitmq_program(executable: Path, directory: Path, identity: Identity) -> P
         host=identity.address, user=identity.user, password=identity.password, **identity.ports
     )
     write_secret(directory / "rabbitmq.conf", config)
-    (directory / "advanced.config").write_text("[].\n")
+    (directory / "advanced.config").write_text(advanced or "[].\n")
     (directory / "enabled_plugins").write_text("[rabbitmq_management].\n")
     # Whoever knows the cookie may run code in the node, and Erlang's own can be guessed.
     cookie = directory / "home" / ".erlang.cookie"

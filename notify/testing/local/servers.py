@@ -55,6 +55,7 @@ class PrivateServers:
     The ports stay the same over a restart, and from run to run where they are still free.
     ``fresh`` starts from nothing; as the data is then worth nothing afterwards either, such
     servers are killed at the end, not stopped in order (which takes RabbitMQ six seconds).
+    ``advanced`` is the text of RabbitMQ's ``advanced.config``.
     """
 
     def __init__(
@@ -65,11 +66,13 @@ class PrivateServers:
         rabbitmq: bool = True,
         redis: bool = True,
         fresh: bool = False,
+        advanced: str = "",
     ) -> None:
         self.directory = directory.absolute()
         self._progress = progress
         self._wanted = {"rabbitmq": rabbitmq, "redis": redis}
         self._fresh = fresh
+        self._advanced = advanced
         self._resources = ExitStack()
         self._epmd: ServerProcess | None = None
         self._broker: ServerProcess | None = None
@@ -140,7 +143,8 @@ class PrivateServers:
         identity = Identity.load_or_create(self.directory)
         if found.rabbitmq and found.epmd:
             self._epmd = ServerProcess(epmd_program(found.epmd, rabbitmq / "epmd", identity), lock)
-            self._broker = ServerProcess(rabbitmq_program(found.rabbitmq, rabbitmq, identity), lock)
+            node = rabbitmq_program(found.rabbitmq, rabbitmq, identity, self._advanced)
+            self._broker = ServerProcess(node, lock)
         if found.redis:
             self._redis = ServerProcess(redis_program(found.redis, redis, identity), lock)
 

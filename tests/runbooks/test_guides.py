@@ -48,6 +48,8 @@ def shell(
         providers["push"] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
+    if page.stem in ("people", "everyday"):
+        providers["person"] = "\n"
     deployment = deploy(providers=providers)
     config = Path(deployment.environ["NOTIFY_CONFIG"])
     shutil.copytree(ROOT / "config" / "templates", config / "templates")

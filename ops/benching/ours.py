@@ -24,7 +24,7 @@ class Ours:
 
     def __init__(self, folder: Path, environ: Mapping[str, str], *, concurrency: int) -> None:
         self._folder = folder
-        config = folder / "config"
+        self.config = config = folder / "config"
         shutil.copytree(ROOT / "config", config)
         for channel in CHANNELS:
             path = config / "channels" / f"{channel}.toml"

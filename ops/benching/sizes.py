@@ -29,6 +29,9 @@ class Sizes:
     """Normal notifications behind which urgent ones are timed."""
     urgent_rate: float
     urgent_seconds: float
+    runs: int
+    waiting_runs: int
+    """Runs that wait while urgent ones are timed."""
     records: int
     """In the archives behind the console."""
     archives: Path | None = None
@@ -57,6 +60,8 @@ SHORT: Final = Sizes(
     queued=8_000,
     urgent_rate=20.0,
     urgent_seconds=0.5,
+    runs=120,
+    waiting_runs=200,
     records=2_000,
     inbox_items=20_000,
     schedules=100,
@@ -79,6 +84,8 @@ USUAL: Final = Sizes(
     queued=30_000,
     urgent_rate=50.0,
     urgent_seconds=6.0,
+    runs=4_000,
+    waiting_runs=100_000,
     records=200_000,
     inbox_items=10_000_000,
     schedules=10_000,

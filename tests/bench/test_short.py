@@ -14,7 +14,7 @@ ROOT = Path(__file__).parents[2]
 GROUPS = {
     "publishing": ("publish", "api", "email"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
-    "storing": ("schedules", "console", "inbox"),
+    "storing": ("schedules", "console", "inbox", "people"),
 }
 SMOKE_RUN = "publishing"
 """The only group that CI runs."""

@@ -1,6 +1,7 @@
 """The time from the call until the gateway has an urgent SMS, with and without a backlog."""
 
 import time
+from collections.abc import Callable
 from typing import Final
 
 from benching.brokers import depth
@@ -13,6 +14,7 @@ from benching.stage import QUEUE, Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
 from benching.waiting import until
 from benching.work import MEASURED, ids, text
+from notify import Notification
 
 IDLE: Final = "No other traffic"
 SATURATED: Final = "A normal worker at full speed"
@@ -27,35 +29,44 @@ def run(stage: Stage) -> Findings:
         fill(client, stage.sizes.queued, probes=0)
     with ending([ours.worker("sms-urgent", prefix=_KEYS)]) as (urgent,):
         urgent.until_said(READY)
-        idle = _measure(stage, ours, stage.gateway.begin(), "idle-")
+        idle = measure_latency(stage, ours, stage.gateway.begin(), "idle-")
         watch = stage.gateway.begin()
         with ending([ours.worker("sms-normal", prefix=_KEYS)]):
             until(lambda: watch.count() >= _WARM_UP, "normal SMS at the gateway", _SECONDS)
-            saturated = _measure(stage, ours, watch, "busy-")
+            saturated = measure_latency(stage, ours, watch, "busy-")
     if not depth(stage.url, QUEUE):
         raise Broken("the backlog ended while urgent notifications were timed")
     runs = {IDLE: (idle,), SATURATED: (saturated,)}
     return Findings(runs=runs, aims=(Aim(of=SATURATED, most=100),))
 
 
-def _measure(stage: Stage, ours: Ours, watch: Watch, prefix: str) -> Run:
+def measure_latency(
+    stage: Stage,
+    ours: Ours,
+    watch: Watch,
+    prefix: str,
+    make: Callable[[str, str], Notification] = text,
+) -> Run:
+    """Times what ``make`` returns for an id and a priority: an SMS, or a run that sends one."""
     rate, published = stage.sizes.urgent_rate, {}
     with ours.client() as client:
-        client.send(text(f"first-{prefix}", "urgent"))  # opens the connections
+        client.send(make(f"first-{prefix}", "urgent"))  # opens the connections
         begun = time.monotonic()
         for number, id in enumerate(ids(round(rate * stage.sizes.urgent_seconds), prefix), 1):
             time.sleep(max(0.0, begun + number / rate - time.monotonic()))
             published[id] = time.time()
-            client.send(text(id, "urgent"))
+            client.send(make(id, "urgent"))
     arrived: dict[str, float] = {}
 
     def all_arrived() -> bool:
-        arrived.update((hit.id, hit.at) for hit in watch.new_hits() if hit.id in published)
+        times = ((hit.id.removesuffix(":sms"), hit.at) for hit in watch.new_hits())
+        arrived.update((id, at) for id, at in times if id in published)
         return len(arrived) == len(published)
 
     until(all_arrived, "urgent SMS at the gateway", _SECONDS, every=0.2)
     hits = list(watch.hits())
-    each_once((hit.id for hit in hits if hit.id in published), published, "at the gateway")
+    seen = (hit.id.removesuffix(":sms") for hit in hits)
+    each_once((id for id in seen if id in published), published, "at the gateway")
     first, last = min(published.values()), max(arrived.values())
     others = sum(hit.id.startswith(MEASURED) and first <= hit.at <= last for hit in hits)
     waits = sorted((arrived[id] - at) * 1000 for id, at in published.items())

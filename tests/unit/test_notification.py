@@ -18,8 +18,10 @@ from tests.unit.values import ADDRESS, BODY, CREATED, PHONE, URL, make, notifica
 
 NAIVE = datetime(2027, 3, 1, 9, 0)  # noqa: DTZ001
 
+BAD_PERSON_IDS = ["", "u 42", "u/42", "-u42", "u" * 129, "üser"]
 BAD_RECIPIENTS = {
-    "person": ["", "u 42", "u/42", "-u42", "u" * 129, "üser"],
+    "person": BAD_PERSON_IDS,
+    "inbox": BAD_PERSON_IDS,
     "push": ["", "ios:", "ios:short", "a" * 64, "web:https://example.com/1", URL, PHONE, ADDRESS],
     "sms": [
         "",

@@ -166,16 +166,16 @@ groups:
     rules:
       - alert: NotifyArchiverStopped
         expr: >-
-          max(notify_queue_consumers{role="dead"}) == 0
+          min(max by (role) (notify_queue_consumers{role=~"dead|inbox"})) == 0
           unless on () max(notify_archive_up) == 0
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "no archiver is running"
           description: >-
-            The queue notify.dead has no consumer. Dead letters wait in RabbitMQ and cannot be searched
-            or replayed. Receipts and callbacks are stalled too, and records are dropped beyond
-            archive.max_backlog.
+            The queue notify.dead or notify.inbox has no consumer. Without an archiver, dead letters,
+            receipts and inbox items wait in RabbitMQ, callbacks are stalled, and records are dropped
+            beyond archive.max_backlog.
           runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
 
       - alert: NotifyArchiveAway
@@ -194,11 +194,11 @@ groups:
       - alert: NotifyArchiverLate
         expr: >-
           max(notify_archive_oldest_waiting_seconds) > 300
-          or max(notify_queue_messages{role=~"dead|receipts",state="ready"}) > 5000
+          or max(notify_queue_messages{role=~"dead|receipts|inbox",state="ready"}) > 5000
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "dead letters or receipts are waiting to be archived"
+          summary: "dead letters, receipts or inbox items are waiting to be archived"
           description: >-
             The archiver is more than five minutes or 5,000 messages behind. Its database is slow, or
             notifications fail faster than it can store them.

@@ -424,6 +424,15 @@ def _more() -> list[Case]:
         ),
         case(
             "NotifyArchiverStopped",
+            "fires for an archiver that does not know the inbox",
+            {
+                f"notify_queue_consumers{{{DEAD}}}": "1x20",
+                'notify_queue_consumers{queue="notify.inbox",role="inbox"}': "0x20",
+            },
+            _ticket(),
+        ),
+        case(
+            "NotifyArchiverStopped",
             "is silent for a restart",
             {f"notify_queue_consumers{{{DEAD}}}": "1x9 0x3 1x6"},
         ),

@@ -117,7 +117,7 @@ def preference(
     channels: tuple[str, ...],
     as_json: bool,
 ) -> None:
-    """Switch a category on or off for a person, or return to its default.
+    """Switch a person's category on, off or to its default.
 
     \b
     notify person preference u42 news off

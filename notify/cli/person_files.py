@@ -76,7 +76,7 @@ def import_(
 @by_option
 @pass_context
 def export(context: Context, path: str) -> None:
-    """Write all people to a CSV file, which "notify person import" reads.
+    """Write all people to a CSV file that can be imported.
 
     Give - as FILE for standard output. The file has addresses and device tokens in full, so the
     export is recorded in the audit log.

@@ -119,7 +119,7 @@ def remove(context: Context, channel: str, recipient: str) -> None:
 @json_option
 @pass_context
 def history(context: Context, channel: str, recipient: str, as_json: bool) -> None:
-    """Show when and by whom a recipient was suppressed or removed, oldest first."""
+    """Show who changed a recipient's suppression, and when."""
     recipient = listed_recipient(channel, recipient, context.settings.texts.default_region)
     subject = suppression_subject(channel, digest(channel, recipient))
     rows = [

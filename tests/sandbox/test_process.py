@@ -166,6 +166,7 @@ def test_the_exported_names_exist() -> None:
         "Sandbox",
         "SandboxClient",
         "bounce",
+        "example_device",
         "read_record",
     ]
     assert all(hasattr(package, name) for name in package.__all__)

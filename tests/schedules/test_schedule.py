@@ -121,7 +121,10 @@ CONTENT: list[tuple[dict[str, Any], str]] = [
     ({"python": "a:b"}, "recipient, file, python: exactly one"),
     ({"recipient": "Ada"}, "recipient: must "),
     ({"channel": None}, "channel: is required"),
-    ({"channel": "pigeon"}, "channel: must be 'sms', 'email' or 'webhook'"),
+    (
+        {"channel": "pigeon"},
+        "channel: must be 'sms', 'email', 'webhook', 'person', 'push' or 'inbox'",
+    ),
     ({"priority": "high"}, "priority: must be 'urgent', 'normal' or 'bulk'"),
     ({"body": None}, "body: is required for sms"),
     ({"html": "x"}, "html: is not used by channel sms"),

@@ -19,7 +19,10 @@ RELEASED = Path(__file__).parents[1] / "compat/releases/fb34684/config/templates
 
 
 def rendered(template, values):
-    return {channel: asdict(template.render(channel, values)) for channel in template.channels}
+    output = {channel: asdict(template.render(channel, values)) for channel in template.channels}
+    for fields in output.values():
+        assert fields.pop("link") is None  # That release had no such field.
+    return output
 
 
 @pytest.mark.parametrize("name", SAMPLES["released"])

@@ -205,4 +205,7 @@ def test_the_digest_of_each_channel_is_that_of_earlier_releases() -> None:
         "sms": "7465d25b2204f3cb6b950677f953b95f",
         "email": "3b39b2b2adfa0ec3ed0bb68df6d9717f",
         "webhook": "ac7f9c24e7f93ba0b180b929c02f683d",
+        "person": "c947e70ebd39de52e75d88e4297dc339",
+        "push": "7422ffc93ae5b89929a53cdbd20026c7",
+        "inbox": "24608daf144975df0fbb3ca8fab68666",
     }

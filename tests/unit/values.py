@@ -20,6 +20,7 @@ VALID: Final[dict[str, dict[str, Any]]] = {
     "webhook": {"channel": "webhook", "recipient": URL, "data": {"code": 314159}},
     "person": {"channel": "person", "recipient": "u42", "template": "login", "data": {"code": "1"}},
     "push": {"channel": "push", "recipient": "ios:" + "ab" * 32, "body": BODY},
+    "inbox": {"channel": "inbox", "recipient": "u42", "body": BODY},
 }
 
 

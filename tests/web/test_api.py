@@ -483,8 +483,13 @@ def test_a_bad_field_is_named(shop: Application, fields: dict[str, Any], pointer
     ("path", "body", "detail"),
     [
         ("notifications", [TEXT], "must be a JSON object"),
-        ("notifications", TEXT | {"to": "Ada"}, "is not a field of this request"),
-        ("notifications", TEXT | {"channel": "fax"}, "must be 'sms', 'email' or 'webhook'"),
+        ("notifications", TEXT | {"for": "Ada"}, "is not a field of this request"),
+        ("notifications", TEXT | {"to": "Ada"}, "must be a JSON object"),
+        (
+            "notifications",
+            TEXT | {"channel": "fax"},
+            "must be 'sms', 'email', 'webhook', 'person', 'push' or 'inbox'",
+        ),
         ("notifications", TEXT | {"id": 1.5}, "must be a string"),
         ("notifications", TEXT | {"labels": ["a"]}, "must be a JSON object"),
         ("notifications", TEXT | {"labels": {"a": True}}, "must be a string"),

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 _T = TypeVar("_T")
 # A machine may be several times as slow as another: what is waited for comes later, or never.
-_PATIENCE = 3
+PATIENCE = 3
 
 
 def eventually(probe: Callable[[], _T | None], what: str, seconds: float = 20.0) -> _T:
@@ -14,7 +14,7 @@ def eventually(probe: Callable[[], _T | None], what: str, seconds: float = 20.0)
 
     ``seconds`` is what it may take on an idle machine.
     """
-    deadline = time.monotonic() + seconds * _PATIENCE
+    deadline = time.monotonic() + seconds * PATIENCE
     while True:
         before = time.thread_time()
         value = probe()

@@ -23,7 +23,7 @@ import requests
 
 from notify.testing.local.ports import choose
 from tests.alerts.promtool import RULES, RUNBOOKS, program
-from tests.waiting import eventually
+from tests.waiting import PATIENCE, eventually
 
 SPEED: Final = 30
 _EVERY: Final = "500ms"
@@ -171,8 +171,7 @@ class Witness:
 
     def until(self, *names: str, seconds: float = 60.0) -> None:
         """Returns when each of them was seen since the beginning."""
-
-        deadline = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds * PATIENCE
         while missing := set(names) - self.seen.keys():
             assert time.monotonic() < deadline, f"not firing within {seconds} s: {missing}"
             time.sleep(0.1)

@@ -40,7 +40,14 @@ from tests.metrics.scrapes import samples, until_shown, value
 from tests.ports import first_of
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.drill, pytest.mark.timeout(1200)]
+# The rules' windows are shortened to seconds, so this drill needs the machine to itself.
+pytestmark = [
+    pytest.mark.broker,
+    pytest.mark.redis,
+    pytest.mark.drill,
+    pytest.mark.latency,
+    pytest.mark.timeout(1200),
+]
 
 SMS = (
     '[[providers]]\nname = "texts"\ntype = "profile"\n'

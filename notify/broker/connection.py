@@ -46,6 +46,30 @@ _CLOSE_TIMEOUT: Final = 1.0
 _DRAINED_AFTER: Final = 1.0
 # A nack on a channel that is younger than this many seconds means that the queue is full.
 _FRESH_CHANNEL: Final = 1.0
+# pika copies the rest of a buffer after each partial write, so a joined one must not grow large.
+_MAX_JOINED_BYTES: Final = 65_536
+
+
+class _JoiningConnection(pika.SelectConnection):
+    """Writes the frames that pika makes while ``joining`` is set in one piece, with ``flush``.
+
+    pika makes three system calls for each message, and each one lets another thread take the GIL.
+    """
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        self.joining = False
+        self._joined = bytearray()
+        super().__init__(*arguments, **options)
+
+    def _adapter_emit_data(self, data: bytes) -> None:
+        self._joined += data
+        if not self.joining or len(self._joined) >= _MAX_JOINED_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        if self._joined:
+            data, self._joined = bytes(self._joined), bytearray()
+            super()._adapter_emit_data(data)
 
 
 class Connection:
@@ -92,13 +116,13 @@ class Connection:
 
     def _connect(self, parameters: pika.ConnectionParameters) -> Any:
         done: list[Any] = []
-        pika.SelectConnection.create_connection(
+        _JoiningConnection.create_connection(
             [parameters], on_done=done.append, custom_ioloop=self._loop
         )
         while not done:
             self._loop.poll()
             self._loop.process_timeouts()
-        if isinstance(done[0], pika.SelectConnection):
+        if isinstance(done[0], _JoiningConnection):
             return done[0]
         # pika reports one wrapped error for each address.
         errors = [getattr(each, "exception", each) for each in done[0].exceptions]
@@ -194,6 +218,7 @@ class Connection:
         if self.lost is not None:
             self.answers.append((key, self.lost))
             return
+        self._connection.joining = True
         try:
             self._channel.basic_publish(
                 exchange, message.routing_key, message.body, _Properties(message), mandatory=True
@@ -201,6 +226,8 @@ class Connection:
         except Exception as error:
             # The error's text may quote the message. pika has sent no part of it.
             raise ValueError(f"no AMQP message: {type(error).__name__}") from None
+        finally:
+            self._connection.joining = False
         self._tag += 1
         self.unconfirmed[self._tag] = key, exchange, message
         self.unconfirmed_bytes += len(message.body)
@@ -216,6 +243,7 @@ class Connection:
     def _poll(self, seconds: float | None) -> None:
         timer = None if seconds is None else self._loop.call_later(max(0.0, seconds), _nothing)
         try:
+            self._connection.flush()
             self._loop.poll()
             self._loop.process_timeouts()
         except Exception as error:

@@ -1,4 +1,4 @@
-"""Confirmed publishing: one by one from any thread, or many with a window of confirms.
+"""Confirmed publishing: one by one from any thread or greenlet, or many with a window of confirms.
 
     with closing(Publisher(settings.broker)) as publisher:
         publisher.publish(EXCHANGE, encode(envelope, now=now))
@@ -18,7 +18,6 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
 from tenacity import (
@@ -44,6 +43,7 @@ from notify.errors import (
     Unconfirmed,
     Unroutable,
 )
+from notify.loop import Lock, Wakeup, in_thread
 from notify.telemetry.logs import recurring
 
 if TYPE_CHECKING:
@@ -66,8 +66,6 @@ _LARGE_BODY: Final = 65_536
 _LINGER: Final = 0.02
 # ``publish_many`` waits for confirms above this many unconfirmed bytes, whatever its window.
 _WINDOW_BYTES: Final = 8_000_000
-
-_Answer = SimpleQueue[Any]
 
 _WORK_QUEUES: Final = {work_queue(channel, p) for channel in CHANNELS for p in PRIORITIES}
 # The first match counts.
@@ -112,14 +110,15 @@ class Publisher:
         self._processes: dict[int, _Connections] = {}
 
     def publish(self, exchange: str, message: Message, *, timeout: float | None = None) -> None:
-        """Returns when RabbitMQ has confirmed the message.
+        """Returns when RabbitMQ has confirmed the message. A greenlet parks until then.
 
         ``timeout`` in seconds bounds everything, connecting included. A publish whose
         connection is lost is repeated within it. Raises ``Unroutable``, ``QueueFull``,
         ``Unconfirmed``, ``BrokerBlocked`` or ``BrokerUnavailable``.
         """
+        deadline = time.monotonic() + (timeout or self._broker.confirm_timeout)
         try:
-            self._publish_with_retries(exchange, message, timeout or self._broker.confirm_timeout)
+            self._publish(exchange, message, deadline)
         except NotifyError as error:
             self._count(exchange, message, error)
             raise
@@ -130,26 +129,46 @@ class Publisher:
         if self._metrics is not None and (exchange or message.routing_key in _WORK_QUEUES):
             self._metrics.publishes.labels(publish_outcome(error)).inc()
 
-    def _publish_with_retries(self, exchange: str, message: Message, seconds: float) -> None:
-        deadline = time.monotonic() + seconds
-        written, untrusted = False, list[BrokerUnavailable]()
+    def _publish(self, exchange: str, message: Message, deadline: float) -> None:
+        """Tries the open connection first: setting up retries costs as much as a publish."""
+        shared = self._connections().shared
+        if shared is None or shared.retired:
+            self._publish_with_retries(exchange, message, deadline, written=False)
+            return
+        try:
+            self._publish_on(shared, exchange, message, deadline)
+        except BrokerBlocked:
+            raise
+        except BrokerUnavailable:
+            self._publish_with_retries(exchange, message, deadline, written=True)
+
+    def _publish_on(
+        self, shared: "_SharedConnection", exchange: str, message: Message, deadline: float
+    ) -> None:
+        try:
+            shared.publish(exchange, message, deadline)
+        except Unconfirmed:
+            self._avoid(shared.connection.url)
+            raise
+        except QueueFull:
+            self._avoid(shared.connection.url)
+            if not shared.connection.doubtful:
+                raise
+            # Try once more on a new connection, whose answer is final.
+            shared.retire()
+            self._shared(deadline).publish(exchange, message, deadline)
+
+    def _publish_with_retries(
+        self, exchange: str, message: Message, deadline: float, *, written: bool
+    ) -> None:
+        """``written`` says that RabbitMQ may have the message already."""
+        untrusted = list[BrokerUnavailable]()
 
         def publish_once() -> None:
             nonlocal written
             shared = self._shared(deadline)
             written = True
-            try:
-                shared.publish(exchange, message, deadline)
-            except Unconfirmed:
-                self._avoid(shared.connection.url)
-                raise
-            except QueueFull:
-                self._avoid(shared.connection.url)
-                if not shared.connection.doubtful:
-                    raise
-                # Try once more on a new connection, whose answer is final.
-                shared.retire()
-                self._shared(deadline).publish(exchange, message, deadline)
+            self._publish_on(shared, exchange, message, deadline)
 
         def log_untrusted(state: RetryCallState) -> None:
             """Logs a bad certificate at once, and not only after the timeout."""
@@ -164,9 +183,10 @@ class Publisher:
                     isinstance(error, BrokerUnavailable) and not isinstance(error, BrokerBlocked)
                 )
             ),
-            stop=stop_before_delay(seconds),
+            stop=stop_before_delay(deadline - time.monotonic()),
             wait=wait_exponential(multiplier=_PAUSE, max=_MAX_PAUSE),
             before_sleep=log_untrusted,
+            sleep=_sleep,
             reraise=True,
         )
         try:
@@ -230,7 +250,7 @@ class Publisher:
         return self._connect(deadline)
 
     def _shared(self, deadline: float) -> "_SharedConnection":
-        """The connection for ``publish``. One thread connects while the others wait."""
+        """The connection for ``publish``. One caller connects while the others wait."""
         connections, began = self._connections(), time.monotonic()
         if connections.shared is not None and not connections.shared.retired:
             return connections.shared
@@ -239,10 +259,10 @@ class Publisher:
         try:
             if connections.shared is None or connections.shared.retired:
                 if connections.failed_at > began and connections.failure is not None:
-                    # Another thread has just failed; a thousand threads must not each try in turn.
+                    # Another caller has just failed; a thousand must not each try in turn.
                     raise type(connections.failure)(str(connections.failure))
                 try:
-                    connections.shared = _SharedConnection(self._connect(deadline))
+                    connections.shared = _SharedConnection(in_thread(self._connect, deadline))
                 except BrokerUnavailable as error:
                     connections.failed_at, connections.failure = time.monotonic(), error
                     raise
@@ -278,6 +298,10 @@ def publish_outcome(error: NotifyError | None) -> str:
     return next((name for kind, name in _OUTCOMES if isinstance(error, kind)), "failed")
 
 
+def _sleep(seconds: float) -> None:
+    Wakeup().wait(seconds)
+
+
 class _Connections:
     """The connections of one process."""
 
@@ -285,13 +309,27 @@ class _Connections:
         self.idle: list[tuple[float, Connection]] = []
         """Connections for ``publish_many``, each with the time when it became idle."""
         self.shared: _SharedConnection | None = None
-        self.connecting = threading.Lock()
+        self.connecting = Lock()
         self.failure: BrokerUnavailable | None = None
         self.failed_at = 0.0
 
 
+class _Answer:
+    """RabbitMQ's answer to one publish, for which the creator of this object waits."""
+
+    __slots__ = ("arrived", "error")
+
+    def __init__(self) -> None:
+        self.arrived = Wakeup()
+        self.error: Exception | None = None
+
+    def put(self, error: Exception | None) -> None:
+        self.error = error
+        self.arrived.wake()
+
+
 class _SharedConnection:
-    """A connection over which any number of threads publish one message each.
+    """A connection over which any number of threads and greenlets publish one message each.
 
     Its own thread sends and receives, and is the only one that touches the connection. It ends when
     the connection is lost or has been idle for long, or was retired and nobody waits any more.
@@ -309,7 +347,7 @@ class _SharedConnection:
 
     def publish(self, exchange: str, message: Message, deadline: float) -> None:
         """Returns when the message is confirmed, or raises the reason why it is not."""
-        answer: _Answer = SimpleQueue()
+        answer = _Answer()
         with self._lock:
             if self.retired:
                 raise BrokerUnavailable("RabbitMQ: the connection was given up")
@@ -318,14 +356,12 @@ class _SharedConnection:
             first = len(self._new) == 1
         if first:
             self.connection.wake()
-        try:
-            error = answer.get(timeout=max(0.0, deadline - time.monotonic()))
-        except Empty:
+        if not answer.arrived.wait(deadline - time.monotonic()):
             # The connection may be half open. It stays for others, whose confirms may still come.
             self.retire()
-            raise self.connection.timeout_error() from None
-        if error is not None:
-            raise error
+            raise self.connection.timeout_error()
+        if answer.error is not None:
+            raise answer.error
 
     def retire(self) -> None:
         with self._lock:

@@ -17,7 +17,9 @@ from notify.errors import PublishError, Unavailable, Unconfirmed
 
 
 class InboxProvider:
-    """Thread-safe. ``send`` blocks, so the worker calls it in a thread."""
+    """Thread-safe."""
+
+    parks_on_loop = True
 
     def __init__(self, name: str, publisher: Publisher) -> None:
         self.name = name

@@ -17,7 +17,6 @@ from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.errors import PublishError, Unavailable
 from notify.ledger import Ledger, NextStep
-from notify.loop import in_thread
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -72,7 +71,7 @@ class Outbox:
         """Publishes the envelope to that delay queue, and waits for the confirm."""
         exchange = delay_queue(envelope.notification.priority, seconds)
         message = encode(envelope, now=self._now())
-        self._until_durable(lambda: in_thread(self._publisher.publish, exchange, message))
+        self._until_durable(lambda: self._publisher.publish(exchange, message))
 
     def dead_letter(
         self, envelope: Envelope, reason: str, detail: str, attempts: Sequence[dict[str, Any]]
@@ -81,14 +80,14 @@ class Outbox:
         now = self._now()
         letter = deadletter.from_envelope(envelope, Reason(reason), detail, attempts, now)
         message = deadletter.encode(letter, now=now)
-        self._until_durable(lambda: in_thread(self._publisher.publish, DEAD, message))
+        self._until_durable(lambda: self._publisher.publish(DEAD, message))
 
     def try_report(self, report: Notification) -> bool:
         """Publishes a notification for the operators once. Returns whether it was confirmed."""
         now = self._now()
         message = encode(Envelope(notification=report, first_queued=now), now=now)
         try:
-            in_thread(self._publisher.publish, *direct_to_queue(message))
+            self._publisher.publish(*direct_to_queue(message))
         except (Unavailable, PublishError) as error:
             log.warning("report not published", extra=event(id=report.id, error=str(error)))
             return False

@@ -24,7 +24,6 @@ from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
 from notify.ledger import AttemptRecord, Command
 from notify.ledger.runs import FixedStep, RunState
-from notify.loop import in_thread
 from notify.people.digests import Digests, is_digest
 from notify.people.evaluation import Evaluation
 from notify.people.messages import build_message
@@ -261,7 +260,7 @@ class Router:
         now = self._now()
         for notification in notifications:
             message = encode(Envelope(notification=notification, first_queued=now), now=now)
-            in_thread(self._publisher.publish, *direct_to_queue(message))
+            self._publisher.publish(*direct_to_queue(message))
 
 
 def _new_step(

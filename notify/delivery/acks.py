@@ -50,11 +50,10 @@ class Acknowledger:
             return
         channel, finished, self._finished = self._channel, self._finished, []
         oldest = min(self._unfinished, default=float("inf"))
-        if before := [tag for tag in finished if tag < oldest]:
-            self._tell(channel, channel.basic_ack, max(before), True)
-        for tag in finished:
-            if tag > oldest:
-                self._tell(channel, channel.basic_ack, tag)
+        before = [tag for tag in finished if tag < oldest]
+        acks = [(max(before), True)] if before else []
+        acks += [(tag, False) for tag in finished if tag > oldest]
+        self._tell(channel, channel.write_acks, acks)
 
     def _tell(self, channel: Any, method: Callable[..., Any], *arguments: Any) -> None:
         """Calls ``method``, and tolerates a lost connection, which Celery would log as critical.

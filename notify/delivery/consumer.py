@@ -8,13 +8,15 @@ Everything here runs in Celery's thread, the only one that may use the connectio
 import logging
 import os
 import socket
+import struct
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from uuid import uuid4
 
+from amqp.exceptions import RecoverableConnectionError
 from amqp.serialization import PROPERTY_CLASSES, decode_properties_basic
 from amqp.spec import Basic
 from celery import Celery
@@ -39,6 +41,11 @@ log = logging.getLogger(__name__)
 
 
 _DELAY_STEP: Final = "celery.worker.consumer.delayed_delivery:DelayedDelivery"
+# AMQP 0-9-1, 4.2.3: type, channel and size; class, method, delivery tag and "multiple"; the end.
+_ACK_FRAME: Final = struct.Struct(">BHI HHQ? B")
+_METHOD_FRAME: Final = 1
+_ACK_PAYLOAD_SIZE: Final = 13
+_FRAME_END: Final = 0xCE
 
 
 class DeliveryStrategy:
@@ -261,6 +268,18 @@ class GuardedMessage(pyamqp.Message):
 
 class GuardedChannel(pyamqp.Channel):
     Message: Any = GuardedMessage
+
+    def write_acks(self, acks: Iterable[tuple[int, bool]]) -> None:
+        """Like ``basic_ack`` for each pair of tag and ``multiple``, but with one system call.
+
+        A worker with several queues finishes its messages out of order, so most need a frame each.
+        """
+        connection: Any = self.connection
+        if connection is None or not connection.connected:
+            raise RecoverableConnectionError("connection already closed")
+        start = _METHOD_FRAME, self.channel_id, _ACK_PAYLOAD_SIZE, *Basic.Ack
+        frames = (_ACK_FRAME.pack(*start, tag, multiple, _FRAME_END) for tag, multiple in acks)
+        connection.transport.write(b"".join(frames))
 
 
 def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:

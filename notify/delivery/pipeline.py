@@ -9,7 +9,6 @@ In a worker each delivery is a greenlet, which parks wherever this code waits: s
 
 import logging
 import random
-import secrets
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -144,6 +143,8 @@ class Pipeline:
         short_delays = [each for each in retry_delays if each <= OUTAGE_DELAY]
         self._outage_delay = max(short_delays, default=retry_delays[0])
         self._draw = draw
+        # Unlike ``secrets``, this makes no system call; unlike ``random``, nobody else can seed it.
+        self._owners = random.Random()
         self._outbox = Outbox(ledger, publisher, now, self._until_durable)
         self.adopt(settings)
 
@@ -302,7 +303,7 @@ class Pipeline:
         try:
             claim = self.ledger.claim(
                 envelope,
-                secrets.token_hex(8),
+                f"{self._owners.getrandbits(64):016x}",
                 self.terms,
                 redelivered=redelivered,
                 provider=reserved.name if isinstance(reserved, Reservation) else "",

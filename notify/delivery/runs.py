@@ -58,28 +58,27 @@ class RunPipeline(Pipeline):
     ) -> str:
         if problem := self._problem(envelope.notification):
             return self.archive(envelope, Reason.INVALID, problem)
-        reads = self.router.reads(envelope.notification)
+        is_new = envelope.attempt == envelope.generation == 1
+        reads = self.router.reads(envelope.notification, is_new=is_new)
         try:
             reserved = self._reserve(envelope, on_trial)
             if isinstance(reserved, Postponed):
                 return self.postpone(envelope, reserved)
-            # A new run has no history. If it is not new, it only publishes its messages again.
-            is_new = envelope.attempt == envelope.generation == 1
-            reads.history.reply = ()
-            lookups = (reads.person, reads.state) if is_new else reads
-            claim, reserved = self._claim(envelope, reserved, redelivered, lookups)
+            claim, reserved = self._claim(envelope, reserved, redelivered, reads.commands)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         self._release(reserved)
         if not isinstance(claim, Claimed):
             return self._without_sending(envelope, claim)
         envelope = as_claimed(envelope, claim)
+        if is_new and not claim.attempt == claim.generation == 1:  # a late copy has taken over
+            reads = self._until_durable(partial(self.router.read, envelope.notification))
 
         started, begun = self.now(), time.monotonic()
         outcome: RunOutcome
         events: Sequence[AttemptRecord]
         # This comes first, so that no dead letter keeps the content of an erased person.
-        if reads.person.reply.erased_since(envelope.notification.created_at):
+        if reads.person.erased_since(envelope.notification.created_at):
             outcome, events = Skipped(Reason.ERASED, ERASED_TEXT), ()
         elif isinstance(reserved, PermanentFailure) and self._ends_run(envelope, reserved):
             outcome, events = reserved, ()
@@ -94,7 +93,7 @@ class RunPipeline(Pipeline):
         if isinstance(outcome, DeliveryFailure):
             failed = history_entry(claim, Attempt(outcome, started, ROUTER, round(seconds * 1000)))
         if isinstance(outcome, Routed | Skipped):
-            messages = message_ids(reads.history.reply)
+            messages = message_ids(reads.history)
             messages += [each.code for each in events if each.reason == EventKind.MESSAGE]
             history = [*events, failed] if failed else events
             return self._close(envelope, claim, outcome, history, messages)

@@ -20,10 +20,7 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
 
     Raises ``InvalidNotification``, ``ConfigError`` and ``LedgerUnavailable``.
     """
-    router = Router(settings, stores)
-    reads = router.reads(run)
-    stores.redis.execute(*reads)
-    plan = router.preview(run, reads)
+    plan = Router(settings, stores).preview(run)
     evaluation, workflow = plan.evaluation, plan.evaluation.workflow
     quiet = quiet_period(evaluation.quiet, evaluation.zone, evaluation.now)
     steps = []

@@ -8,7 +8,7 @@ finds a fixed step whose messages are not in the history publishes them again, w
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
@@ -34,14 +34,34 @@ from notify.recipients import digest
 from notify.stores import Stores
 
 RunOutcome = Waiting | Routed | PermanentFailure
+_NOT_STARTED: Final = RunState()
 
 
-class Reads(NamedTuple):
-    """What an evaluation starts from. These commands share the round trip of the run's claim."""
+class Reads:
+    """What an evaluation starts from, once ``commands`` have been executed.
 
-    person: Command[Person]
-    state: Command[RunState]
-    history: Command[tuple[dict[str, Any], ...]]
+    They share the round trip of the run's claim. A new run has neither steps nor a history to read.
+    """
+
+    def __init__(self, run: Notification, stores: Stores, *, is_new: bool) -> None:
+        self._person = stores.people.get_command(run.recipient)
+        self._state = None if is_new else stores.runs.get_command(run.id)
+        self._history = None if is_new else stores.ledger.attempts_command(run.id)
+        self.commands: Sequence[Command[Any]] = [
+            each for each in (self._person, self._state, self._history) if each
+        ]
+
+    @property
+    def person(self) -> Person:
+        return self._person.reply
+
+    @property
+    def state(self) -> RunState:
+        return self._state.reply if self._state else _NOT_STARTED
+
+    @property
+    def history(self) -> tuple[dict[str, Any], ...]:
+        return self._history.reply if self._history else ()
 
 
 class Plan(NamedTuple):
@@ -59,7 +79,7 @@ class Router:
         self, settings: Settings, stores: Stores, now: Callable[[], datetime] | None = None
     ) -> None:
         self.settings = settings
-        self._people = stores.people
+        self._stores = stores
         self._runs = stores.ledger.runs
         self._ledger = stores.ledger
         self._suppressions = stores.suppressions
@@ -72,12 +92,14 @@ class Router:
     def _retention(self) -> float:
         return self.settings.channel(PERSON).send.retention
 
-    def reads(self, run: Notification) -> Reads:
-        return Reads(
-            self._people.get_command(run.recipient),
-            self._runs.get_command(run.id),
-            self._ledger.attempts_command(run.id),
-        )
+    def reads(self, run: Notification, *, is_new: bool = False) -> Reads:
+        return Reads(run, self._stores, is_new=is_new)
+
+    def read(self, run: Notification) -> Reads:
+        """Like ``reads``, in a round trip of its own. Raises ``LedgerUnavailable``."""
+        reads = self.reads(run)
+        self._stores.redis.execute(*reads.commands)
+        return reads
 
     def evaluate(
         self, envelope: Envelope, reads: Reads
@@ -100,9 +122,9 @@ class Router:
             return Waiting(evaluation.now), ()
         return outcome, events
 
-    def preview(self, run: Notification, reads: Reads) -> Plan:
+    def preview(self, run: Notification) -> Plan:
         """Builds every message that the run could send now. Stores and publishes nothing."""
-        evaluation = self._begin(Envelope(notification=run), reads, [])
+        evaluation = self._begin(Envelope(notification=run), self.read(run), [])
         workflow, messages = evaluation.workflow, []
         for channel in workflow.channels:
             built = None
@@ -121,7 +143,7 @@ class Router:
         if workflow.category not in self.settings.categories:
             problem = f"{template.name}: the category {workflow.category} is not in categories.toml"
             raise InvalidNotification("template", problem)
-        person = reads.person.reply
+        person = reads.person
         if run.to:  # a program in another language may have published it unchecked
             person = person.overlaid(read_to(run.to, self.settings.texts.default_region))
         addresses = [(c, each) for c in workflow.channels for each in person.recipients(c)]
@@ -131,10 +153,10 @@ class Router:
             person=person,
             template=template,
             workflow=workflow,
-            state=reads.state.reply,
+            state=reads.state,
             now=self._now(),
             variables={} if run.data is None else run.data,
-            history=reads.history.reply,
+            history=reads.history,
             events=events,
             suppressions=dict(zip(addresses, suppressions, strict=True)),
         )
@@ -157,9 +179,8 @@ class Router:
             self._publish_step(evaluation, evaluation.state.always, built)
 
     def _take_steps(self, evaluation: Evaluation) -> RunOutcome:
-        states = self._resume(evaluation)
+        states, reach = self._resume(evaluation), self._reach(evaluation)
         while True:
-            reach = self._reach(evaluation)
             action, events = route(
                 Situation(
                     workflow=evaluation.workflow,
@@ -186,6 +207,8 @@ class Router:
                     self._publish_step(evaluation, step, built)
                 else:  # a receipt has just arrived, or an earlier try has fixed the step
                     states = self._resume(evaluation)
+            else:
+                reach = self._reach(evaluation)
 
     def _resume(self, evaluation: Evaluation) -> Mapping[str, State]:
         """Completes the publishing of the current step, and returns the status of its messages."""

@@ -43,8 +43,7 @@ def new_run(site, who, workflow):
 def evaluate(site, envelope, *, later=timedelta(), after_reading=lambda: None):
     """One evaluation of a run that is in no queue. Returns its outcome and its new messages."""
     router = Router(site.settings, site.stores, lambda: datetime.now(UTC) + later)
-    reads = router.reads(envelope.notification)
-    site.stores.redis.execute(*reads)
+    reads = router.read(envelope.notification)
     after_reading()
     outcome, events = router.evaluate(envelope, reads)
     return outcome, [each.detail for each in events if each.reason == "message"]

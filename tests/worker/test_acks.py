@@ -23,11 +23,12 @@ class Channel:
         for message in self.messages:
             acks.begin(message)
 
-    def basic_ack(self, tag, multiple=False):
-        assert tag in self.unsettled
-        self.acked |= {each for each in self.unsettled if each == tag or (multiple and each < tag)}
-        self.unsettled -= self.acked
-        self.frames += 1
+    def write_acks(self, acks):
+        for tag, multiple in acks:
+            assert tag in self.unsettled
+            self.acked |= {n for n in self.unsettled if n == tag or (multiple and n < tag)}
+            self.unsettled -= self.acked
+            self.frames += 1
 
     def reject(self, tag, requeue):
         self.unsettled.remove(tag)
@@ -78,7 +79,7 @@ def test_a_failed_write_raises_only_while_the_connection_is_up():
 
     acks = Acknowledger((OSError,))
     channel = Channel(acks, 2)
-    channel.basic_ack = fail
+    channel.write_acks = fail
     acks.ack(channel.messages[0])
     with pytest.raises(TimeoutError):
         acks.flush()

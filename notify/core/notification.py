@@ -54,6 +54,7 @@ _MAX_DATA_DEPTH: Final = 300
 _canonical_json: Final = json.JSONEncoder(
     sort_keys=True, ensure_ascii=False, separators=(",", ":")
 ).encode
+_strict_json: Final = json.JSONEncoder(allow_nan=False, ensure_ascii=False).encode
 
 
 def new_id() -> str:
@@ -425,7 +426,7 @@ def _check_data(data: Any) -> int:
     else:
         raise InvalidNotification("data", f"is nested more than {_MAX_DATA_DEPTH} levels deep")
     try:
-        text = json.dumps(data, allow_nan=False, ensure_ascii=False)
+        text = _strict_json(data)
     except (TypeError, ValueError, RecursionError):
         raise InvalidNotification("data", "must be a JSON value") from None
     # JSON would convert other keys to strings, and the worker would compute a different digest.

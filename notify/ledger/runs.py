@@ -14,6 +14,7 @@ after a crash therefore publishes the same messages. If Redis loses a step, it i
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
+from functools import partial
 from typing import Any, Final, Self
 
 from notify.ledger.connection import Command, Replication, Script, SharedRedis
@@ -125,10 +126,12 @@ class Runs:
         that the current step of ``seen`` reached the person. ``keep`` is in seconds.
         """
         new = {_ALWAYS: always, f"s{len(seen.steps)}": step}
-        values = [part for name, each in new.items() if each for part in (name, each.to_json())]
+        texts = {name: each.to_json() for name, each in new.items() if each}
+        values = [part for item in texts.items() for part in item]
+        written = {text: new[name] for name, text in texts.items()}
         marks = _marks_of_success(seen.current) if seen.current else []
         arguments = int(keep), len(marks), *marks, *values
-        command = _FIX.command([self._key(run_id)], arguments, _read_state)
+        command = _FIX.command([self._key(run_id)], arguments, partial(_read_state, known=written))
         self._replication.confirm(self._prefix, command)
         return command.reply
 
@@ -168,14 +171,18 @@ def _marks_of_success(step: FixedStep) -> list[str]:
     return [_READ] if step.until == "read" else []
 
 
-def _read_state(reply: Any) -> RunState:
-    """Reads the hash, which a script returns as a flat list."""
+def _read_state(reply: Any, known: Mapping[str, FixedStep | None] | None = None) -> RunState:
+    """Reads the hash, which a script returns as a flat list. ``known`` has steps by their JSON."""
+
+    def read_step(text: str) -> FixedStep:
+        return (known and known.get(text)) or FixedStep.from_json(text)
+
     stored = reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
     steps: list[FixedStep] = []
     while text := stored.get(f"s{len(steps)}"):
-        steps.append(FixedStep.from_json(text))
+        steps.append(read_step(text))
     return RunState(
-        always=FixedStep.from_json(stored[_ALWAYS]) if _ALWAYS in stored else None,
+        always=read_step(stored[_ALWAYS]) if _ALWAYS in stored else None,
         steps=tuple(steps),
         receipts={
             name.removeprefix(_RECEIPT): value == "1"

@@ -12,6 +12,7 @@ from notify.core.outcomes import Routed, Waiting
 from notify.core.runs import message_ids
 from notify.delivery.assembly import PipelineFactory
 from notify.delivery.health import ProviderHealth
+from notify.ledger.ledger import ClaimTerms
 from notify.people.router import Router
 from notify.testing.sandbox import Answer
 from tests.people.site import PERSON_CHANNEL, Someone, people_site, sms_then_email
@@ -148,3 +149,19 @@ def test_a_run_that_is_replayed_after_its_cancellation_sends_its_messages(site):
     site.people.update(who.id, quiet=None)
     assert site.deployment.cli("dead", "replay", who.run, "--yes").returncode == 0
     site.until_state(f"{who.run}:sms", "sent")
+
+
+def test_a_copy_of_the_first_message_that_takes_over_a_later_attempt_finds_the_fixed_step(site):
+    who = site.someone()
+    run = new_run(site, who, site.workflow('steps = [{ send = ["sms"] }]'))
+    with patch.object(Router, "_publish", side_effect=Death), pytest.raises(Death):
+        evaluate(site, run)
+    terms = ClaimTerms(lease=60, retention=600, resend_unknown=True)
+    site.ledger.release(who.run, site.ledger.claim(run.evolve(attempt=2), "other", terms))
+    site.people.update(who.id, sms=None)
+
+    site.deployment.publish_raw(run)
+
+    assert message_ids(site.until_archived(who.run, "routed").attempts) == [f"{who.run}:sms"]
+    site.until_state(f"{who.run}:sms", "sent")
+    assert len(site.accepted(who.sms)) == 1

@@ -42,7 +42,7 @@ def test_nothing_from_before_an_erasure_is_sent_or_stored_after_it(site):
         return ran.stdout
 
     # Without workers for SMS and for urgent runs, each run stops at another stage.
-    deployment.worker("person")
+    router = deployment.worker("person")
     deployment.worker("inbox")
     deployment.archiver()
     send("held", plain, to={"quiet": quiet})
@@ -61,12 +61,15 @@ def test_nothing_from_before_an_erasure_is_sent_or_stored_after_it(site):
     assert [each["variables"] for each in exported["digest_items"]] == [{"code": SECRET}]
     assert inline.sms in [each["recipient"] for each in exported["run_messages"]]
 
+    # A run that ends during the erasure is erased too, and leaves no record to wait for.
+    assert router.stop() == 0
     privacy("erase", "--yes")
 
     secrets = SECRET, who.sms, who.email, inline.sms
     assert [each for each in secrets if each in everything(stores)] == []
     # Storing the person again must not revive anything.
     site.people.put(who.id, sms=Someone().sms)
+    deployment.worker("person")
     deployment.worker("sms")
     site.start_worker("urgent")
     for id in ("held", "stepped", "stepped:sms", "queued", digest.id):

@@ -27,12 +27,17 @@ def main(arguments: Sequence[str]) -> int:
     given = _parser().parse_args(arguments)
     if given.list:
         for each in SCENARIOS:
-            put(f"{each.name:<12}{each.title}{'' if each.by_default else ' (only with --only)'}")
+            put(f"{each.name:<12}{each.title}{'' if each.by_default else ' (not by default)'}")
         return DONE
     # Everything that was started is stopped on the way out.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))
-    sizes = replace(given.sizes, rounds=given.rounds or given.sizes.rounds, archives=given.archives)
-    names = given.only or [each.name for each in SCENARIOS if each.by_default]
+    sizes = replace(
+        given.sizes,
+        rounds=given.rounds or given.sizes.rounds,
+        records=given.records or given.sizes.records,
+        archives=given.archives,
+    )
+    names = given.only or [each.name for each in SCENARIOS if each.by_default or given.all]
     try:
         with stage(sizes) as at:
             put(report.heading(sizes, at.machine()))
@@ -67,9 +72,11 @@ def _parser() -> argparse.ArgumentParser:
     )
     names = [each.name for each in SCENARIOS]
     parser.add_argument("--list", action="store_true", help="list the scenarios")
-    parser.add_argument(
+    selection = parser.add_mutually_exclusive_group()
+    selection.add_argument(
         "--only", action="append", choices=names, metavar="NAME", help="run this scenario"
     )
+    selection.add_argument("--all", action="store_true", help="run every scenario")
     form = parser.add_mutually_exclusive_group()
     for sizes, what in (
         (SHORT, "tiny sizes, to check that it works"),
@@ -80,6 +87,9 @@ def _parser() -> argparse.ArgumentParser:
         )
     parser.set_defaults(sizes=USUAL)
     parser.add_argument("--rounds", type=_positive, help="rounds of each scenario (default: 3)")
+    parser.add_argument(
+        "--records", type=_positive, help="records in the archives of the scenario console"
+    )
     parser.add_argument(
         "--archives", type=Path, metavar="DIR", help="keep the archives of the scenario console"
     )

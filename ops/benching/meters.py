@@ -1,6 +1,7 @@
 """What processes use, from /proc: processor time and resident memory, children included."""
 
 import os
+import re
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -15,6 +16,7 @@ _TICKS: Final = os.sysconf("SC_CLK_TCK")
 _PAGE_MB: Final = os.sysconf("SC_PAGE_SIZE") / 1e6
 # Positions after the name in /proc/PID/stat (proc(5) counts from the pid, which is 1).
 _PARENT, _USER, _SYSTEM, _PAGES = 1, 11, 12, 21
+_PSS: Final = re.compile(r"^Pss: +(\d+) kB$", re.MULTILINE)
 
 
 def _stat(pid: int) -> list[str] | None:
@@ -46,6 +48,12 @@ def memory_mb(pids: Iterable[int]) -> float:
     """Megabytes that are resident."""
     stats = (_stat(pid) for pid in pids)
     return sum(int(stat[_PAGES]) for stat in stats if stat) * _PAGE_MB
+
+
+def proportional_mb(pids: Iterable[int]) -> float:
+    """Like ``memory_mb``, but each process counts only its share of the pages that it shares."""
+    texts = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
+    return sum(int(size) for text in texts for size in _PSS.findall(text)) / 1024
 
 
 class Sampler:

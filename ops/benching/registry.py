@@ -12,9 +12,11 @@ from benching.scenarios import (
     emailing,
     end_to_end,
     inbox,
+    memory,
     people,
     publishing,
     schedules,
+    storage,
     urgent,
 )
 from benching.stage import Stage
@@ -38,6 +40,8 @@ SCENARIOS: Final = (
     Scenario("email", "Email", emailing.run),
     Scenario("publish", "Publishing", publishing.run),
     Scenario("people", "Runs for people", people.run, by_default=False),
+    Scenario("memory", "Memory", memory.run, by_default=False),
+    Scenario("storage", "Storage", storage.run, by_default=False),
     Scenario("schedules", "Schedules", schedules.run, by_default=False),
     Scenario("console", "Searches and the console", console.run, by_default=False),
     Scenario("inbox", "Listing an inbox", inbox.run, by_default=False),

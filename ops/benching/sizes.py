@@ -32,6 +32,8 @@ class Sizes:
     runs: int
     waiting_runs: int
     """Runs that wait while urgent ones are timed."""
+    imported: int
+    """People in the larger of two imports; the smaller has a hundredth of them."""
     records: int
     """In the archives behind the console."""
     archives: Path | None = None
@@ -62,6 +64,7 @@ SHORT: Final = Sizes(
     urgent_seconds=0.5,
     runs=120,
     waiting_runs=200,
+    imported=1_000,
     records=2_000,
     inbox_items=20_000,
     schedules=100,
@@ -86,6 +89,7 @@ USUAL: Final = Sizes(
     urgent_seconds=6.0,
     runs=4_000,
     waiting_runs=100_000,
+    imported=1_000_000,
     records=200_000,
     inbox_items=10_000_000,
     schedules=10_000,

@@ -15,6 +15,7 @@ GROUPS = {
     "publishing": ("publish", "api", "email"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "storing": ("schedules", "console", "inbox", "people"),
+    "sizes": ("memory", "storage"),
 }
 SMOKE_RUN = "publishing"
 """The only group that CI runs."""

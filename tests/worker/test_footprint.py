@@ -1,12 +1,10 @@
 """What all of Notify takes of a host while there is nothing to do."""
 
-import re
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
-from benching.meters import family
+from benching.meters import family, proportional_mb
 from notify.config import PROCESSES
 from tests.deployment import Deployment
 from tests.metrics.scrapes import samples, until_shown, value
@@ -29,12 +27,6 @@ UNITS = {
 BEATEN = "notify_heartbeat_last_success_timestamp_seconds"
 
 
-def megabytes(pid: int) -> float:
-    """Its own memory, and its share of what several processes have in common."""
-    text = Path(f"/proc/{pid}/smaps_rollup").read_text()
-    return sum(int(size) for size in re.findall(r"^Pss: +(\d+) kB$", text, re.M)) / 1024
-
-
 def test_a_small_host_is_enough(deploy: Callable[..., Deployment]) -> None:
     first = first_of(len(PROCESSES))
     deployment = deploy(metrics=f'{first}\nlook_every = "0.5s"\nheartbeat_every = "2s"')
@@ -54,6 +46,6 @@ def test_a_small_host_is_enough(deploy: Callable[..., Deployment]) -> None:
     eventually(beaten, "a heartbeat through every queue", 60)
     processes = family(process.popen.pid for process in deployment.processes)
     assert len(processes) <= MOST_PROCESSES
-    taken = [round(megabytes(pid)) for pid in processes if pid != api]
+    taken = [round(proportional_mb([pid])) for pid in processes if pid != api]
     assert sum(taken) <= MOST_MB, taken
-    assert megabytes(api) <= MOST_API_MB
+    assert proportional_mb([api]) <= MOST_API_MB

@@ -44,6 +44,8 @@ _FILES: Final = {
 }
 # The slowest rate, per second, at which the waiting runs are expected to reach their delay queue.
 _SLOWEST: Final = 50
+# A round takes only seconds, so a change in the machine's speed can move its ratio by a tenth.
+_MORE_ROUNDS: Final = 3
 
 
 def run(stage: Stage) -> Findings:
@@ -52,7 +54,7 @@ def run(stage: Stage) -> Findings:
         Contestant(name=name, run=partial(_throughput, stage, ours, make), compared=False)
         for name, make in ((PLAIN, text), (ONE_STEP, _run))
     ]
-    runs = alternate(contestants, stage.sizes.rounds) | _latencies(stage, ours)
+    runs = alternate(contestants, _MORE_ROUNDS * stage.sizes.rounds) | _latencies(stage, ours)
     note = f"Quiet hours hold {stage.sizes.waiting_runs:,} runs while many are waiting."
     return Findings(runs=runs, aims=AIMS, notes=(note,))
 

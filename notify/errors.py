@@ -36,13 +36,13 @@ from typing import Self
 class NotifyError(Exception):
     """Something went wrong in Notify.
 
-    When ``Client`` fails to publish a notification, it sets ``id`` to that notification's id. The
-    first line of a class's docstring is its default message.
+    When ``Client`` fails to publish a notification, it sets ``id`` to that notification's id.
     """
 
     id: str | None = None
 
     def __init__(self, message: str | None = None) -> None:
+        # The first line of a class's docstring is its default message.
         super().__init__(message or (type(self).__doc__ or "").partition("\n")[0].rstrip("."))
 
     def with_id(self, id: str) -> Self:

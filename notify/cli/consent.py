@@ -10,8 +10,8 @@ from notify.operations import consent as operations
 def consent() -> None:
     """Restore people and suppressions after Redis has lost them.
 
-    The archiver does so by itself, and notifications that are not urgent wait until then. "notify
-    doctor" shows whether they are waiting.
+    The archiver does so automatically, and notifications that are not urgent wait until then.
+    "notify doctor" shows whether they are waiting.
     """
 
 

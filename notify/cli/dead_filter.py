@@ -51,7 +51,8 @@ filter_options = options(
     click.option(
         "--reason",
         type=click.Choice([str(reason) for reason in Reason]),
-        help="Select by failure reason.",
+        metavar="REASON",
+        help="Select by failure reason, such as retries_exhausted.",
     ),
     click.option("--code", help="Select by the provider's code in the last attempt."),
     click.option(

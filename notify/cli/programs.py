@@ -19,8 +19,8 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
     """Deliver notifications from the queues.
 
     "urgent" serves the urgent queues of all channels, "normal" the normal and bulk queues. Each
-    channel has its own concurrency and pauses by itself. Use "sms urgent" or "sms-urgent" for one
-    channel, and "urgent.2" or "sms-urgent.2" for a second such worker on this host.
+    channel has its own concurrency and pauses independently. Use "sms urgent" or "sms-urgent" for
+    one channel, and "urgent.2" or "sms-urgent.2" for a second such worker on this host.
     """
     from notify.delivery.worker import run_worker
 

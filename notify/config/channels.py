@@ -34,8 +34,8 @@ class QueueSettings(Strict):
 
     concurrency: Whole = Field(default=8, ge=1, le=1000)
     """The maximum number of concurrent sends per worker. With a provider that responds in 0.2 s, 8
-    gives 40 per second. Batches get half as many again as normal notifications. If the worker
-    crashes, the outcome of each send in flight is unknown."""
+    gives 40 per second. The bulk queue gets half of the normal queue's value, in addition. If the
+    worker crashes, the outcome of each send in flight is unknown."""
     nice: Whole = Field(default=0, ge=0, le=19)
     """The CPU nice value. With a higher value, the worker yields more to other processes when the
     CPU is busy."""
@@ -60,7 +60,7 @@ class GiveUpAfter(Strict):
     urgent: Duration = 86400.0
     """How long an urgent notification is retried, counted from when it was first queued."""
     normal: Duration = 86400.0
-    """The same for normal and bulk notifications."""
+    """How long a normal or bulk notification is retried, counted from when it was first queued."""
 
     @property
     def bulk(self) -> float:
@@ -74,9 +74,9 @@ class RetrySettings(Strict):
     """standard (the defaults of the other retry keys), or quick (three retries, after 5, 10 and 20
     seconds). Keys that you set explicitly override the preset."""
     first: Duration = 5.0
-    """The backoff after the first temporary failure. It doubles after each further failure."""
+    """The backoff after the first temporary failure."""
     factor: Number = Field(default=2.0, ge=1.0, le=10.0)
-    """Each further wait is this many times as long as the one before."""
+    """The multiplier of the exponential backoff, which is applied after each further failure."""
     cap: Duration = 3600.0
     """The maximum backoff between two attempts."""
     jitter: Number = Field(default=0.2, ge=0.0, le=0.9)

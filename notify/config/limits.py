@@ -117,4 +117,4 @@ class ThrottleSettings(Strict):
     """Limits on the messages to one recipient, such as [{ messages = 100, per = "1h" }]. Excess
     messages are delayed without using up a retry. Urgent messages are counted separately."""
     same_content: tuple[Window, ...] = Field(default=(), max_length=5)
-    """The same limits, for messages to one recipient with identical content."""
+    """Like per_recipient, for messages to one recipient with identical content."""

@@ -428,7 +428,7 @@ class ResponseSpec(Strict):
     retry_after: str | None = Field(default=None, min_length=1)
     """The JSON path of the number of seconds to wait, used if no header gives it."""
     retry_after_ms: str | None = Field(default=None, min_length=1)
-    """The same, in milliseconds."""
+    """Like retry_after, for a number of milliseconds."""
     retry_after_header: HeaderName | None = None
     """The only header to trust for that delay."""
     retry_after_first: bool = False

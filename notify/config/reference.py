@@ -18,7 +18,7 @@ from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.channels import ChannelSettings
 from notify.config.load import ENVIRONMENT_KEYS, MODELS, OWN_FILES
 from notify.config.settings import Settings
-from notify.config.types import parse_duration
+from notify.config.types import parse_duration, read_age_or_zero
 
 
 class Key(NamedTuple):
@@ -96,7 +96,8 @@ def _toml(value: Any, item: FieldInfo) -> str:
     # The defaults of a table are listed with its own keys.
     if value is None or isinstance(value, BaseModel):
         return ""
-    if any(getattr(each, "func", None) is parse_duration for each in item.metadata):
+    readers = {getattr(each, "func", None) for each in item.metadata}
+    if readers & {parse_duration, read_age_or_zero}:
         units = {"d": 86400, "h": 3600, "m": 60, "s": 1}
         unit = next((unit for unit, seconds in units.items() if value % seconds == 0), "s")
         return f'"{value / units[unit]:g}{unit}"'

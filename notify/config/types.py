@@ -103,7 +103,7 @@ def _check_age(value: float) -> float:
     return value
 
 
-def _read_age_or_zero(value: Any) -> float:
+def read_age_or_zero(value: Any) -> float:
     seconds = parse_duration(0 if value == "0" else value)
     return seconds and _check_age(seconds)
 
@@ -119,7 +119,7 @@ Number = Annotated[float, BeforeValidator(_no_boolean)]
 Duration = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_positive)]
 Age = Annotated[float, BeforeValidator(parse_duration), AfterValidator(_check_age)]
 """How long something is kept."""
-AgeOrZero = Annotated[float, BeforeValidator(_read_age_or_zero)]
+AgeOrZero = Annotated[float, BeforeValidator(read_age_or_zero)]
 
 
 # Languages

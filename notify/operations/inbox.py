@@ -92,6 +92,7 @@ class Inbox:
         return self._of(person).page(cursor=cursor, limit=limit, unread=unread, archived=archived)
 
     def unread_count(self, person: str) -> int:
+        """Returns the number of the person's unread items."""
         return self._of(person).unread_count()
 
     def mark_read(self, person: str, ids: Iterable[str]) -> int:

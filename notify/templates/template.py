@@ -288,12 +288,12 @@ class Templates:
         self._loaded: dict[str, Template] = {}
 
     def names(self) -> list[str]:
-        """List the names of all templates, valid or not."""
+        """Returns the names of all templates, valid or not."""
         found = entries(self._directory)
         return [path.name for path in found if path.is_dir() and _NAME.fullmatch(path.name)]
 
     def get(self, name: str) -> Template:
-        """Return a template. It is never read again, so that one run uses one version.
+        """Returns a template. It is never read again, so a process uses one version of it.
 
         Raises ``InvalidNotification`` if it does not exist, and ``ConfigError`` if it is invalid.
         """

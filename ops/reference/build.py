@@ -23,7 +23,17 @@ from prometheus_client.metrics import MetricWrapperBase
 import notify
 from notify.cli.main import cli
 from notify.config.reference import reference
-from notify.core import attachments, email_fields, notification, recipient_syntax
+from notify.core import (
+    attachments,
+    devices,
+    email_fields,
+    inbox,
+    notification,
+    person,
+    push,
+    recipient_syntax,
+    runs,
+)
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
 from notify.operations import cancel
@@ -159,7 +169,7 @@ def _function(function: Any) -> Iterator[str]:
 def _signature(function: Any, name: str) -> str:
     """Reads the source, because ``inspect.signature`` differs between versions of Python."""
     tree = _tree(function)
-    arguments = re.sub(r"^(self|cls)(, |$)", "", ast.unparse(tree.args))
+    arguments = re.sub(r"^(self|cls)(, |$)", "", ast.unparse(tree.args)).replace("=", " = ")
     returns = "" if tree.name == "__init__" else f" -> {ast.unparse(tree.returns)}"
     return f"```python\n{name}({arguments}){returns}\n```"
 
@@ -269,6 +279,18 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
                 for kind, most in variables._MAX_LENGTHS.items()
             ),
             ("Rendered content", environment._MAX_CHARACTERS, "characters"),
+        ],
+        "People": [
+            ("Id of a run", runs.MAX_RUN_ID, "characters"),
+            ("Labels of a run", runs.MAX_RUN_LABELS, ""),
+            ("Devices of a person", person.MAX_DEVICES, ""),
+            ("How long a device is kept without renewal", person.DEVICE_LIFETIME.days, "days"),
+        ],
+        "Push and the inbox": [
+            ("Device address", devices._MAX_ADDRESS, "characters"),
+            ("Link", push.MAX_LINK, "characters"),
+            ("Collapse key", push.MAX_COLLAPSE_KEY, "characters"),
+            ("Page of an inbox", inbox.MAX_PAGE_SIZE, "items"),
         ],
         "Batches and schedules": [
             ("Row of a file", table_rows.LONGEST_ROW, "characters"),

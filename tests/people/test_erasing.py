@@ -57,6 +57,7 @@ def test_nothing_from_before_an_erasure_is_sent_or_stored_after_it(site):
     [digest] = stores.digests.of_person(key)
 
     exported = json.loads(privacy("show", "--reveal"))
+    assert {"held", "stepped", "item"} <= {each["id"] for each in exported["records"]}
     assert [each["body"] for each in exported["inbox_items"]] == [f"Code {SECRET}"]
     assert [each["variables"] for each in exported["digest_items"]] == [{"code": SECRET}]
     assert inline.sms in [each["recipient"] for each in exported["run_messages"]]

@@ -1,41 +1,27 @@
 """A worker's deliveries publish on its event loop, which must never wait for RabbitMQ."""
 
 from functools import partial
-from queue import SimpleQueue
 
 import pytest
 
-from notify.errors import NotifyError, Unconfirmed
+from notify.errors import Unconfirmed
 from tests.broker.rabbit import message
+from tests.looping import results, start
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.broker
 
 
 def start_publishing(loop, publisher, count, **options):
-    """Returns a queue that gets None for each confirm, and the error for each failure."""
-    results = SimpleQueue()
-
-    def publish(one):
-        try:
-            results.put(publisher.publish("notify", one, **options))
-        except NotifyError as error:
-            results.put(error)
-
-    loop.spawn(*(partial(publish, message()) for _ in range(count)))
-    return results
-
-
-def assert_running(loop):
-    ran = SimpleQueue()
-    loop.spawn(partial(ran.put, True))
-    assert ran.get(timeout=20)
+    """Returns a future for each publish."""
+    publish = partial(publisher.publish, "notify", **options)
+    return start(loop, *(partial(publish, message()) for _ in range(count)))
 
 
 def test_many_share_one_connection_and_need_no_thread_each(loop, rabbit, proxy, publishing):
     before = loop.threads.count
-    results = start_publishing(loop, publishing(proxy.url), 300, timeout=60)
-    assert [results.get(timeout=60) for _ in range(300)] == [None] * 300
+    futures = start_publishing(loop, publishing(proxy.url), 300, timeout=60)
+    assert [each.result(60) for each in futures] == [None] * 300
     assert (rabbit.depth(), proxy.accepted) == (300, 1)
     assert loop.threads.count <= before + 1
 
@@ -46,11 +32,11 @@ def test_the_loop_runs_while_rabbitmq_is_silent(loop, rabbit, proxy, publishing,
     if connected:
         publisher.publish("notify", message())
     proxy.pause()
-    results = start_publishing(loop, publisher, 3, timeout=60)
-    assert_running(loop)
-    assert results.empty()
+    futures = start_publishing(loop, publisher, 3, timeout=60)
+    assert results(loop, lambda: True) == [True]
+    assert not any(each.done() for each in futures)
     proxy.flow()
-    assert [results.get(timeout=60) for _ in range(3)] == [None] * 3
+    assert [each.result(60) for each in futures] == [None] * 3
     assert rabbit.depth() == 3 + connected
 
 
@@ -58,17 +44,17 @@ def test_a_missing_confirm_ends_in_unconfirmed(loop, proxy, publishing):
     publisher = publishing(proxy.url)
     publisher.publish("notify", message())
     proxy.pause()
-    results = start_publishing(loop, publisher, 1, timeout=0.5)
-    assert isinstance(results.get(timeout=20), Unconfirmed)
+    futures = start_publishing(loop, publisher, 1, timeout=0.5)
+    assert isinstance(futures[0].exception(20), Unconfirmed)
 
 
 def test_messages_are_published_again_if_their_connection_is_cut(loop, rabbit, proxy, publishing):
     publisher = publishing(proxy.url)
     publisher.publish("notify", message())
     proxy.pause(requests=False)
-    results = start_publishing(loop, publisher, 5, timeout=60)
+    futures = start_publishing(loop, publisher, 5, timeout=60)
     eventually(lambda: rabbit.depth() == 6, "RabbitMQ has them, and its confirms are held back")
     proxy.cut()
     proxy.flow()
-    assert [results.get(timeout=60) for _ in range(5)] == [None] * 5
+    assert [each.result(60) for each in futures] == [None] * 5
     assert (rabbit.depth(), proxy.accepted) == (11, 2)

@@ -9,7 +9,7 @@ from notify.testing.sandbox import Answer
 from tests.compat import old_config, surface
 from tests.compat.surface import names, outputs
 
-RELEASES = ["4202b41", "fb34684"]
+RELEASES = ["4202b41", "fb34684", "f1eb9325"]
 # tests/README.md says how to take the snapshot of a new release.
 NEW_RELEASE = os.environ.get("SNAPSHOT_RELEASE")
 
@@ -78,7 +78,11 @@ def test_every_command_that_prints_json_is_run(release):
         for each in things
         if each.endswith(" --json")
     }
-    run = [line.rpartition("] ")[2] for line in outputs.lines(release) if "--json" in line]
+    # A release also offers the former commands, which the lines of earlier releases run.
+    lines = [
+        line for each in RELEASES[: RELEASES.index(release) + 1] for line in outputs.lines(each)
+    ]
+    run = [line.rpartition("] ")[2] for line in lines if "--json" in line]
     not_run = {name for name in with_json if not any(line.startswith(f"{name} ") for line in run)}
     # These start servers of their own.
     assert not_run <= {"demo", "drill"}

@@ -27,6 +27,7 @@ OUTCOMES = ("PermanentFailure", "Reason", "Receipt", "TemporaryFailure", "Unknow
 # The modules that programs import from. None stands for the module's ``__all__``.
 MODULES = {
     "notify": None,
+    "notify.core.copies": ("LeftOut",),
     "notify.core.outcomes": OUTCOMES,
     "notify.delivery.app": ("app",),
     "notify.errors": ("InvalidInput", "LedgerUnavailable", "NotFound", "StoreUnavailable"),
@@ -35,7 +36,11 @@ MODULES = {
     "notify.app": ("app",),
     "notify.outcomes": OUTCOMES,
     "notify.sandbox": None,
+    "notify_client": None,
+    "notify_client.django": ("EmailBackend",),
+    "notify_client.testing": ("FakeClient",),
 }
+PACKAGES = ("notify", "notify_client")
 METRICS_PACKAGE = "notify.telemetry"
 PROCESSES = (
     *("urgent", "normal", "archiver", "beat", "exporter", "api"),
@@ -80,7 +85,7 @@ def _class(thing, cls):
 
 
 def _is_ours(value):
-    return inspect.isclass(value) and value.__module__.split(".")[0] == "notify"
+    return inspect.isclass(value) and value.__module__.split(".")[0] in PACKAGES
 
 
 def _attributes(cls):
@@ -245,10 +250,11 @@ def routes():
 
 def unlisted_routes():
     """The routes that the OpenAPI document leaves out, such as the one for receipts."""
-    for value in _everything_in("notify.web.api") if (ROOT / "notify/web").exists() else ():
-        for route in value.routes if isinstance(value, APIRouter) else ():
-            if not getattr(route, "include_in_schema", True):
-                yield from ((f"route {method} {route.path}", None) for method in route.methods)
+    for package in ("api", "preferences") if (ROOT / "notify/web").exists() else ():
+        for value in _everything_in(f"notify.web.{package}"):
+            for route in value.routes if isinstance(value, APIRouter) else ():
+                if not getattr(route, "include_in_schema", True):
+                    yield from ((f"route {method} {route.path}", None) for method in route.methods)
 
 
 def _everything_in(package):

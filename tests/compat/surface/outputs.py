@@ -5,7 +5,7 @@ A release's ``.commands`` file has one command line per line, and is run from to
 - ``[until TEXT] COMMAND`` repeats the command until its output contains the text.
 - ``[keys] COMMAND`` records no exit code and no types, which depend on the machine or on timing.
 - ``NAME=VALUE COMMAND`` sets a variable for that command.
-- ``{dir}`` is a directory with ``rows.csv``, ``{http}`` the sandbox's URL, ``{tomorrow}`` a time.
+- ``{dir}`` is a directory with ``FILES``, ``{http}`` the sandbox's URL, ``{tomorrow}`` a time.
 """
 
 import json
@@ -18,6 +18,7 @@ from unittest.mock import patch
 
 from tests.compat.surface import FOLDER, collect
 from tests.compat.surface.names import ROOT
+from tests.people.site import PeopleSite
 from tests.waiting import eventually
 
 # The keys whose values programs branch on.
@@ -30,7 +31,11 @@ TYPES = {
     list: "list",
     dict: "object",
 }
-ROWS = "channel,recipient,body\nsms,+491701230001,Hello\nsms,+491701230400,Hello\n"
+FILES = {
+    "rows.csv": "channel,recipient,body\nsms,+491701230001,Hello\nsms,+491701230400,Hello\n",
+    "people.csv": "id,email,preference.news\nu3,u3@example.com,off\n",
+    "suppressed.csv": "recipient,reason\ngone@example.com,bounced\n",
+}
 SCHEDULE = (
     '[from-file]\nchannel = "sms"\nrecipient = "+491701230001"\nbody = "Hi"\ncron = "0 9 1 1 *"\n'
 )
@@ -47,12 +52,17 @@ def take(release, deployment, answer):
     shutil.copytree(ROOT / "config/templates", directory / "config/templates")
     (directory / "config/schedules").mkdir()
     (directory / "config/schedules/site.toml").write_text(SCHEDULE)
-    (directory / "rows.csv").write_text(ROWS)
+    for name, text in FILES.items():
+        (directory / name).write_text(text)
     for recipient in ("+491701230400", "+491701230401"):
         sandbox.script(recipient, answer(status=400))
     sandbox.script("+491701230500", answer(status=500))
     sandbox.script("+491701230600", answer(reset="after"))
     sandbox.script("/hook/failing", answer(status=500))
+    if any(line.startswith("person ") for line in lines(release)):
+        PeopleSite(deployment).close()
+        shutil.copy(ROOT / "config/categories.toml", directory / "config")
+        deployment.worker("person")
     deployment.worker("sms")
     deployment.worker("webhook")
     deployment.archiver()

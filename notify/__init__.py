@@ -31,8 +31,8 @@ if TYPE_CHECKING:
         UsageError,
     )
     from notify.intake.attachments import attach
-    from notify.operations.inbox import Inbox
-    from notify.operations.people import People
+    from notify.operations.people.directory import People
+    from notify.operations.people.inbox import Inbox
     from notify.schedules.store import Schedules
     from notify.templates import Templates
 
@@ -70,11 +70,11 @@ _HOMES: Final = {
     "Attachment": "notify.core.attachments",
     "attach": "notify.intake.attachments",
     "Client": "notify.client",
-    "Inbox": "notify.operations.inbox",
+    "Inbox": "notify.operations.people.inbox",
     "InboxItem": "notify.core.inbox",
     "InboxPage": "notify.core.inbox",
     "Notification": "notify.core.notification",
-    "People": "notify.operations.people",
+    "People": "notify.operations.people.directory",
     "Person": "notify.core.person",
     "Schedules": "notify.schedules.store",
     "Sent": "notify.client",

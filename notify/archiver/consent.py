@@ -22,7 +22,7 @@ from notify.archive.consent import (
 from notify.archive.database import Database
 from notify.archiver.jobs import Job, repeating
 from notify.core.channels import CHANNELS
-from notify.ledger.consent_sync import PAGE, ConsentSync
+from notify.ledger.consent.sync import PAGE, ConsentSync
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)

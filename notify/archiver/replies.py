@@ -7,7 +7,7 @@ from notify.archive.callbacks import add_opt_out_callback
 from notify.archive.records import RecordFilter, RecordStore
 from notify.core.replies import Reply
 from notify.errors import LedgerUnavailable, StoreUnavailable
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.recipients import digest, mask
 from notify.telemetry.logs import event
 

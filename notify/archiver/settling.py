@@ -16,7 +16,7 @@ from notify.core.replies import REPLY_TYPE, Reply, decode_reply
 from notify.core.settlement import awaiting_run, is_of_recipient, whom_to_suppress
 from notify.errors import MessageError
 from notify.ledger import Ledger
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import ArchiverMetrics, channel_label
 

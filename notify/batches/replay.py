@@ -46,7 +46,7 @@ from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.errors import NotifyError, UsageError
 from notify.ledger import REPLAY, Ledger, NewGeneration
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.limits import Limits
 from notify.stores import Stores
 

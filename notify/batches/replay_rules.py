@@ -26,7 +26,7 @@ from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.ledger import RecordSummary
-from notify.ledger.suppressions import Suppression
+from notify.ledger.consent.suppressions import Suppression
 from notify.recipients import mask, read_recipient
 
 OWN: Final = "own"

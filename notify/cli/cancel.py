@@ -24,7 +24,7 @@ from notify.errors import Unavailable, UsageError
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE, Cancellation
 from notify.operations import cancel as cancelling
 from notify.operations.cancel import CancelReport, CancelRequest
-from notify.operations.short_ids import look_up_prefixed
+from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.schedules.store import Schedules
 
 _REACHED: Final = {

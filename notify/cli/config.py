@@ -10,10 +10,10 @@ from notify.config.users import read_users
 from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
 from notify.operations.push_keys import push_key_problems
-from notify.people.checks import check_workflows
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates import check_templates
+from notify.workflows.checks import check_workflows
 
 
 @click.group()

@@ -36,7 +36,7 @@ from notify.compat.operations.wording import letter_json
 from notify.config import archive_url
 from notify.core.times import utc
 from notify.errors import ConfigError, UsageError
-from notify.operations.dead_letters import (
+from notify.operations.lookup.dead_letters import (
     CSV_COLUMNS,
     csv_row,
     export_facts,

@@ -17,8 +17,8 @@ from notify.cli.context import (
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import InvalidNotification, NotFound, UsageError
-from notify.operations.dead_letters import past_instant
-from notify.operations.short_ids import archived_with_prefix
+from notify.operations.lookup.dead_letters import past_instant
+from notify.operations.lookup.short_ids import archived_with_prefix
 from notify.recipients import channel_of, read_recipient
 from notify.stores import Stores
 

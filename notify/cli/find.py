@@ -7,8 +7,8 @@ import click
 from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
-from notify.operations import find as finding
-from notify.operations.status_report import summary_facts
+from notify.operations.lookup import find as finding
+from notify.operations.lookup.status_report import summary_facts
 from notify.schedules.store import Schedules
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")

@@ -18,8 +18,8 @@ from notify.cli.tables import print_table, show_fields
 from notify.core.person import ALL_CHANNELS, PERSON_FIELDS, Person
 from notify.core.preferences import PREFERENCE_CHANNELS
 from notify.errors import NotFound, UsageError
-from notify.operations.people import People
-from notify.operations.person_facts import person_facts
+from notify.operations.people.directory import People
+from notify.operations.people.person_facts import person_facts
 
 _CHOICES: Final = {"on": True, "off": False, "default": None}
 # The audit log prints arguments that are named "id", and a person's id may be personal data.

@@ -24,8 +24,8 @@ from notify.cli.table_files import (
     valid_rows,
 )
 from notify.cli.table_options import table_options
-from notify.operations.people import People
-from notify.operations.people_files import people_columns, read_people, write_people
+from notify.operations.people.directory import People
+from notify.operations.people.people_files import people_columns, read_people, write_people
 
 
 @click.command("import")

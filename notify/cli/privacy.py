@@ -22,13 +22,13 @@ from notify.cli.context import (
 from notify.cli.tables import print_table
 from notify.core.channels import CHANNELS
 from notify.core.times import utc
-from notify.operations.person import DataSubject, parse_person
-from notify.operations.privacy import (
+from notify.operations.people.privacy import (
     UNREACHABLE,
     PersonalData,
     PersonReport,
     schedule_remark,
 )
+from notify.operations.people.subject import DataSubject, parse_person
 from notify.recipients import mask
 
 _COUNT_LABELS: Final = {

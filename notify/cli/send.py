@@ -309,7 +309,7 @@ def _show_preview(context: Context, notification: Notification, target: str) -> 
 
 def _show_steps(context: Context, run: Notification) -> None:
     """The messages that the person would get if no step reached them."""
-    from notify.people.preview import preview_run
+    from notify.workflows.preview import preview_run
 
     print_json(preview_run(run, context.settings, context.stores))
 

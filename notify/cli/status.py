@@ -3,9 +3,9 @@
 import click
 
 from notify.cli.context import FAILED, Context, json_option, pass_context, show
-from notify.operations.short_ids import look_up_prefixed
-from notify.operations.status import look_up
-from notify.operations.status_report import format_status, possible_queues, status_facts
+from notify.operations.lookup.short_ids import look_up_prefixed
+from notify.operations.lookup.status import look_up
+from notify.operations.lookup.status_report import format_status, possible_queues, status_facts
 from notify.schedules.store import Schedules
 
 

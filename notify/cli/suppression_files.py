@@ -26,7 +26,7 @@ from notify.cli.table_files import (
 )
 from notify.cli.table_options import table_options
 from notify.core.channels import CHANNELS
-from notify.operations.suppression_files import (
+from notify.operations.people.suppression_files import (
     import_columns,
     read_suppressions,
     write_suppressions,

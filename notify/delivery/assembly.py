@@ -106,7 +106,7 @@ class PipelineFactory:
             return Pipeline
         # Imported late: only a worker that evaluates runs needs the templates.
         from notify.delivery.runs import RunPipeline
-        from notify.people.router import Router
+        from notify.workflows.router import Router
 
         return partial(RunPipeline, router=Router(self._settings, self._stores))
 

@@ -9,7 +9,7 @@ from notify.core.email_fields import COPY_FIELDS
 from notify.core.notification import Notification
 from notify.core.outcomes import DeliveryFailure, Outcome, Reason, Receipt
 from notify.ledger import Command
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.recipients.copies import copies_of
 
 

@@ -48,6 +48,7 @@ from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
 from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, Unavailable
 from notify.ledger import AttemptRecord, Command, NextStep
+from notify.ledger.consent.suppressions import Suppression, SuppressionList
 from notify.ledger.ledger import (
     AwaitingConsent,
     Busy,
@@ -58,7 +59,6 @@ from notify.ledger.ledger import (
     Ledger,
     Unpublished,
 )
-from notify.ledger.suppressions import Suppression, SuppressionList
 from notify.loop import caller_id, in_thread
 from notify.recipients import mask
 from notify.telemetry.logs import event, recurring

@@ -14,7 +14,7 @@ from notify.core.person import Person
 from notify.core.preferences import ERASED_TEXT, opted_out_text
 from notify.core.runs import CATEGORY_LABEL, PERSON_LABEL
 from notify.ledger import Command
-from notify.ledger.people import PersonStore
+from notify.ledger.consent.people import PersonStore
 
 _UNKNOWN: Final = Category.model_validate({"title": "unknown"})
 

@@ -37,7 +37,7 @@ from notify.delivery.pipeline import (
 )
 from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, Claimed, NextStep
-from notify.people.router import Router, RunOutcome
+from notify.workflows.router import Router, RunOutcome
 
 
 class RunPipeline(Pipeline):

@@ -1,7 +1,8 @@
-"""What Redis knows of notifications: claims, outcomes, next steps, and the suppression list.
+"""What Redis knows of notifications: claims, outcomes, next steps, and consent.
 
 ``ledger`` has the steps of a delivery, and ``scripts`` the Lua that makes each of them atomic.
-``stream`` has the records that wait there until the archiver takes them.
+``stream`` has the records that wait there until the archiver takes them. ``consent`` has people and
+the suppression list.
 
 ``limits`` and ``schedules`` use ``connection`` for their own keys.
 

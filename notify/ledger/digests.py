@@ -2,7 +2,7 @@
 
 Joining and closing are one script each, so an item is either in a digest before it closes, or opens
 the next one. Both report how old their write is, because Redis may still lose a recent one: see
-``people/digests.py``.
+``workflows/digests.py``.
 
 Below the prefix, these keys expire together:
 
@@ -22,7 +22,7 @@ from typing import Any, Final
 from notify.core.notification import Notification
 from notify.core.person import person_key
 from notify.ledger.connection import Command, Replication, Script, SharedRedis
-from notify.ledger.people import hash_key
+from notify.ledger.consent.people import hash_key
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)

@@ -44,7 +44,7 @@ from notify.ledger.connection import (
     eviction_policy,
     translated,
 )
-from notify.ledger.consent_watch import ConsentWatch
+from notify.ledger.consent.watch import ConsentWatch
 from notify.ledger.holds import ThrottleHolds
 from notify.ledger.records import (
     AttemptRecord,

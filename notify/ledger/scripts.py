@@ -25,7 +25,7 @@ from string import Template
 from typing import Final
 
 from notify.ledger.connection import Script
-from notify.ledger.consent_watch import WATCH_FUNCTIONS
+from notify.ledger.consent.watch import WATCH_FUNCTIONS
 
 STREAM: Final = "records"
 """The key, without the prefix, of the stream that the archiver reads."""

@@ -9,14 +9,14 @@ from notify.broker import Publisher
 from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
-from notify.ledger.changes import ChangeLog
-from notify.ledger.consent_sync import ConsentSync
+from notify.ledger.consent.changes import ChangeLog
+from notify.ledger.consent.people import PersonStore
+from notify.ledger.consent.suppressions import SuppressionList
+from notify.ledger.consent.sync import ConsentSync
 from notify.ledger.digests import DigestStore
-from notify.ledger.people import PersonStore
 from notify.ledger.runs import Runs
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
-from notify.ledger.suppressions import SuppressionList
 from notify.limits import Limits
 
 if TYPE_CHECKING:

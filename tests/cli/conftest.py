@@ -11,7 +11,7 @@ import pytest
 from notify import cli
 from notify.errors import NotifyError
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from tests.deployment import Deployment
 from tests.unit.configs import EMAIL, WEBHOOK, write
 

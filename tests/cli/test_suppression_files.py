@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from notify.ledger.suppressions import ImportedSuppression
+from notify.ledger.consent.suppressions import ImportedSuppression
 from notify.recipients import digest
 from tests.batches.bills import PHONE, configure
 from tests.tables.files import xlsx

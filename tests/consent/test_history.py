@@ -9,11 +9,11 @@ from notify.archiver import consent as archiver
 from notify.core.consent import person_subject, suppression_subject
 from notify.core.person import person_key
 from notify.errors import LedgerUnavailable
-from notify.ledger.consent_sync import PAGE
-from notify.ledger.consent_watch import ConsentWatch
-from notify.ledger.people import PersonUpdate
-from notify.ledger.suppressions import ImportedSuppression
-from notify.operations.consent import erase_history, history, needs_restore, restore
+from notify.ledger.consent.people import PersonUpdate
+from notify.ledger.consent.suppressions import ImportedSuppression
+from notify.ledger.consent.sync import PAGE
+from notify.ledger.consent.watch import ConsentWatch
+from notify.operations.people.consent import erase_history, history, needs_restore, restore
 from notify.recipients import digest
 from tests.consent.conftest import Site
 

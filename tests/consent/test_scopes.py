@@ -15,8 +15,8 @@ from notify.core.notification import Notification
 from notify.core.replies import Reply
 from notify.errors import InvalidNotification, LedgerUnavailable
 from notify.ledger import SharedRedis
-from notify.ledger.consent_sync import ConsentSync
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
+from notify.ledger.consent.sync import ConsentSync
 from notify.providers.receipts import read_receipt
 from notify.recipients import digest
 

@@ -26,7 +26,7 @@ from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claim, Claimed, Command, Duplicate, NextStep, Unpublished
-from notify.ledger.suppressions import Suppression
+from notify.ledger.consent.suppressions import Suppression
 from notify.telemetry.metrics import WorkerMetrics
 from tests.deployment import sms
 

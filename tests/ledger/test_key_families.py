@@ -19,12 +19,12 @@ from notify.core.replies import Reply
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.digests import DigestStore
 from notify.ledger.key_uses import KeyUses
 from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
-from notify.ledger.suppressions import SuppressionList
 from notify.limits import Limits, ProviderAccount, Sample
 from notify.schedules.store import Schedules
 from tests.deployment import sms

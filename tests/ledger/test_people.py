@@ -10,8 +10,8 @@ import pytest
 from notify.core.consent import fold
 from notify.core.person import MAX_DEVICES, Person, Preference, RegisteredDevice, person_key
 from notify.ledger import SharedRedis
-from notify.ledger.changes import ChangeLog
-from notify.ledger.people import PersonStore, PersonUpdate
+from notify.ledger.consent.changes import ChangeLog
+from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.recipients import digest
 
 pytestmark = pytest.mark.redis

@@ -11,7 +11,7 @@ from notify.config import RedisSettings, Settings
 from notify.core.message import Envelope
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed, ClaimTerms, Ledger, SharedRedis
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.limits import Limits
 from notify.operations.doctor import redis_server
 from notify.schedules.store import Schedules

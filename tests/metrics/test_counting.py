@@ -35,7 +35,7 @@ from notify.errors import (
     Unroutable,
 )
 from notify.ledger import LedgerHealth
-from notify.ledger.consent_watch import ConsentState
+from notify.ledger.consent.watch import ConsentState
 from notify.operations.exporter import Sampler
 from notify.operations.heartbeat import heartbeat
 from notify.schedules.beat import CountedClient

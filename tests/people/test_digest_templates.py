@@ -5,9 +5,9 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from notify.people.digests import due_time
 from notify.templates import Templates, check_templates
 from notify.templates.workflow import DigestContent, DigestRule
+from notify.workflows.digests import due_time
 from tests.deployment import ROOT
 from tests.people.digesting import FILES
 from tests.people.site import write_workflow

@@ -13,8 +13,8 @@ from notify.core.runs import message_ids
 from notify.delivery.assembly import PipelineFactory
 from notify.delivery.health import ProviderHealth
 from notify.ledger.ledger import ClaimTerms
-from notify.people.router import Router
 from notify.testing.sandbox import Answer
+from notify.workflows.router import Router
 from tests.people.site import PERSON_CHANNEL, Someone, people_site, sms_then_email
 from tests.waiting import eventually
 

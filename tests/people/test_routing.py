@@ -16,8 +16,8 @@ from notify.core.outcomes import (
 )
 from notify.core.record import State
 from notify.ledger.runs import FixedStep, RunState
-from notify.people.routing import Obstacle, Reach, Send, Situation, route
 from notify.templates.workflow import Workflow
+from notify.workflows.routing import Obstacle, Reach, Send, Situation, route
 
 START = datetime(2027, 3, 1, 12, tzinfo=UTC)
 BERLIN = ZoneInfo("Europe/Berlin")

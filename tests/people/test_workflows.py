@@ -8,9 +8,9 @@ import pytest
 
 from notify import InvalidNotification, Notification, load_settings
 from notify.cli import main
-from notify.people.checks import check_workflows
 from notify.templates import Templates, check_templates
 from notify.testing import FakeClient
+from notify.workflows.checks import check_workflows
 from tests.deployment import ROOT
 from tests.links import links_environ
 from tests.people.site import sms_then_email, write_workflow

@@ -3,7 +3,7 @@
 import pytest
 
 from notify.errors import InvalidInput
-from notify.operations.person import parse_person
+from notify.operations.people.subject import parse_person
 from notify.recipients import digest
 
 NUMBER = "+4915112345678"

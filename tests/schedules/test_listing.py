@@ -10,7 +10,7 @@ from notify.archive import RecordFilter, RecordStore
 from notify.config import RedisSettings, load_settings
 from notify.core.record import State
 from notify.errors import InvalidInput
-from notify.operations.listing import list_notifications
+from notify.operations.lookup.listing import list_notifications
 from notify.schedules.store import Schedules
 from tests.archive.test_records import ADA, sent
 from tests.deployment import new_archive

@@ -17,7 +17,7 @@ from notify.archive.copying import copy_archive, count_rows
 from notify.archiver.settling import ReceiptArchive
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger import Ledger, SharedRedis
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.telemetry.metrics import ArchiverMetrics
 from tests.archive.letters import NOW
 from tests.archive.test_records import ADA, DAY, sent

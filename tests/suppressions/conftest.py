@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from tests.suppressions.values import Clock
 
 

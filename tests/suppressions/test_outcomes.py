@@ -15,7 +15,7 @@ from notify.core.outcomes import (
 )
 from notify.errors import LedgerUnavailable
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 
 OPS = "ops@example.com"

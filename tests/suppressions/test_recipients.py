@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from notify.errors import InvalidInput
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import SuppressionList
+from notify.ledger.consent.suppressions import SuppressionList
 from notify.recipients import canonical, digest
 from tests.suppressions.values import HOOK, MAIL, PHONE
 

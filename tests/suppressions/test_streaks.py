@@ -10,7 +10,12 @@ from hypothesis import strategies as st
 
 from notify.config import EndpointSettings
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import ENDPOINT_FAILING, FailureStreak, Suppression, SuppressionList
+from notify.ledger.consent.suppressions import (
+    ENDPOINT_FAILING,
+    FailureStreak,
+    Suppression,
+    SuppressionList,
+)
 from notify.recipients import digest
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, Clock, hook
 

@@ -7,7 +7,7 @@ import redis
 
 from notify.errors import InvalidInput, LedgerUnavailable
 from notify.ledger import SharedRedis
-from notify.ledger.suppressions import Suppression, SuppressionList
+from notify.ledger.consent.suppressions import Suppression, SuppressionList
 from notify.recipients import digest
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 

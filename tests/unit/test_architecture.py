@@ -29,7 +29,7 @@ ROOMS = (
     "stores",
     "intake",
     "client",
-    "people",
+    "workflows",
     "delivery",
     "archiver",
     "batches",

@@ -3,8 +3,8 @@
 import pytest
 
 from notify.core.record import State
-from notify.operations.run_timeline import run_timeline
-from notify.operations.story import Story
+from notify.operations.lookup.run_timeline import run_timeline
+from notify.operations.lookup.story import Story
 
 LATE = "not delivered within 5m"
 

@@ -25,8 +25,8 @@ from notify.operations.doctor.checks import (
     warning,
 )
 from notify.operations.push_keys import push_key_problems
-from notify.people.checks import check_workflows
 from notify.templates import check_templates
+from notify.workflows.checks import check_workflows
 
 _Facts = TypeVar("_Facts")
 _Checks = Callable[[_Facts], Iterator[Finding]]

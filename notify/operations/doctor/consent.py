@@ -9,10 +9,10 @@ from notify.archive import SCHEMA
 from notify.config import Settings
 from notify.core.times import utc
 from notify.errors import StoreUnavailable
-from notify.ledger.consent_watch import ConsentState
-from notify.operations.consent import needs_restore
+from notify.ledger.consent.watch import ConsentState
 from notify.operations.doctor.archive import sqlite_path
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
+from notify.operations.people.consent import needs_restore
 from notify.stores import Stores
 
 _MAX_BACKLOG: Final = 10_000

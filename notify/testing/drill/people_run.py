@@ -15,8 +15,8 @@ from notify.core.person import person_key
 from notify.core.record import NotificationRecord
 from notify.core.runs import message_id
 from notify.errors import BrokerUnavailable, LedgerUnavailable, Unavailable
+from notify.ledger.consent.people import Choices, PersonUpdate
 from notify.ledger.durability import wait_for_fsync
-from notify.ledger.people import Choices, PersonUpdate
 from notify.stores import Stores
 from notify.testing.drill.account import Arrival, Evidence, recoveries
 from notify.testing.drill.people_account import (

@@ -9,8 +9,8 @@ from notify.config.api_keys import ApiKey
 from notify.core.person import Person, person_id_problem
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
-from notify.operations.people import People
-from notify.operations.person_facts import person_facts
+from notify.operations.people.directory import People
+from notify.operations.people.person_facts import person_facts
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, PeopleKey, require_scope
 from notify.web.api.people_models import (
     DeviceAddress,

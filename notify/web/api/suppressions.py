@@ -15,7 +15,7 @@ from notify.core.callbacks import callback_host
 from notify.core.channels import CHANNELS
 from notify.errors import LedgerUnavailable
 from notify.intake.permissions import checked_recipient, require_listed
-from notify.ledger.suppressions import Suppression, check_scope
+from notify.ledger.consent.suppressions import Suppression, check_scope
 from notify.recipients import mask
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, KeyWithScope, SuppressKey
 from notify.web.api.models import (

@@ -14,11 +14,11 @@ from notify.core.record import State
 from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
-from notify.operations import listing
 from notify.operations.cancel import cancel_one
-from notify.operations.find import record_facts
-from notify.operations.status import look_up
-from notify.operations.story import Story
+from notify.operations.lookup import listing
+from notify.operations.lookup.find import record_facts
+from notify.operations.lookup.status import look_up
+from notify.operations.lookup.story import Story
 from notify.providers.explanations import explain
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (

@@ -12,7 +12,7 @@ from notify.core.channels import CHANNELS
 from notify.core.notification import MAX_LABELS
 from notify.core.record import State
 from notify.errors import InvalidInput, StoreUnavailable
-from notify.operations.listing import UNLISTED_STATES, list_notifications
+from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, redirect, render, url
 from notify.web.console.times import ZONE, read_bound

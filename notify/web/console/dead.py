@@ -20,13 +20,13 @@ from notify.archive.letters import LETTER_STATES
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.errors import InvalidInput, InvalidNotification, NotFound, QueryTimeout, UsageError
-from notify.operations.dead_letters import (
+from notify.operations.lookup.dead_letters import (
     CSV_COLUMNS,
     csv_row,
     format_history,
     letter_history,
 )
-from notify.operations.timeline import letter_timeline
+from notify.operations.lookup.timeline import letter_timeline
 from notify.recipients import channel_of, read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import PAGE_SIZE, record_reveal, redirect, render, url

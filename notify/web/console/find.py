@@ -13,8 +13,8 @@ from fastapi import APIRouter, Form, Request, Response
 
 from notify.archive import RecordFilter, RecordPage
 from notify.errors import InvalidInput, LedgerUnavailable
-from notify.operations import find as finding
-from notify.operations.find import Found, how_long_kept, person_meant, recipients_meant
+from notify.operations.lookup import find as finding
+from notify.operations.lookup.find import Found, how_long_kept, person_meant, recipients_meant
 from notify.recipients import channel_of
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices

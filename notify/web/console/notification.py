@@ -30,13 +30,13 @@ from notify.errors import (
     UsageError,
 )
 from notify.ledger.cancellations import ID
-from notify.operations.advice import advise
 from notify.operations.cancel import CancelRequest, cancel
-from notify.operations.find import how_long_kept
-from notify.operations.short_ids import look_up_prefixed
-from notify.operations.status import look_up
-from notify.operations.story import Story
-from notify.operations.timeline import timeline
+from notify.operations.lookup.advice import advise
+from notify.operations.lookup.find import how_long_kept
+from notify.operations.lookup.short_ids import look_up_prefixed
+from notify.operations.lookup.status import look_up
+from notify.operations.lookup.story import Story
+from notify.operations.lookup.timeline import timeline
 from notify.recipients import read_recipient
 from notify.web.console.access import Support, User, Viewer
 from notify.web.console.pages import record_action, record_reveal, redirect, render, url

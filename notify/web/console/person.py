@@ -11,7 +11,7 @@ from fastapi import APIRouter, Path, Request, Response
 from notify.archive import RecordFilter
 from notify.core.runs import PERSON
 from notify.errors import NotFound
-from notify.operations.find import how_long_kept, runs_of
+from notify.operations.lookup.find import how_long_kept, runs_of
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, render
 from notify.web.services import ServicesDep

@@ -13,7 +13,7 @@ from notify.archive import RecordFilter
 from notify.archive.columns import micros
 from notify.core.channels import CHANNELS, RECIPIENT_CHECKS, ChannelName
 from notify.errors import InvalidNotification, NotFound, StoreUnavailable
-from notify.ledger.suppressions import Suppression
+from notify.ledger.consent.suppressions import Suppression
 from notify.recipients import channel_of, mask, read_recipient
 from notify.web.console.access import Support, Viewer
 from notify.web.console.pages import (

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from notify.config.categories import Category
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.preferences import PREFERENCE_CHANNELS
-from notify.ledger.people import Choices
+from notify.ledger.consent.people import Choices
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

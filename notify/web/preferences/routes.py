@@ -24,7 +24,7 @@ from notify.config.links import LINKS_PATH, Link
 from notify.core.person import ALL_CHANNELS, Person
 from notify.core.preferences import PREFERENCE_CHANNELS
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
-from notify.ledger.people import Choices
+from notify.ledger.consent.people import Choices
 from notify.telemetry.logs import recurring
 from notify.web.preferences.form import changes, sections
 from notify.web.preferences.translation import translate

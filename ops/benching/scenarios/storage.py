@@ -21,7 +21,7 @@ from notify.archive import Store
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
-from notify.ledger.changes import log_key
+from notify.ledger.consent.changes import log_key
 from notify.ledger.scripts import STREAM
 from tests.postgres import PostgresServer
 

@@ -15,7 +15,7 @@ from notify.core.record import State
 from notify.core.runs import EVENT, PERSON, EventKind
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
-from notify.operations.story import RunEvent, Story
+from notify.operations.lookup.story import RunEvent, Story
 from notify.providers.explanations import explain
 
 Tone = Literal["", "info", "good", "warn", "bad"]

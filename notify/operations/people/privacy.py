@@ -23,14 +23,14 @@ from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
+from notify.ledger.consent.suppressions import Suppression
 from notify.ledger.stream import BATCH_SIZE
-from notify.ledger.suppressions import Suppression
-from notify.operations.consent import erase_history, history
-from notify.operations.dead_letters import export_facts
-from notify.operations.find import record_facts
-from notify.operations.person import DataSubject
-from notify.operations.privacy_people import PeopleData, PeopleReport, own_runs
-from notify.operations.story import copy_status
+from notify.operations.lookup.dead_letters import export_facts
+from notify.operations.lookup.find import record_facts
+from notify.operations.lookup.story import copy_status
+from notify.operations.people.consent import erase_history, history
+from notify.operations.people.privacy_people import PeopleData, PeopleReport, own_runs
+from notify.operations.people.subject import DataSubject
 from notify.recipients import digest
 from notify.recipients.copies import without_copies
 from notify.schedules.schedule import Schedule

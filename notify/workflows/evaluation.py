@@ -11,8 +11,8 @@ from notify.core.notification import Notification
 from notify.core.person import Person
 from notify.core.runs import EVENT, ROUTER
 from notify.ledger import AttemptRecord
+from notify.ledger.consent.suppressions import Suppression
 from notify.ledger.runs import RunState
-from notify.ledger.suppressions import Suppression
 from notify.templates import Template
 from notify.templates.workflow import DigestContent, Workflow
 

@@ -25,8 +25,8 @@ from notify.core.times import read_time
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidInput, InvalidNotification
 from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
-from notify.ledger.people import PersonUpdate
-from notify.operations.person_facts import person_facts
+from notify.ledger.consent.people import PersonUpdate
+from notify.operations.people.person_facts import person_facts
 from notify.operations.spreadsheets import original_text, reversible_cell
 from notify.tables import Columns, Notation, Table, TableRow, cell_text, plain_name
 

@@ -25,9 +25,9 @@ from notify.core.record import NotificationRecord
 from notify.core.replies import Reply
 from notify.core.runs import CATEGORY_LABEL
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
-from notify.ledger import suppression_scripts as scripts
-from notify.ledger.changes import log_key, state_key
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
+from notify.ledger.consent import suppression_scripts as scripts
+from notify.ledger.consent.changes import log_key, state_key
 from notify.recipients import digest, mask
 
 # The reason for an endpoint that was given up after nothing but failures.

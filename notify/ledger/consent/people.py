@@ -24,9 +24,9 @@ from notify.core.person import (
     person_key,
 )
 from notify.core.preferences import PREFERENCE_CHANNELS
-from notify.ledger import person_scripts as scripts
-from notify.ledger.changes import log_key
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
+from notify.ledger.consent import person_scripts as scripts
+from notify.ledger.consent.changes import log_key
 from notify.recipients import digest
 
 _PAGE: Final = 500

@@ -10,11 +10,11 @@ from notify.compat.operations.wording import attempt_json, letter_json
 from notify.core.receipts import AppliedReceipt
 from notify.core.runs import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
 from notify.errors import Unavailable
-from notify.operations.advice import advise
-from notify.operations.find import record_facts
+from notify.operations.lookup.advice import advise
+from notify.operations.lookup.find import record_facts
+from notify.operations.lookup.story import CopyStatus, Details, Story
+from notify.operations.lookup.timeline import join_lines, timeline, timeline_lines
 from notify.operations.queues import delay_queues, read_queues
-from notify.operations.story import CopyStatus, Details, Story
-from notify.operations.timeline import join_lines, timeline, timeline_lines
 from notify.stores import Stores
 
 Queues = Sequence[Mapping[str, Any]] | None

@@ -2,8 +2,8 @@
 
 from notify.archive.ids import prefixed_ids
 from notify.core.notification import ID_PATTERN
-from notify.operations.status import look_up
-from notify.operations.story import Story
+from notify.operations.lookup.status import look_up
+from notify.operations.lookup.story import Story
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 

@@ -15,9 +15,9 @@ from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
-from notify.operations.short_ids import archived_with_prefix, look_up_prefixed
-from notify.operations.status import look_up
-from notify.operations.story import Story
+from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
+from notify.operations.lookup.status import look_up
+from notify.operations.lookup.story import Story
 from notify.recipients import channel_of, normalise_phone, read_recipient
 from notify.schedules.store import Schedules
 from notify.stores import Stores

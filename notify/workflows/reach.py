@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from notify.config.categories import Category
 from notify.core.person import Person
 from notify.core.preferences import opted_out_text
-from notify.ledger.suppressions import Suppression
-from notify.people.routing import Obstacle, Reach
+from notify.ledger.consent.suppressions import Suppression
+from notify.workflows.routing import Obstacle, Reach
 
 
 def reach_on(

@@ -10,8 +10,8 @@ from notify.config import Settings
 from notify.core.person import Person, Preference, person_key
 from notify.errors import InvalidInput, NotFound
 from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
-from notify.ledger.people import Choices, PersonUpdate
-from notify.operations.person_facts import DEVICE_KEY_LENGTH, device_key
+from notify.ledger.consent.people import Choices, PersonUpdate
+from notify.operations.people.person_facts import DEVICE_KEY_LENGTH, device_key
 from notify.stores import Stores
 
 _MAX_AUTHOR: Final = 64
@@ -121,8 +121,8 @@ class People:
         archive for texts that mention the person. Raises ``StoreUnavailable``.
         """
         # Imported late: nothing else here needs the database's libraries.
-        from notify.operations.person import parse_person
-        from notify.operations.privacy import PersonalData
+        from notify.operations.people.privacy import PersonalData
+        from notify.operations.people.subject import parse_person
 
         subject = parse_person(read_person_id(id), channel="person")
         if not self._dry_run:

@@ -27,9 +27,9 @@ from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.ledger import Record
-from notify.operations.advice import Advice, advise_letter
+from notify.operations.lookup.advice import Advice, advise_letter
+from notify.operations.lookup.timeline import join_lines, letter_timeline, timeline_lines
 from notify.operations.spreadsheets import csv_cell
-from notify.operations.timeline import join_lines, letter_timeline, timeline_lines
 from notify.providers.explanations import enhanced_code, enhanced_meaning, explain, meaning
 from notify.recipients import mask
 from notify.stores import Stores

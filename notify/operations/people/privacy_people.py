@@ -9,12 +9,12 @@ from typing import Any, Final
 from notify.core.inbox import InboxItem
 from notify.core.person import Person
 from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
+from notify.ledger.consent.people import PersonUpdate
 from notify.ledger.digests import Digest
-from notify.ledger.people import PersonUpdate
 from notify.ledger.runs import RunState
-from notify.operations.consent import erase_history, require_restored
-from notify.operations.person import DataSubject, subject_for
-from notify.operations.person_facts import person_facts
+from notify.operations.people.consent import erase_history, require_restored
+from notify.operations.people.person_facts import person_facts
+from notify.operations.people.subject import DataSubject, subject_for
 from notify.recipients import digest
 from notify.stores import Stores
 

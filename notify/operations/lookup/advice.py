@@ -10,8 +10,8 @@ from notify.archive.letters import DELIVERED, DISMISSED, ERASED, REPLAYED
 from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES
-from notify.operations.story import Story
-from notify.operations.timeline import next_attempt_at
+from notify.operations.lookup.story import Story
+from notify.operations.lookup.timeline import next_attempt_at
 from notify.providers.explanations import explain
 
 _CLOSED: Final = {

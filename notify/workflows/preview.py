@@ -9,10 +9,10 @@ from notify.core.quiet_hours import quiet_period
 from notify.core.times import duration_text
 from notify.intake.request import RENDERED
 from notify.intake.runs import is_digested
-from notify.people.digests import due_time
-from notify.people.router import Plan, Router
 from notify.recipients import mask
 from notify.stores import Stores
+from notify.workflows.digests import due_time
+from notify.workflows.router import Plan, Router
 
 
 def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from notify.core.record import State
 from notify.core.runs import DIGEST_LABEL, EVENT, PERSON, EventKind
 from notify.core.status import SENT_STATES
 from notify.core.times import read_time
-from notify.operations.story import RunEvent, Story
+from notify.operations.lookup.story import RunEvent, Story
 from notify.providers.explanations import explain
 from notify.stores import Stores
 from notify.templates.formats import find_locale

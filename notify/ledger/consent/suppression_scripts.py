@@ -16,8 +16,8 @@ Earlier releases ignore ``scope``, so their workers stop everything.
 
 from typing import Final
 
-from notify.ledger.changes import CHANGE_FUNCTIONS
 from notify.ledger.connection import Script
+from notify.ledger.consent.changes import CHANGE_FUNCTIONS
 
 # Replies of the scripts that remove a suppression, besides 1 (changed) and 0 (unchanged).
 RESTORING: Final = -1

@@ -12,7 +12,7 @@ from notify.core.consent import ERASED, Scope
 from notify.core.recipient_syntax import trim
 from notify.core.times import utc
 from notify.errors import InvalidInput, InvalidNotification
-from notify.ledger.suppressions import ImportedSuppression, Suppression, check_scope
+from notify.ledger.consent.suppressions import ImportedSuppression, Suppression, check_scope
 from notify.operations.spreadsheets import csv_cell
 from notify.recipients import channel_of, digest, read_recipient
 from notify.tables import Columns, Table, TableRow, cell_text, plain_name

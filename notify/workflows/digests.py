@@ -27,10 +27,10 @@ from notify.core.runs import APPLICATION_LABEL, DIGEST_LABEL, PERSON, EventKind,
 from notify.intake.runs import check_digest_item
 from notify.ledger.digests import Digest, Membership
 from notify.ledger.ledger import selectors
-from notify.people.evaluation import Evaluation
-from notify.people.routing import held
 from notify.stores import Stores
 from notify.templates.workflow import DigestContent, DigestRule
+from notify.workflows.evaluation import Evaluation
+from notify.workflows.routing import held
 
 SETTLED: Final = timedelta(seconds=4)
 _LABELS: Final = {DIGEST_LABEL: "true"}

@@ -17,8 +17,8 @@ the prefix, the person's digest and the author.
 
 from typing import Final
 
-from notify.ledger.changes import CHANGE_FUNCTIONS
 from notify.ledger.connection import Script
+from notify.ledger.consent.changes import CHANGE_FUNCTIONS
 
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS

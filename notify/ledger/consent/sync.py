@@ -12,8 +12,8 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify.core.consent import DEVICES, PEOPLE, SUPPRESSIONS, Change, SubjectState
-from notify.ledger.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 from notify.ledger.connection import Command, Script, SharedRedis, translated
+from notify.ledger.consent.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 
 PAGE: Final = 1000
 """So many entries or subjects block the server for a few milliseconds."""

@@ -24,14 +24,14 @@ from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
 from notify.ledger import AttemptRecord, Command
 from notify.ledger.runs import FixedStep, RunState
-from notify.people.digests import Digests, is_digest
-from notify.people.evaluation import Evaluation
-from notify.people.messages import build_message
-from notify.people.reach import reach_on
-from notify.people.routing import HistoryNote, Reach, Send, Situation, passed_over, route
-from notify.people.workflows import Workflows
 from notify.recipients import digest
 from notify.stores import Stores
+from notify.workflows.digests import Digests, is_digest
+from notify.workflows.evaluation import Evaluation
+from notify.workflows.messages import build_message
+from notify.workflows.reach import reach_on
+from notify.workflows.routing import HistoryNote, Reach, Send, Situation, passed_over, route
+from notify.workflows.workflows import Workflows
 
 RunOutcome = Waiting | Routed | PermanentFailure
 _NOT_STARTED: Final = RunState()

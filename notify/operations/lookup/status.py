@@ -24,9 +24,9 @@ from notify.ledger.admissions import Admission
 from notify.ledger.holds import ThrottleHold
 from notify.ledger.ledger import selectors, tag
 from notify.operations.cancel import schedule_selectors
-from notify.operations.dead_letters import explain_attempt, letter_history
-from notify.operations.run_timeline import describe_run, run_timeline
-from notify.operations.story import Details, Story
+from notify.operations.lookup.dead_letters import explain_attempt, letter_history
+from notify.operations.lookup.run_timeline import describe_run, run_timeline
+from notify.operations.lookup.story import Details, Story
 from notify.recipients import mask
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores

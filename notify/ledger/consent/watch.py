@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from notify.ledger.changes import state_key
 from notify.ledger.connection import Command, Script, SharedRedis
+from notify.ledger.consent.changes import state_key
 
 WATCH_FUNCTIONS: Final = """
 -- Returns the position to remember, and 1 if notifications must wait, or else 0.

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import subprocess
-import sys
 from base64 import urlsafe_b64encode
 from datetime import timedelta
 from pathlib import Path
@@ -23,7 +22,7 @@ from tests.providers.vendors.loopback import Vendor
 from .errors import PUSH_ERRORS
 from .values import CONTENT, EC_KEY, HERE, NODE, NOW, push, web_settings
 
-MODULES = Path(sys.prefix) / "node" / "node_modules"
+MODULES = Path(__file__).parents[2] / ".venv" / "node" / "node_modules"
 PATH = "/wpush/v2/gAAAAABk7Qx3Lm9ZrT5uVw2y"
 BROWSER, AUTH = ec.generate_private_key(ec.SECP256R1()), os.urandom(16)
 

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import chdir, closing, contextmanager
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +31,9 @@ DATABASES = ("sqlite", "postgresql")
 _FILES = "/srv/notify"
 # The address of the sandbox that received the samples' webhooks. Nothing may be sent there.
 _RECEIVER = re.compile(r"http://127\.0\.0\.1:[0-9]+")
+_ISO_TIME = re.compile(r"\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d")
+# Seconds, milliseconds or microseconds since 1970, for the years 2023 to 2033.
+_UNIX_TIME = re.compile(r"(?<![\w.+])(1[7-9]\d{8})(?=(?:\d{3}){0,2}\b)")
 
 
 @dataclass
@@ -40,14 +43,17 @@ class Site:
     deployment: Deployment
     sample: Path
     redis: Redis
+    shift: int = 0
+    """The seconds that are added to every time in the sample."""
 
     @property
     def files(self) -> Path:
         return self.deployment.directory / "files"
 
     def read(self, name: str) -> str:
-        """A file of the sample, with the paths of this site."""
-        return (self.sample / name).read_text(encoding="utf-8").replace(_FILES, str(self.files))
+        """A file of the sample, with the paths and the times of this site."""
+        stored = (self.sample / name).read_text(encoding="utf-8")
+        return shifted(stored, self.shift).replace(_FILES, str(self.files))
 
     def key(self, name: str) -> str:
         return f"{self.deployment.prefix}:{name}"
@@ -97,9 +103,10 @@ class Site:
         delayed = message["queue"].startswith("notify.delay.")
         exchange = RETURN_EXCHANGE if delayed else message["exchange"]
         headers, properties = dict(message["headers"]), dict(message["properties"])
-        if "timestamp" in properties:
+        # A shifted sample has recent times already, and a cancellation is compared with them.
+        if "timestamp" in properties and not self.shift:
             properties["timestamp"] = int(time.time())
-        if "notify-first-queued" in headers:
+        if "notify-first-queued" in headers and not self.shift:
             headers["notify-first-queued"] = datetime.now(UTC).isoformat()
         with pika.BlockingConnection(pika.URLParameters(self.deployment.vhost_url)) as connection:
             channel = connection.channel()
@@ -166,6 +173,15 @@ class Site:
             self.work_off()
 
 
+def shifted(stored: str, seconds: int) -> str:
+    """Adds the seconds to every time in a text, and keeps each time's notation."""
+
+    def later(found: re.Match[str]) -> str:
+        return (datetime.fromisoformat(found[0]) + timedelta(seconds=seconds)).isoformat(found[1])
+
+    return _ISO_TIME.sub(later, _UNIX_TIME.sub(lambda found: str(int(found[0]) + seconds), stored))
+
+
 def notification_in(message: dict[str, Any]) -> Notification:
     return Notification.from_dict(json.loads(message["body"])[1]["notification"])
 
@@ -183,13 +199,19 @@ def missing(expected: Any, found: Any, where: str) -> Iterator[str]:
 
 
 @contextmanager
-def load(request: pytest.FixtureRequest, release: str, database: str) -> Iterator[Site]:
+def load(
+    request: pytest.FixtureRequest, release: str, database: str, *, now: float | None = None
+) -> Iterator[Site]:
+    """``now`` is the moment in the sample's own time that becomes the present."""
+    shift = 0 if now is None else int(time.time()) - int(now)
     deployment: Deployment = request.getfixturevalue("deployment")
     directory, url = deployment.directory, deployment.environ["NOTIFY_REDIS_URL"]
     with closing(Redis.from_url(url, decode_responses=True)) as redis:
-        site = Site(deployment, RELEASES / release / database, redis)
+        site = Site(deployment, RELEASES / release / database, redis, shift)
         shutil.copytree(RELEASES / release / "files", site.files)
         shutil.copytree(RELEASES / release / "config", directory / release)
+        if (keys := directory / release / "api-keys.toml").exists():
+            keys.write_text(shifted(keys.read_text(), shift))
         with _archive(request, site, database) as archive_url:
             deployment.environ |= {
                 "NOTIFY_CONFIG": str(directory / release),
@@ -197,6 +219,7 @@ def load(request: pytest.FixtureRequest, release: str, database: str) -> Iterato
                 "NOTIFY_REDIS_PREFIX": deployment.prefix,
                 "NOTIFY_METRICS_FIRST_PORT": "0",
                 "NOTIFY_LOG_FORMAT": "json",
+                "SAMPLE_FILES": str(site.files),
                 "STATE_DIRECTORY": str(directory),
             }
             deployment.settings = load_settings(environ=deployment.environ)

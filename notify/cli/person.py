@@ -1,5 +1,6 @@
 """``notify person``: the stored people, with their preferences and devices."""
 
+from collections.abc import Callable
 from typing import Any, Final
 
 import click
@@ -15,8 +16,14 @@ from notify.cli.context import (
 )
 from notify.cli.person_files import export, import_
 from notify.cli.tables import print_table, show_fields
+from notify.core.channels import (
+    ADDRESS_CHANNELS,
+    CHANNEL_SPECS,
+    EMAIL_ADDRESS,
+    PHONE_NUMBER,
+    PREFERENCE_CHANNELS,
+)
 from notify.core.person import ALL_CHANNELS, PERSON_FIELDS, Person
-from notify.core.preferences import PREFERENCE_CHANNELS
 from notify.errors import NotFound, UsageError
 from notify.operations.people.directory import People
 from notify.operations.people.person_facts import person_facts
@@ -43,11 +50,23 @@ def _people(context: Context) -> People:
     return People.on(context.stores, by=context.by)
 
 
+def _address_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds an option for each channel on which a person has an address."""
+    for channel in reversed(ADDRESS_CHANNELS):
+        kind = CHANNEL_SPECS[channel].recipient
+        command = click.option(
+            f"--{channel}",
+            metavar=kind.noun.split()[-1].upper(),
+            # A URL or a token may be a secret, which does not belong in a command line.
+            type=str if kind in (EMAIL_ADDRESS, PHONE_NUMBER) else PipedText(),
+            help=f"Set the {kind.noun} for the channel {channel}.",
+        )(command)
+    return command
+
+
 @person.command("set")
 @_id_argument
-@click.option("--email", metavar="ADDRESS", help="Set the email address.")
-@click.option("--sms", metavar="NUMBER", help="Set the phone number.")
-@click.option("--webhook", metavar="URL", type=PipedText(), help="Set the webhook's URL.")
+@_address_options
 @click.option("--language", metavar="TAG", help="Set the language, such as de or pt-BR.")
 @click.option("--zone", metavar="NAME", help="Set the time zone, such as Europe/Berlin.")
 @click.option(

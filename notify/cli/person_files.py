@@ -50,9 +50,9 @@ def import_(
     """Store every person in a file.
 
     FILE is CSV, a workbook or JSON, or - for standard input. It needs a column "id", and may have
-    email, sms, webhook, language, zone, quiet, devices, and preference.CATEGORY or
-    preference.CATEGORY.CHANNEL with on or off. An empty cell changes nothing, and an import can be
-    repeated.
+    an address under each channel's name (such as email or sms), language, zone, quiet, devices,
+    and preference.CATEGORY or preference.CATEGORY.CHANNEL with on or off. An empty cell changes
+    nothing, and an import can be repeated.
     """
     columns = people_columns(ignore_extra=ignore_extra_columns)
     with open_table(context, path, columns, encoding, sheet) as table:

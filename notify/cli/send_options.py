@@ -14,7 +14,7 @@ from notify.cli.context import (
 )
 from notify.cli.table_options import notation_options, table_options
 from notify.config.limits import parse_rate
-from notify.core.channels import CHANNELS
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
 from notify.errors import UsageError
 
 
@@ -64,8 +64,8 @@ to_option = click.option(
     "--to",
     multiple=True,
     metavar="NAME=VALUE",
-    help="Use this email, sms, push, webhook, language, zone or quiet for a person, instead of"
-    " what is stored.",
+    help=f"Use this {', '.join(ADDRESS_CHANNELS)}, push, language, zone or quiet for a person,"
+    " instead of what is stored.",
 )
 
 

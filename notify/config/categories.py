@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Self
 from pydantic import BeforeValidator, Field, StrictBool, StringConstraints, model_validator
 
 from notify.config.types import LanguageKey, Strict
-from notify.core.preferences import PREFERENCE_CHANNELS, PreferenceChannel
+from notify.core.channels import PREFERENCE_CHANNELS, PreferenceChannel
 from notify.errors import InvalidNotification
 
 CATEGORIES_FILE: Final = "categories.toml"

@@ -1,17 +1,16 @@
 """``[links.page.LANGUAGE]`` in ``notify.toml``: a site's own texts for the preference page."""
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
-from pydantic import StringConstraints
+from pydantic import Field, StringConstraints, create_model
 
 from notify.config.types import Strict
+from notify.core.channels import PREFERENCE_CHANNELS
 
 _Text = Annotated[str, StringConstraints(strip_whitespace=True, min_length=1)] | None
 
 
-class PageTexts(Strict):
-    """The page's texts in one language. A text that is left out keeps its built-in wording."""
-
+class _Wording(Strict):
     heading: _Text = None
     """The title of the page."""
     introduction: _Text = None
@@ -30,13 +29,24 @@ class PageTexts(Strict):
     """Shown for a link that is not valid."""
     unavailable: _Text = None
     """Shown when preferences cannot be read or saved."""
-    email: _Text = None
-    """The label of the channel email."""
-    sms: _Text = None
-    """The label of the channel sms."""
-    push: _Text = None
-    """The label of the channel push."""
-    inbox: _Text = None
-    """The label of the channel inbox."""
-    webhook: _Text = None
-    """The label of the channel webhook."""
+
+
+# Type checkers cannot evaluate a computed base class.
+if TYPE_CHECKING:
+    _WithLabels = _Wording
+else:
+    _WithLabels = create_model(
+        "_WithLabels",
+        __base__=_Wording,
+        **{
+            name: (_Text, Field(None, description=f"The label of the channel {name}."))
+            for name in PREFERENCE_CHANNELS
+        },
+    )
+
+
+class PageTexts(_WithLabels):
+    """The page's texts in one language. A text that is left out keeps its built-in wording.
+
+    A channel's label has the channel's name as its key.
+    """

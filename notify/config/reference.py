@@ -81,10 +81,18 @@ def _models(annotation: Any) -> Iterator[type[BaseModel]]:
 
 @cache
 def _meanings(model: type[BaseModel]) -> dict[str, str]:
-    """The docstring below each field. pydantic could collect them, but would at every start."""
-    found: dict[str, str] = {}
+    """The docstring below each field. pydantic could collect them, but would at every start.
+
+    A computed class has no source, so its fields have descriptions instead.
+    """
+    found = {
+        name: each.description for name, each in model.model_fields.items() if each.description
+    }
+    described = set(found)
     for each in reversed(model.__mro__):
         if issubclass(each, BaseModel) and each.__module__.startswith("notify."):
+            if described.issuperset(inspect.get_annotations(each)):
+                continue
             (tree,) = ast.parse(dedent(inspect.getsource(each))).body
             for key, text in pairwise(getattr(tree, "body", [])):
                 if isinstance(key, ast.AnnAssign) and isinstance(text, ast.Expr):

@@ -1,7 +1,8 @@
 """The channels, each described once.
 
 Every list of channels derives from ``CHANNEL_SPECS``: the checks of a notification, template files,
-configuration types, command-line choices, the API's schema, queues and metrics ports.
+configuration types, command-line choices, the API's schema, queues, metrics ports, and a person's
+addresses and preferences.
 
 To add a channel, add a row here, a provider (a profile or a class) and ``channels/NAME.toml``.
 """
@@ -14,10 +15,10 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from notify.core.devices import clean_device, device_problem
 from notify.core.email_fields import EMAIL_FIELDS
-from notify.core.person import person_id_problem
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.recipient_syntax import (
     address_problem,
+    person_id_problem,
     phone_digits,
     phone_problem,
     trim,
@@ -41,19 +42,29 @@ class RecipientKind:
     """A valid recipient, with which the samples of templates are checked."""
     nobody: str
     """A valid recipient that cannot exist, for heartbeats."""
+    noun: str = "address"
+    """What help texts call a recipient."""
 
 
 # No country has the code 999, and RFC 2606 reserves the name "invalid".
 PHONE_NUMBER: Final = RecipientKind(
-    problem=phone_problem, clean=phone_digits, example="+491701234567", nobody="+9990000000"
+    problem=phone_problem,
+    clean=phone_digits,
+    example="+491701234567",
+    nobody="+9990000000",
+    noun="phone number",
 )
 EMAIL_ADDRESS: Final = RecipientKind(
-    problem=address_problem, example="ada@example.com", nobody="heartbeat@notify.invalid"
+    problem=address_problem,
+    example="ada@example.com",
+    nobody="heartbeat@notify.invalid",
+    noun="email address",
 )
 URL: Final = RecipientKind(
     problem=url_problem,
     example="https://example.com/hook",
     nobody="https://notify.invalid/heartbeat",
+    noun="URL",
 )
 DEVICE: Final = RecipientKind(
     problem=device_problem,
@@ -85,6 +96,10 @@ class ChannelSpec:
     raw_payload: bool = False
     """Whether ``data`` is the whole payload. A template with data then renders nothing else, and a
     notification needs only some content field, which may be empty."""
+    title: str = ""
+    """Its name on pages, if that is not its capitalised name."""
+    position: int = 100
+    """Its place among a person's addresses and preferences. By default it comes last."""
 
     @cached_property
     def unused_content(self) -> tuple[str, ...]:
@@ -103,6 +118,8 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("body",),),
         metrics_port=5,
         extras=PROVIDER_TEMPLATE_FIELDS,
+        title="SMS",
+        position=2,
     ),
     "email": ChannelSpec(
         recipient=EMAIL_ADDRESS,
@@ -111,6 +128,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         metrics_port=7,
         provider_types=("smtp", "profile", "python"),
         extras=("attachments", "unsubscribe", *EMAIL_FIELDS),
+        position=1,
     ),
     "webhook": ChannelSpec(
         recipient=URL,
@@ -118,6 +136,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("data", "body"),),
         metrics_port=9,
         raw_payload=True,
+        position=5,
     ),
     # A run. Its template is a workflow, and ``data`` has the variables, which the worker renders.
     "person": ChannelSpec(
@@ -139,6 +158,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("body",),),
         metrics_port=14,
         extras=("collapse_key",),
+        position=3,
     ),
     "inbox": ChannelSpec(
         recipient=PERSON_ID,
@@ -151,21 +171,41 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(("body",),),
         metrics_port=16,
         provider_types=("built-in",),
+        position=4,
     ),
 }
 
 CHANNELS: Final = tuple(CHANNEL_SPECS)
 RECIPIENT_CHECKS: Final = {name: spec.recipient.problem for name, spec in CHANNEL_SPECS.items()}
 NULL_RECIPIENTS: Final = {name: spec.recipient.nobody for name, spec in CHANNEL_SPECS.items()}
+PREFERENCE_CHANNELS: Final = tuple(
+    sorted(
+        (name for name, spec in CHANNEL_SPECS.items() if spec.content),
+        key=lambda name: CHANNEL_SPECS[name].position,
+    )
+)
+"""The channels that a workflow can use and a person can switch off, in the order of pages."""
+ADDRESS_CHANNELS: Final = tuple(
+    name for name in PREFERENCE_CHANNELS if CHANNEL_SPECS[name].recipient not in (DEVICE, PERSON_ID)
+)
+"""The channels on which a person has one address. Push uses devices, and the inbox uses the id."""
 
-# For pydantic, which validates it. Type checkers cannot evaluate a computed Literal.
+# For pydantic, which validates them. Type checkers cannot evaluate a computed Literal.
 if TYPE_CHECKING:
     ChannelName: TypeAlias = str
+    PreferenceChannel: TypeAlias = str
 else:
     ChannelName = Literal[CHANNELS]
+    PreferenceChannel = Literal[PREFERENCE_CHANNELS]
 
 
 def recipient_kind(channel: str) -> RecipientKind | None:
     """Returns None for an unknown channel, which a dead letter may have."""
     spec = CHANNEL_SPECS.get(channel)
     return spec.recipient if spec else None
+
+
+def channel_title(channel: str) -> str:
+    """The channel's name on pages. A dead letter may have an unknown channel."""
+    spec = CHANNEL_SPECS.get(channel)
+    return spec.title if spec and spec.title else channel[:1].upper() + channel[1:]

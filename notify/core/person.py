@@ -2,22 +2,20 @@
 
 import hashlib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
-from notify.core.devices import device_problem
-from notify.core.recipient_syntax import address_problem, phone_problem, url_problem
+from notify.core.channels import (
+    ADDRESS_CHANNELS,
+    DEVICE,
+    PERSON_ID,
+    RECIPIENT_CHECKS,
+    recipient_kind,
+)
 from notify.errors import InvalidNotification
 
-_ADDRESS_CHECKS: Final[Mapping[str, Callable[[str], str | None]]] = {
-    "email": address_problem,
-    "sms": phone_problem,
-    "webhook": url_problem,
-}
-ADDRESS_CHANNELS: Final = tuple(_ADDRESS_CHECKS)
-"""The channels on which a person has one address. Push uses devices, and the inbox uses the id."""
 PERSON_FIELDS: Final = (*ADDRESS_CHANNELS, "language", "zone", "quiet")
 """What is stored about a person, apart from devices and preferences."""
 TO_FIELDS: Final = (*PERSON_FIELDS, "push")
@@ -29,20 +27,8 @@ DEVICE_LIFETIME: Final = timedelta(days=270)
 MAX_DEVICES: Final = 25
 """Registering one more drops the device that was renewed longest ago."""
 
-# No slash, so that an id fits in a URL's path.
-_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|+=~-]{0,127}")
 _LISTS: Final = {"push": MAX_DEVICES, "quiet": 14}
 _MAX_TEXT: Final = {"language": 64, "zone": 128, "quiet": 64}
-
-
-def person_id_problem(id: str) -> str | None:
-    """Returns what is wrong with a person's id, without quoting it, or None."""
-    if _ID.fullmatch(id):
-        return None
-    return (
-        "must be a person's id: 1 to 128 ASCII letters, digits or _.:@|+=~-, beginning with a"
-        " letter or digit"
-    )
 
 
 def person_key(id: str) -> str:
@@ -108,9 +94,10 @@ class Person:
 
     def recipients(self, channel: str) -> tuple[str, ...]:
         """The person's recipients on a channel, whether or not they are suppressed."""
-        if channel == "push":
+        kind = recipient_kind(channel)
+        if kind is DEVICE:
             return tuple(device.address for device in self.devices)
-        recipient = self.id if channel == "inbox" else self.addresses.get(channel)
+        recipient = self.id if kind is PERSON_ID else self.addresses.get(channel)
         return (recipient,) if recipient else ()
 
     def overlaid(self, to: Mapping[str, Any] | None) -> Self:
@@ -163,10 +150,8 @@ def _text_problem(name: str, text: Any) -> str | None:
         return "must be text, or a list of texts" if name in _LISTS else "must be text"
     if re.search("[\ud800-\udfff]", text):
         return "must be valid Unicode"
-    if name in _ADDRESS_CHECKS:
-        return _ADDRESS_CHECKS[name](text)
-    if name == "push":
-        return device_problem(text)
+    if name in RECIPIENT_CHECKS:
+        return RECIPIENT_CHECKS[name](text)
     if not text or not text.isprintable() or len(text) > _MAX_TEXT[name]:
         return f"must be 1 to {_MAX_TEXT[name]} printable characters"
     return None

@@ -2,11 +2,8 @@
 
 import re
 from datetime import UTC, datetime
-from typing import Final, Literal, get_args
+from typing import Final
 
-PreferenceChannel = Literal["email", "sms", "push", "inbox", "webhook"]
-PREFERENCE_CHANNELS: Final[tuple[str, ...]] = get_args(PreferenceChannel)
-"""The channels that a person can switch on and off, in the order of the preference page."""
 CATEGORY_NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,39}")
 CATEGORY_NAME_RULE: Final = (
     "1 to 40 lower-case letters, digits, '_' or '-', beginning with a letter"

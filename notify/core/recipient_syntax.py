@@ -1,4 +1,4 @@
-"""The syntax of phone numbers, email addresses and URLs, which ``Notification`` enforces.
+"""The syntax of the recipients that ``Notification`` accepts: numbers, addresses, URLs and ids.
 
 These checks need only the standard library. To read a recipient that a person has written, use
 ``notify.recipients``, which also knows the numbering plans.
@@ -26,6 +26,8 @@ INVISIBLE: Final = "".join(
 """White space and other invisible characters, which come along with copy and paste."""
 _INVISIBLE_SIGN: Final = re.compile(f"[{re.escape(INVISIBLE.replace(' ', ''))}]")
 _JOINERS: Final = "\u200c\u200d"
+# No slash, so that an id fits in a URL's path.
+_PERSON_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|+=~-]{0,127}")
 
 
 def trim(text: str) -> str:
@@ -258,3 +260,13 @@ def unsubscribe_problem(url: str) -> str | None:
             " without '=?'"
         )
     return url_problem(url)
+
+
+def person_id_problem(id: str) -> str | None:
+    """Returns what is wrong with a person's id, without quoting it, or None."""
+    if _PERSON_ID.fullmatch(id):
+        return None
+    return (
+        "must be a person's id: 1 to 128 ASCII letters, digits or _.:@|+=~-, beginning with a"
+        " letter or digit"
+    )

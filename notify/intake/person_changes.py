@@ -8,7 +8,8 @@ from typing import Any
 
 from notify.config import Settings
 from notify.config.categories import check_preferences
-from notify.core.person import PERSON_FIELDS, person_id_problem
+from notify.core.person import PERSON_FIELDS
+from notify.core.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.push import check_device

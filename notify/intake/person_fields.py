@@ -5,7 +5,8 @@ from typing import Any
 
 from notify.config.zonenames import zone
 from notify.core.callbacks import callback_host
-from notify.core.person import ADDRESS_CHANNELS, check_to
+from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.person import check_to
 from notify.core.quiet_hours import parse_quiet_hours
 from notify.core.recipient_syntax import trim
 from notify.errors import InvalidNotification

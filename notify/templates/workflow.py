@@ -9,7 +9,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from notify.config.cron import cron_text
 from notify.config.types import Duration, Strict, Whole
-from notify.core.channels import CHANNEL_SPECS
+from notify.core.channels import CHANNEL_SPECS, PREFERENCE_CHANNELS
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.core.quiet_hours import parse_quiet_hours
 
@@ -31,7 +31,7 @@ def _check_cron(expression: str) -> str:
 
 
 def _read_channels(value: Any) -> tuple[str, ...]:
-    known = [name for name, spec in CHANNEL_SPECS.items() if spec.content]
+    known = [name for name in CHANNEL_SPECS if name in PREFERENCE_CHANNELS]
     names = [value] if isinstance(value, str) else value
     if not isinstance(names, list | tuple) or not all(name in known for name in names):
         raise ValueError(f"must be a list of channels from {', '.join(known)}")

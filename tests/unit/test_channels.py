@@ -8,7 +8,13 @@ import pytest
 from notify.broker.topology import work_queue
 from notify.config import PROCESSES
 from notify.config.settings import MetricsSettings
-from notify.core.channels import CHANNEL_NAME, CHANNEL_SPECS, PERSON_ID
+from notify.core.channels import (
+    ADDRESS_CHANNELS,
+    CHANNEL_NAME,
+    CHANNEL_SPECS,
+    PERSON_ID,
+    PREFERENCE_CHANNELS,
+)
 from notify.core.notification import PRIORITIES, Notification
 from notify.recipients import channel_of
 from tests.unit.test_architecture import ROOT
@@ -55,3 +61,17 @@ def test_the_shipped_policies_cover_a_channels_queues(channel: str) -> None:
     for policies in json.loads((ROOT / "ops/rabbitmq/policies.json").read_text()).values():
         (pattern,) = [each["pattern"] for each in policies if each["name"] == "notify-work"]
         assert all(re.search(pattern, work_queue(channel, each)) for each in PRIORITIES)
+
+
+def test_addresses_and_preferences_keep_their_order():
+    """It is that of the preference page, and of the columns of an export."""
+    assert ADDRESS_CHANNELS[:3] == ("email", "sms", "webhook")
+    assert PREFERENCE_CHANNELS[:5] == ("email", "sms", "push", "inbox", "webhook")
+
+
+@pytest.mark.parametrize("channel", PREFERENCE_CHANNELS)
+def test_a_name_is_free_as_a_field_of_a_person_an_option_and_a_text_of_the_page(channel):
+    taken = """id key language zone quiet devices preferences erased unset json by help
+        heading introduction unsubscribe unsubscribed required save saved invalid unavailable"""
+    assert channel not in taken.split()
+    assert len(channel) <= 16, "a longer name does not fit a column preference.CATEGORY.CHANNEL"

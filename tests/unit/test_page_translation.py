@@ -6,6 +6,7 @@ import pytest
 
 from notify.config.links import LinkSettings
 from notify.config.preference_page import PageTexts
+from notify.core.channels import PREFERENCE_CHANNELS
 from notify.web.preferences.translation import translate
 from tests.deployment import ROOT
 
@@ -43,6 +44,8 @@ def test_a_title_without_a_wanted_language_is_the_first():
 
 def test_every_built_in_language_has_every_text():
     languages = tomllib.loads((ROOT / "notify/web/preferences/texts.toml").read_text("utf-8"))
+    # A channel that has no label in any language is shown by its title.
+    unlabelled = set(PREFERENCE_CHANNELS) - languages["en"].keys()
     for texts in languages.values():
-        assert texts.keys() == PageTexts.model_fields.keys()
+        assert texts.keys() == PageTexts.model_fields.keys() - unlabelled
         assert "{category}" in texts["unsubscribe"] and "{category}" in texts["unsubscribed"]

@@ -2,7 +2,8 @@
 
 import pytest
 
-from notify.core.person import Person, check_to, person_id_problem
+from notify.core.person import Person, check_to
+from notify.core.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification
 
 

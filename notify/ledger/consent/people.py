@@ -12,9 +12,9 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
+from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.consent import person_subject
 from notify.core.person import (
-    ADDRESS_CHANNELS,
     ALL_CHANNELS,
     DEVICE_LIFETIME,
     MAX_DEVICES,
@@ -23,7 +23,6 @@ from notify.core.person import (
     RegisteredDevice,
     person_key,
 )
-from notify.core.preferences import PREFERENCE_CHANNELS
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent import person_scripts as scripts
 from notify.ledger.consent.changes import log_key

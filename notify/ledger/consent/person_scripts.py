@@ -2,7 +2,8 @@
 
 Times are epoch microseconds. The hash ``PREFIX:person:DIGEST`` has these fields:
 
-    id, email, sms, webhook, language, zone    text
+    id, language, zone                         text
+    CHANNEL                                    the address on that channel
     quiet                                      spans, joined by ";"
     erased                                     the time of the latest erasure
     p:CATEGORY:CHANNEL                         a preference: "1" or "0", its time and its author

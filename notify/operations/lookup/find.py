@@ -10,7 +10,8 @@ from typing import Any, Final
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.notification import ID_PATTERN
-from notify.core.person import person_id_problem, person_key
+from notify.core.person import person_key
+from notify.core.recipient_syntax import person_id_problem
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
 from notify.core.times import in_words

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Any, Final, Self
 
 from notify.config import Settings
+from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.person import Person, Preference, person_key
 from notify.errors import InvalidInput, NotFound
 from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
@@ -68,11 +69,15 @@ class People:
         language: str | None = None,
         zone: str | None = None,
         quiet: str | Sequence[str] | None = None,
+        **addresses: str | None,
     ) -> Person:
-        """Stores a person. Fields that are left out are removed; preferences and devices stay."""
-        return self.update(
-            id, email=email, sms=sms, webhook=webhook, language=language, zone=zone, quiet=quiet
-        )
+        """Stores a person. Fields that are left out are removed; preferences and devices stay.
+
+        An address on any further channel is given under that channel's name.
+        """
+        addresses |= {"email": email, "sms": sms, "webhook": webhook}
+        addresses = dict.fromkeys(ADDRESS_CHANNELS) | addresses
+        return self.update(id, **addresses, language=language, zone=zone, quiet=quiet)
 
     def update(self, id: str, **fields: str | Sequence[str] | None) -> Person:
         """Like ``put``, but changes only the fields that are given. None removes a field."""

@@ -8,7 +8,8 @@ from typing import Final, Self
 from notify.config import Settings
 from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage
 from notify.core.notification import ID_PATTERN
-from notify.core.person import person_id_problem, person_key
+from notify.core.person import person_key
+from notify.core.recipient_syntax import person_id_problem
 from notify.errors import ConfigError, InvalidInput
 from notify.stores import Stores
 

@@ -9,8 +9,8 @@ from typing import Any, Final, TextIO
 
 from notify.batches import Row
 from notify.config import Settings
+from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.person import (
-    ADDRESS_CHANNELS,
     ALL_CHANNELS,
     MAX_DEVICES,
     PERSON_FIELDS,
@@ -19,7 +19,7 @@ from notify.core.person import (
     RegisteredDevice,
     person_key,
 )
-from notify.core.preferences import CATEGORY_NAME, PREFERENCE_CHANNELS
+from notify.core.preferences import CATEGORY_NAME
 from notify.core.recipient_syntax import trim
 from notify.core.times import read_time
 from notify.core.untrusted_json import read_json

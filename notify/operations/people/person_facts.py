@@ -3,7 +3,8 @@
 from dataclasses import asdict
 from typing import Any, Final
 
-from notify.core.person import ADDRESS_CHANNELS, Person
+from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.person import Person
 from notify.recipients import digest, mask
 
 DEVICE_KEY_LENGTH: Final = 12

@@ -14,10 +14,10 @@ from notify.archive.erasing import is_record_of
 from notify.archiver.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
+from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.consent import ERASED, Change, person_subject, suppression_subject
 from notify.core.deadletter import DeadLetter
 from notify.core.email_fields import COPY_FIELDS
-from notify.core.person import ADDRESS_CHANNELS
 from notify.core.receipts import AppliedReceipt
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
 from notify.core.attachments import MAX_ATTACHMENTS
-from notify.core.channels import CHANNELS
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
 from notify.core.consent import Scope as SuppressionScope
 from notify.core.email_fields import MAX_COPIES, MAX_HEADERS
 from notify.core.notification import MAX_LABELS
@@ -177,11 +177,12 @@ class NewNotification(_Request):
     language: str | None = Field(default=None, examples=["de", "pt-BR"])
     """The recipient's language. The template's nearest translation is used, or its own text."""
     to: Annotated[dict[str, Any], BeforeValidator(empty_as_map)] = Field(
-        default_factory=dict, examples=[{"email": "bo@example.com", "language": "de"}]
+        default_factory=dict,
+        examples=[{"email": "bo@example.com", "language": "de"}],
+        description=f"For the channel `person`: `{'`, `'.join(ADDRESS_CHANNELS)}`, `push` (a list),"
+        " `language`, `zone` or\n`quiet`, which replace the person's stored ones for this"
+        " notification. Needs the scope\n`people`.",
     )
-    """For the channel `person`: `email`, `sms`, `webhook`, `push` (a list), `language`, `zone` or
-    `quiet`, which replace the person's stored ones for this notification. Needs the scope
-    `people`."""
     provider_template: Annotated[str | None, BeforeValidator(integer_as_text)] = None
     """For an SMS: a template that is stored at the provider, by its id there or by a name from the
     provider's configuration. `body` is then optional, and is sent by providers that lack it."""

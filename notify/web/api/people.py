@@ -6,7 +6,8 @@ from fastapi import APIRouter, Path, Query
 from pydantic import AfterValidator
 
 from notify.config.api_keys import ApiKey
-from notify.core.person import Person, person_id_problem
+from notify.core.person import Person
+from notify.core.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
 from notify.operations.people.directory import People

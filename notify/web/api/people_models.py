@@ -1,20 +1,38 @@
 """The JSON of ``/v1/people``. The docstrings here are those of the OpenAPI document."""
 
 from datetime import datetime
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
-from pydantic import BeforeValidator, Field, RootModel, StrictBool
+from pydantic import BeforeValidator, Field, RootModel, StrictBool, create_model
 
+from notify.core.channels import ADDRESS_CHANNELS, CHANNEL_SPECS
 from notify.web.api.inputs import as_list, empty_as_map
 from notify.web.api.models import _Answer, _Request
 
+# One field for each channel with addresses. Type checkers cannot evaluate a computed base class.
+if TYPE_CHECKING:
+    _GivenAddresses = _Request
+    _StoredAddresses = _Answer
+else:
+    _GivenAddresses = create_model(
+        "_GivenAddresses",
+        __base__=_Request,
+        **{
+            name: (str | None, Field(None, examples=[CHANNEL_SPECS[name].recipient.example]))
+            for name in ADDRESS_CHANNELS
+        },
+    )
+    _StoredAddresses = create_model(
+        "_StoredAddresses",
+        __base__=_Answer,
+        id=(str, ...),
+        **dict.fromkeys(ADDRESS_CHANNELS, (str | None, ...)),
+    )
 
-class PersonFields(_Request):
+
+class PersonFields(_GivenAddresses):
     """A field that is left out, null or empty is removed."""
 
-    email: str | None = Field(default=None, examples=["ada@example.com"])
-    sms: str | None = Field(default=None, examples=["+491701234567"])
-    webhook: str | None = None
     language: str | None = Field(default=None, examples=["pt-BR"])
     zone: str | None = Field(default=None, examples=["Europe/Berlin"])
     quiet: Annotated[list[str], BeforeValidator(as_list)] | None = Field(
@@ -52,13 +70,9 @@ class StoredPreference(_Answer):
     by: str
 
 
-class StoredPerson(_Answer):
+class StoredPerson(_StoredAddresses):
     """Addresses are masked."""
 
-    id: str
-    email: str | None
-    sms: str | None
-    webhook: str | None
     language: str | None
     zone: str | None
     quiet: list[str]

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Query, Request, Response
 from pydantic import BaseModel, Field, model_validator
 
 from notify.archive import RecordFilter
-from notify.core.channels import CHANNELS
+from notify.core.channels import CHANNELS, channel_title
 from notify.core.notification import MAX_LABELS
 from notify.core.record import State
 from notify.errors import InvalidInput, StoreUnavailable
@@ -16,7 +16,7 @@ from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, redirect, render, url
 from notify.web.console.times import ZONE, read_bound
-from notify.web.console.wording import channel_title, upper_first
+from notify.web.console.wording import upper_first
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter()

@@ -11,6 +11,7 @@ from pydantic import Field
 
 from notify.archive.actions import note_action
 from notify.archive.columns import micros
+from notify.core.channels import channel_title
 from notify.providers.explanations import explain
 from notify.recipients import mask
 from notify.telemetry.audit import log_action
@@ -107,7 +108,7 @@ _TEMPLATES.globals.update(explain=explain, url=url, with_query=with_query)
 _TEMPLATES.filters.update(
     addressed=wording.addressed,
     ago=times.ago,
-    channel=wording.channel_title,
+    channel=channel_title,
     day_and_time=lambda time: times.local(time, "%-d %B %Y at %H:%M %Z"),
     duration=times.duration,
     json=lambda value, indent=2: json.dumps(value, indent=indent, ensure_ascii=False, default=str),

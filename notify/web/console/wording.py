@@ -58,10 +58,6 @@ def addressed(channel: str | None, recipient: str | None) -> str:
     return f"{noun(channel)} to {recipient}" if recipient else noun(channel)
 
 
-def channel_title(channel: str) -> str:
-    return "SMS" if channel == "sms" else upper_first(channel)
-
-
 def upper_first(text: str) -> str:
     length = 3 if text.startswith("sms ") else 1
     return text[:length].upper() + text[length:]

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from notify.config.categories import Category
+from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
-from notify.core.preferences import PREFERENCE_CHANNELS
 from notify.ledger.consent.people import Choices
 
 

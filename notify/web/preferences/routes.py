@@ -21,8 +21,8 @@ from jinja2 import Environment, PackageLoader
 from markupsafe import Markup
 
 from notify.config.links import LINKS_PATH, Link
+from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
-from notify.core.preferences import PREFERENCE_CHANNELS
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.ledger.consent.people import Choices
 from notify.telemetry.logs import recurring

@@ -9,6 +9,7 @@ from importlib.resources import files
 from typing import Final
 
 from notify.config.preference_page import PageTexts
+from notify.core.channels import PREFERENCE_CHANNELS, channel_title
 from notify.templates.formats import text_direction
 from notify.templates.languages import fallbacks, read_language
 
@@ -43,12 +44,12 @@ def translate(
     """Prefers the person's ``stored`` language to those of the browser.
 
     ``own`` are the site's texts. A text that a language lacks comes from its shorter forms, and
-    then from English.
+    then from English. A channel without any label is shown by its title.
     """
     tags = [stored.lower()] if stored else []
     wanted = [each for tag in (*tags, *_accepted(accept_language)) for each in fallbacks(tag)]
     language = next((tag for tag in wanted if tag in own or tag in _built_in()), _DEFAULT)
-    texts: dict[str, str] = {}
+    texts = {channel: channel_title(channel) for channel in PREFERENCE_CHANNELS}
     for tag in (_DEFAULT, *reversed(fallbacks(language))):
         texts |= _built_in().get(tag, {})
         texts |= own[tag].model_dump(exclude_none=True) if tag in own else {}

@@ -156,9 +156,18 @@ class Client:
             break
         return existed
 
-    def put_person(self, id: str, **fields: Unpack[PersonFields]) -> Person:
-        """Stores a person. Fields that are left out are removed; preferences and devices stay."""
-        return Person.from_json(self._send("PUT", person_path(id), fields))
+    def put_person(
+        self,
+        id: str,
+        *,
+        addresses: Mapping[str, str | None] | None = None,
+        **fields: Unpack[PersonFields],
+    ) -> Person:
+        """Stores a person. Fields that are left out are removed; preferences and devices stay.
+
+        ``addresses`` are by channel, for the server's channels that have no keyword here.
+        """
+        return Person.from_json(self._send("PUT", person_path(id), {**(addresses or {}), **fields}))
 
     def person(self, id: str, *, reveal: bool = False) -> Person:
         """Returns a stored person, with masked addresses unless ``reveal``. Raises ``NotFound``."""

@@ -16,6 +16,8 @@ class FakePeople:
 
     def __init__(self, author: str) -> None:
         self._author = author
+        self.channels: set[str] = set()
+        """Further channels with addresses, which a real server would know from its own table."""
         self._fields: dict[str, dict[str, Any]] = {}
         self._preferences: dict[str, dict[tuple[str, str], dict[str, Any]]] = {}
         self._devices: dict[str, tuple[str, dict[str, Any]]] = {}
@@ -27,7 +29,8 @@ class FakePeople:
                 if id not in self._fields:
                     raise NotFound("No person is stored under this id", type="not-found")
             case "PUT", []:
-                if unknown := dict.fromkeys(content.keys() - _FIELDS, "is not a field"):
+                known = {*_FIELDS, *self.channels}
+                if unknown := dict.fromkeys(content.keys() - known, "is not a field"):
                     message = f"Unknown: {sorted(unknown)}"
                     raise InvalidRequest(message, type="invalid", fields=unknown)
                 self._fields[id] = dict(content)
@@ -73,7 +76,7 @@ class FakePeople:
 
     def _person(self, id: str) -> dict[str, Any]:
         given = self._fields.setdefault(id, {})
-        fields = {name: given.get(name) or None for name in _FIELDS}
+        fields = {name: given.get(name) or None for name in (*_FIELDS, *self.channels)}
         quiet = fields["quiet"] or []
         return fields | {
             "id": id,

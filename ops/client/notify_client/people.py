@@ -1,7 +1,7 @@
-"""Stored people, as the API reports them. Fields that only a newer server knows are ignored."""
+"""Stored people, as the API reports them."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Self, TypedDict
 from urllib.parse import quote
@@ -51,6 +51,12 @@ class Person:
     quiet: tuple[str, ...] = ()
     devices: tuple[Device, ...] = ()
     preferences: tuple[Preference, ...] = ()
+    _reported: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+
+    def address(self, channel: str) -> str | None:
+        """The address on a channel, which may be one that only the server knows."""
+        found = self._reported.get(channel, getattr(self, channel, None))
+        return found if isinstance(found, str) else None
 
     @classmethod
     def from_json(cls, values: Mapping[str, Any]) -> Self:
@@ -59,6 +65,7 @@ class Person:
             **{
                 name: values[name] for name in ("id", "email", "sms", "webhook", "language", "zone")
             },
+            _reported={name: each for name, each in values.items() if not hasattr(cls, name)},
             quiet=tuple(values["quiet"]),
             devices=tuple(
                 Device(

@@ -5,7 +5,7 @@ import re
 import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, Unpack
 from urllib.parse import unquote
 from uuid import uuid4
 
@@ -14,6 +14,7 @@ from notify_client.client import Client
 from notify_client.errors import NotifyError, from_problem
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
+from notify_client.people import Person, PersonFields
 from notify_client.request import Notification
 from notify_client.transport import Reply, Transport
 
@@ -39,6 +40,17 @@ class FakeClient(Client):
     def suppressed(self) -> list[tuple[str, str]]:
         """The channel and recipient of each call of ``suppress``."""
         return self._server.suppressed
+
+    def put_person(
+        self,
+        id: str,
+        *,
+        addresses: Mapping[str, str | None] | None = None,
+        **fields: Unpack[PersonFields],
+    ) -> Person:
+        """Accepts any channel in ``addresses``."""
+        self._server.people.channels.update(addresses or ())
+        return super().put_person(id, addresses=addresses, **fields)
 
     def fail_next(self, error: NotifyError) -> None:
         """Makes the next call fail with this error, as if all its retries had failed."""
@@ -70,7 +82,7 @@ class _FakeServer(Transport):
         self._prefix = f"{application}:"
         self._statuses: dict[str, dict[str, Any]] = {}
         self._sequence = 0
-        self._people = FakePeople(f"api:{application}")
+        self.people = FakePeople(f"api:{application}")
         self._inbox = FakeInbox(self._full)
         self.accepted: dict[str, dict[str, Any]] = {}
         self.suppressed: list[tuple[str, str]] = []
@@ -117,7 +129,7 @@ class _FakeServer(Transport):
             case _, ["people", id, *below]:
                 if (method, below) == ("DELETE", []):
                     self._inbox.erase(unquote(id))
-                result = self._people.respond(method, unquote(id), below, content)
+                result = self.people.respond(method, unquote(id), below, content)
         return Reply(result, 0.0)
 
     def find(self, id: str) -> dict[str, Any]:

@@ -1,10 +1,10 @@
 """Finds one person in the archive, erases them, and records a proof of the erasure.
 
 An erased letter stays as a stub for statistics: channel, reason, provider, code, template, batch,
-schedule and times. It also keeps its identity, a digest, so that a redelivered copy is recognised
+schedule and times. It also keeps its identity, a hash, so that a redelivered copy is recognised
 and does not bring the person back. Their records are deleted.
 
-Only somebody who can name the person can find the record of the erasure. The proof is a slow digest
+Only somebody who can name the person can find the record of the erasure. The proof is a slow hash
 (scrypt), salted with a key of this archive: trying one phone number takes a tenth of a second, and
 trying all of them would take decades.
 """
@@ -59,7 +59,7 @@ from notify.compat.archive.tables import kept_tables
 from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, PERSON_LABEL
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 NameTest: TypeAlias = Callable[[str], bool]
 """Whether a text names the person."""
@@ -108,7 +108,7 @@ _STUB: Final[Mapping[str, Any]] = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Mention:
-    """A letter that names the person without having their recipient digest.
+    """A letter that names the person without having their recipient hash.
 
     ``theirs`` is true if it is addressed to them in an invalid spelling or in a run's ``to``, or
     if it is an unreadable message without a valid recipient.
@@ -132,14 +132,14 @@ class Erasure:
 class PrivacyStore(Database):
     """Finds and erases personal data in the archive.
 
-    Callers describe a person by ``keys``, their recipient digests, and by a predicate that says
+    Callers describe a person by ``keys``, their recipient hashes, and by a predicate that says
     whether a text names them.
     """
 
     def letters(self, keys: Sequence[str], people: Sequence[str] = ()) -> Iterator[ArchivedLetter]:
         """Yield the letters addressed to the person, oldest first.
 
-        With the digests of ``people``, also the messages of their runs, to whatever address.
+        With the hashes of ``people``, also the messages of their runs, to whatever address.
         """
         columns = DEAD_LETTERS.c
         theirs: ColumnElement[bool] = columns.recipient_key.in_(keys)
@@ -330,7 +330,7 @@ class PrivacyStore(Database):
             ]
 
     def _proof(self, person: str) -> str:
-        """Compute the person's digest, creating the archive's key on first use."""
+        """Compute the person's hash, creating the archive's key on first use."""
         query = select(ERASURE_KEYS.c.value).where(ERASURE_KEYS.c.name == _PROOF)
         with self.reading() as connection:
             key = connection.execute(query).scalar()
@@ -360,7 +360,7 @@ def _is_theirs(row: Row[Any], keys: Sequence[str], names: NameTest) -> bool:
         return names(json.dumps(json.loads(row.notification).get("to"), ensure_ascii=False))
     recipient = (row.recipient or "").strip()
     if any(problem(recipient) is None for problem in _ADDRESS_CHECKS.values()):
-        return any(digest(channel, recipient) in keys for channel in _ADDRESS_CHECKS)
+        return any(hash_recipient(channel, recipient) in keys for channel in _ADDRESS_CHECKS)
     return row.notification is None or names(recipient)
 
 

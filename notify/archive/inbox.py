@@ -35,7 +35,7 @@ _PURGED_AT_ONCE: Final = 2000
 
 
 class InboxStore(Database):
-    """Stores inbox items. ``key`` is always the digest of a person's id."""
+    """Stores inbox items. ``key`` is always the hash of a person's id."""
 
     def add(self, items: Sequence[NewItem]) -> int:
         """Store the items that their inboxes do not have yet, and return their number."""

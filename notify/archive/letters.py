@@ -1,7 +1,7 @@
 """Converts dead letters to rows and back.
 
 A row holds the letter's own fields, and derived columns for searching: the last attempt's code, the
-template, the batch and schedule, a digest of the recipient, and the searchable text.
+template, the batch and schedule, a hash of the recipient, and the searchable text.
 """
 
 import json
@@ -14,7 +14,7 @@ from typing import Any, Final
 from notify.archive.columns import clean, indexed, instant, micros
 from notify.core.deadletter import DeadLetter, identity
 from notify.core.status import Ending
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 OPEN: Final = "open"
 REPLAYED: Final = "replayed"
@@ -105,7 +105,9 @@ def _to_row(letter: DeadLetter) -> dict[str, Any]:
         "template": _text(content.get("template")),
         "batch": _batch_of(letter),
         "schedule": _schedule_of(letter.id),
-        "recipient_key": None if recipient is None else digest(letter.channel or "", recipient),
+        "recipient_key": None
+        if recipient is None
+        else hash_recipient(letter.channel or "", recipient),
         "words": clean(words[:_MAX_WORDS].casefold()),
     }
 

@@ -154,7 +154,7 @@ NOTIFICATIONS: Final = Table(
     Column("labels", Text, nullable=False),
     Column("attempts", Text, nullable=False),
     Column("parts", Integer),
-    # An email's cc and bcc, each masked and with its digest.
+    # An email's cc and bcc, each masked and with its hash.
     Column("copies", Text),
     Index("notifications_id", "id", "generation", unique=True),
     Index("notifications_recipient_key", "recipient_key", "created_at"),
@@ -288,7 +288,7 @@ def _inbox_index(name: str, where: ColumnElement[bool]) -> Index:
     return Index(f"inbox_items_{name}", *columns, sqlite_where=where, postgresql_where=where)
 
 
-# The in-app inbox. ``person_key`` is the digest of the person's id, ``id`` is the notification's,
+# The in-app inbox. ``person_key`` is the hash of the person's id, ``id`` is the notification's,
 # and ``at`` is when it was sent. An archived item always has a ``read_at`` too.
 INBOX_ITEMS: Final = Table(
     "inbox_items",

@@ -36,7 +36,7 @@ from notify.archive.schema import DEAD_LETTERS, FACETS, LABELS
 from notify.core.channels import CHANNELS
 from notify.core.status import INTENDED_REASONS
 from notify.errors import NotFound
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 # The indexes that can drive a search, with their fields, from the usually most selective to the
 # least. Channel and reason share an index.
@@ -303,9 +303,9 @@ def _is_label(table: FromClause, label: tuple[str, str]) -> tuple[ColumnElement[
 
 
 def _recipient_keys(recipient: str) -> list[str]:
-    """Return the recipient's digests for each channel and for an unknown channel. An empty
-    recipient also matches letters without a digest."""
-    found = [digest(channel, recipient) for channel in ("", *CHANNELS)]
+    """Return the recipient's hashes for each channel and for an unknown channel. An empty
+    recipient also matches letters without a hash."""
+    found = [hash_recipient(channel, recipient) for channel in ("", *CHANNELS)]
     return found if recipient else ["", *found]
 
 

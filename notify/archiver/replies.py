@@ -8,7 +8,7 @@ from notify.archive.records import RecordFilter, RecordStore
 from notify.core.replies import Reply
 from notify.errors import LedgerUnavailable, StoreUnavailable
 from notify.ledger.consent.suppressions import SuppressionList
-from notify.recipients import digest, mask
+from notify.recipients import hash_recipient, mask
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -31,7 +31,7 @@ def carry_out_reply(reply: Reply, suppressions: SuppressionList, records: Record
     log.info("reply applied", extra=fields)
     if not (reply.stop and suppressed):
         return
-    key = digest(reply.channel, reply.sender)
+    key = hash_recipient(reply.channel, reply.sender)
     wanted = RecordFilter(recipient_key=key, channel=reply.channel, limit=_SEARCHED)
     for record in records.find(wanted).records:
         # A vendor's times may be whole seconds.

@@ -406,7 +406,7 @@ class Replays:
                     ),
                     retention=self.settings.channel(verdict.notification.channel).send.retention,
                     archived=verdict.facts.row.letter.attempt,
-                    digest=verdict.facts.digest,
+                    content_hash=verdict.facts.content_hash,
                 )
             elif answer.other == name:
                 leave_out(number, LeftOutReason.SAME_ID)

@@ -290,8 +290,8 @@ class LetterFacts:
     row: ArchivedLetter
     notification: Notification | None = None
     """What would be sent. If it is invalid, ``problem`` says why."""
-    digest: str = ""
-    """The digest of the archived notification, before any edits."""
+    content_hash: str = ""
+    """The hash of the archived notification, before any edits."""
     problem: str = ""
     known: RecordSummary | None = None
     """The ledger's record, at the ledger's time ``now_ms``."""
@@ -402,11 +402,13 @@ def read_letter(
     provider = request.edits.provider
     names = [each.name for each in candidates(settings.channel(changed.channel).providers, changed)]
     accepts = not provider or provider in names
-    digest = archived.digest
+    content_hash = archived.digest
     if archived.channel == "email" and letter.first_queued and letter.digest:
         # An erasure may have removed a copy, and the ledger knows the email as it was before.
-        digest = letter.digest
-    return LetterFacts(row=row, notification=changed, digest=digest, provider_accepts=accepts)
+        content_hash = letter.digest
+    return LetterFacts(
+        row=row, notification=changed, content_hash=content_hash, provider_accepts=accepts
+    )
 
 
 def decide_replay(
@@ -442,7 +444,7 @@ def _reason_to_leave_out(
         return LeftOutReason.NO_CHANNEL
     if facts.notification is None:
         return LeftOutReason.INVALID
-    other_content = known is not None and facts.digest not in known.digests
+    other_content = known is not None and facts.content_hash not in known.hashes
     if letter.reason == Reason.CONFLICT or (
         known is not None and other_content and known.generation <= facts.generation
     ):

@@ -45,7 +45,7 @@ _PEOPLE_LABELS: Final = {
     "people": "stored people",
     "addresses": "stored addresses",
     "devices": "devices",
-    "preferences": "preferences; opt-outs are kept as digests",
+    "preferences": "preferences; opt-outs are kept as hashes",
     "sharing": "stored people who lose only this address; use person:ID to erase one of them",
     "steps": "runs in progress",
     "digests": "digests",
@@ -128,7 +128,7 @@ def erase(
     The person's records, schedules that send only to them, and their copies of other people's
     emails are removed. So are their stored addresses and devices, runs, digests, inbox and history
     of consent. Each dead letter leaves a stub without recipient or content, for statistics.
-    Suppressions and opt-outs are kept as digests, so that they still apply. Later notifications are
+    Suppressions and opt-outs are kept as hashes, so that they still apply. Later notifications are
     stored as usual. A SQLite archive is rewritten at the end, while the archiver waits.
 
     The exit code is 5 if something is left to do.
@@ -168,8 +168,8 @@ def _report_lines(report: PersonReport) -> Iterator[str]:
         yield f"  schedule {entry.name} {schedule_remark(report.person, entry)}"
     for suppression in report.suppressions:
         since = f"{suppression.since:%Y-%m-%d}"
-        where = "" if suppression.digest == report.person.key else f"{suppression.channel}: "
-        yield f"  {where}suppressed since {since} ({suppression.reason}): kept as a digest"
+        where = "" if suppression.recipient_key == report.person.key else f"{suppression.channel}: "
+        yield f"  {where}suppressed since {since} ({suppression.reason}): kept as a hash"
     for each in report.erasures:
         yield f"  erased before, at {utc(each.at)} UTC"
     yield "cannot be reached:"

@@ -19,7 +19,7 @@ from notify.core.times import utc
 from notify.errors import NotFound
 from notify.operations.people import consent
 from notify.operations.people.consent import listed_recipient
-from notify.recipients import canonical, digest, mask, read_recipient
+from notify.recipients import canonical, hash_recipient, mask, read_recipient
 
 _COLUMNS = ("since", "channel", "recipient", "key", "reason", "scope", "source", "by")
 
@@ -58,7 +58,7 @@ def list_(context: Context, channel: str | None, limit: int, reveal: bool, as_js
         {
             "channel": each.channel,
             "recipient": each.recipient if reveal else mask(each.recipient),
-            "key": each.digest[:12],
+            "key": each.recipient_key[:12],
             "reason": each.reason,
             "scope": each.scope,
             "source": each.source,
@@ -121,7 +121,7 @@ def remove(context: Context, channel: str, recipient: str) -> None:
 def history(context: Context, channel: str, recipient: str, as_json: bool) -> None:
     """Show who changed a recipient's suppression, and when."""
     recipient = listed_recipient(channel, recipient, context.settings.texts.default_region)
-    subject = suppression_subject(channel, digest(channel, recipient))
+    subject = suppression_subject(channel, hash_recipient(channel, recipient))
     rows = [
         {
             "at": utc(each.at),
@@ -158,7 +158,7 @@ def failing(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
         {
             "since": utc(each.since),
             "recipient": each.recipient if reveal else mask(each.recipient),
-            "key": each.digest[:12],
+            "key": each.recipient_key[:12],
             "failures": each.failures,
             "left_alone_for": round(seconds) if seconds else None,
         }

@@ -1,6 +1,6 @@
 """``[links]`` in ``notify.toml``: the URLs that people open without a login, and their tokens.
 
-A token is ``PERSON.SUBJECT.SIGNATURE``. PERSON is the digest of the person's id. SUBJECT is the
+A token is ``PERSON.SUBJECT.SIGNATURE``. PERSON is the hash of the person's id. SUBJECT is the
 category of an unsubscribe link, "-" for a link without one, or the expiry of an inbox link. The
 signature is an HMAC of both and of the purpose, so a token is checked without a lookup. A
 preference token contains no time: rendering a message again gives the same content, and the links
@@ -31,7 +31,7 @@ _LONGEST_TOKEN: Final = 106
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Link:
-    """What a valid token stands for. ``person`` is the digest of the person's id."""
+    """What a valid token stands for. ``person`` is the hash of the person's id."""
 
     person: str
     category: str | None = None

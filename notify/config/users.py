@@ -37,8 +37,8 @@ def hash_password(password: str, salt: bytes | None = None) -> str:
     """Hashes with the cost that OWASP's Password Storage Cheat Sheet gives for 16 MiB."""
     salt = salt or secrets.token_bytes(16)
     typed = unicodedata.normalize("NFKC", password).encode(errors="replace")
-    digest = hashlib.scrypt(typed, salt=salt, n=1 << 14, r=8, p=5, dklen=32)
-    return f"scrypt:{salt.hex()}:{digest.hex()}"
+    hashed = hashlib.scrypt(typed, salt=salt, n=1 << 14, r=8, p=5, dklen=32)
+    return f"scrypt:{salt.hex()}:{hashed.hex()}"
 
 
 def read_users(directory: Path) -> dict[str, ConsoleUser]:

@@ -15,7 +15,7 @@ PEOPLE: Final = "person:"
 DEVICES: Final = "device:"
 SUPPRESSIONS: Final = "b:"
 ERASED: Final = "erased"
-"""The action of an erasure, and the recipient of a suppression that has only its digest."""
+"""The action of an erasure, and the recipient of a suppression that has only its hash."""
 OPTED_OUT: Final = "opted_out"
 """The reason of a suppression after a STOP, a complaint or an unsubscribe event."""
 

@@ -29,7 +29,7 @@ class LeftOut:
 class CopyRecord:
     """One copy in a notification's record. Like the record, it holds no address in the clear.
 
-    ``kind`` is ``cc`` or ``bcc``. ``recipient`` is masked, and ``recipient_key`` is its digest.
+    ``kind`` is ``cc`` or ``bcc``. ``recipient`` is masked, and ``recipient_key`` is its hash.
     ``reason`` and ``code`` are set if the copy was left out.
     """
 

@@ -110,7 +110,7 @@ def _canonical_json(value: Any) -> bytes:
 
 
 def fingerprint(content: bytes) -> str:
-    """A substitute digest for content that is not a valid notification."""
+    """A substitute hash for content that is not a valid notification."""
     return hashlib.sha256(content).hexdigest()[:32]
 
 

@@ -54,7 +54,7 @@ class InboxPage:
 class NewItem(NamedTuple):
     """An item on its way into an inbox.
 
-    ``person_key`` is the digest of the person's id. ``created_at`` is the notification's, and
+    ``person_key`` is the hash of the person's id. ``created_at`` is the notification's, and
     decides whether an erasure of the person applies to the item.
     """
 

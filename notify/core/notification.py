@@ -118,7 +118,7 @@ class Notification:
     labels: Mapping[str, str] = field(default_factory=dict)
     callback: str | None = None
     created_at: datetime = field(default_factory=lambda: datetime.now(UTC))
-    _digest: str = field(default="", init=False, repr=False, compare=False)
+    _content_hash: str = field(default="", init=False, repr=False, compare=False)
     _request_hash: str = field(default="", init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
     _email_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
@@ -220,20 +220,20 @@ class Notification:
     @property
     def digest(self) -> str:
         """A 128-bit hash of channel, recipient and content. It is computed once."""
-        if self._digest:
-            return self._digest
+        if self._content_hash:
+            return self._content_hash
         content = [self.channel, self.recipient, self.subject, self.body, self.html, self.data]
         if self.channel == PERSON:  # a run is not rendered yet, so its workflow is its content
             content.append(self.template)
-        # Newer fields are hashed only when set, so digests stored by earlier releases still match.
+        # Newer fields are hashed only when set, so hashes stored by earlier releases still match.
         files = [each.summary() for each in self.attachments]
         if files or self.unsubscribe or self._set_fields:
             newer: dict[str, Any] = {"attachments": files, "unsubscribe": self.unsubscribe}
             newer |= {name: getattr(self, name) for name in self._set_fields}
             content.append({name: value for name, value in newer.items() if value})
-        digest = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
-        object.__setattr__(self, "_digest", digest)
-        return digest
+        hashed = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
+        object.__setattr__(self, "_content_hash", hashed)
+        return hashed
 
     @property
     def request_hash(self) -> str:
@@ -429,7 +429,7 @@ def _check_data(data: Any) -> int:
         text = _strict_json(data)
     except (TypeError, ValueError, RecursionError):
         raise InvalidNotification("data", "must be a JSON value") from None
-    # JSON would convert other keys to strings, and the worker would compute a different digest.
+    # JSON would convert other keys to strings, and the worker would compute a different hash.
     if not all(isinstance(key, str) for each in objects for key in each):
         raise InvalidNotification("data", "must have strings as object keys")
     check_encodable("data", text)

@@ -32,9 +32,9 @@ _MAX_TEXT: Final = {"language": 64, "zone": 128, "quiet": 64}
 
 
 def person_key(id: str) -> str:
-    """The digest that replaces a person's id in keys, labels and tokens.
+    """The hash that replaces a person's id in keys, labels and tokens.
 
-    It equals ``notify.recipients.digest("person", id)``, under which the person's runs are found.
+    It equals ``hash_recipient("person", id)``, under which the person's runs are found.
     """
     return hashlib.sha256(f"person\0{id}".encode(errors="replace")).hexdigest()[:32]
 
@@ -62,7 +62,7 @@ class Preference:
 class Person:
     """What is known about a person. With only a ``key``, nothing is stored.
 
-    ``id`` is None if the person is known only by that digest. ``addresses`` are by channel.
+    ``id`` is None if the person is known only by that hash. ``addresses`` are by channel.
     ``erased_at`` stays set if the person is stored again after an erasure.
     """
 

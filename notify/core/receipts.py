@@ -37,7 +37,7 @@ class DeliveryReceipt:
     ``received_at``. ``reason`` and ``suppress`` are what the provider's profile says of ``code``;
     ``detail`` explains it.
 
-    ``recipient_key`` is the digest of the email address that the event names. ``part`` identifies
+    ``recipient_key`` is the hash of the email address that the event names. ``part`` identifies
     the part of a long SMS that the event is about, and ``parts`` is their number, if it says so.
     ``unsubscribe`` marks an event that is clearly an unsubscribe, and so suppresses less.
     """

@@ -42,7 +42,7 @@ class State(StrEnum):
 class NotificationRecord:
     """One generation of a notification; a replay begins the next generation.
 
-    ``recipient`` is masked, and ``recipient_key`` is the digest by which it is found. ``reason``
+    ``recipient`` is masked, and ``recipient_key`` is the hash by which it is found. ``reason``
     and ``code`` say why it did not arrive. ``attempts`` are the failed ones, as the ledger stores
     them. ``callback`` names the application that is told of each change. ``parts`` is the number
     of parts into which the provider split an SMS, if its response said so.

@@ -47,7 +47,7 @@ def deliver_heartbeat(
         recorded = pipeline.ledger.record_sent(
             notification.id,
             claim,
-            digest=notification.digest,
+            content_hash=notification.digest,
             receipt=Receipt(provider="heartbeat"),
             retention=terms.retention,
         )

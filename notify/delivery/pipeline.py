@@ -475,7 +475,9 @@ class Pipeline:
             write = partial(ledger.record_closed, state=State.SKIPPED, history=entries)
         elif step is None:
             assert isinstance(attempt.outcome, Receipt)
-            write = partial(ledger.record_sent, digest=notification.digest, receipt=attempt.outcome)
+            write = partial(
+                ledger.record_sent, content_hash=notification.digest, receipt=attempt.outcome
+            )
         else:
             entry = history_entry(claim, attempt)
             write = partial(ledger.record_next_step, attempt=entry, step=step)

@@ -105,7 +105,7 @@ def submit(
     request, now = authorize(request, key, settings), datetime.now(UTC)
     admission = Admission(
         id=request.id,
-        digest="",
+        content_hash="",
         request_hash=request.hash(request.recipient),
         channel=request.channel,
         priority=request.priority or "",
@@ -128,7 +128,7 @@ def submit(
     seconds = settings.channel(notification.channel).send.retention
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
     admission = replace(
-        admission, digest=notification.digest, kept=_TEST_RETENTION if key.test else seconds
+        admission, content_hash=notification.digest, kept=_TEST_RETENTION if key.test else seconds
     )
     submission = Submission(admission=admission, notification=notification)
     if notification.expired(now):

@@ -94,7 +94,7 @@ class SendRequest:
 
     def hash(self, recipient: str) -> str:
         """Identifies a templated request to the normalised ``recipient``, whatever the template
-        renders today. Empty for other requests, which the notification's digest identifies.
+        renders today. Empty for other requests, which the notification's hash identifies.
 
         The hash is a stored format. A field counts only if it is set, so a new field does not
         change the hashes of requests that do not use it.
@@ -116,7 +116,7 @@ FIELDS: Final = tuple(each.name for each in fields(SendRequest) if each.name not
 TIMING: Final = ("send_at", "zone")
 """These need a scheduler, so front ends that only publish do not offer them."""
 _JSON_KEYS: Final = frozenset(FIELDS) - frozenset(TIMING)
-# Like the digest, the hash covers what the recipient gets, and not how or when it is delivered.
+# Like the hash, the hash covers what the recipient gets, and not how or when it is delivered.
 _HASHED: Final = tuple(_JSON_KEYS - DELIVERY_FIELDS)
 
 

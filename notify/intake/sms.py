@@ -17,7 +17,7 @@ _SEPTETS_PER_SEGMENT: Final = 153
 def prepare_sms(notification: Notification, settings: Settings) -> Notification:
     """Normalises the number and the body of an SMS; other channels are left unchanged.
 
-    This happens before the digest is computed, so that a repeated publish has the same digest
+    This happens before the hash is computed, so that a repeated publish has the same hash
     however it was written, and the worker sends exactly what was published. It is idempotent.
     Raises ``InvalidNotification`` for an impossible number or too many segments.
     """

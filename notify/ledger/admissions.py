@@ -7,7 +7,7 @@ A note makes the state "queued" known before any worker has seen the notificatio
 tell a repeat from a reused id at once. It only informs: what is sent is decided by the claim. Since
 the claim deletes it, notes take memory for the backlog only. A note is one string:
 
-    pending or accepted|digest|send_at|accepted at|channel|priority|request hash|details
+    pending or accepted|hash|send_at|accepted at|channel|priority|request hash|details
 
 ``details`` is a JSON array of the masked recipient, the template and the labels. Notes of earlier
 releases end after the priority.
@@ -63,7 +63,7 @@ class Admission:
     """
 
     id: str
-    digest: str
+    content_hash: str
     request_hash: str = ""
     channel: str
     priority: str
@@ -76,14 +76,18 @@ class Admission:
 
     @property
     def identity(self) -> tuple[str, str, str]:
-        """A repeat has the same time, and the same digest or request hash."""
-        return self.digest, self.request_hash, str(self.send_at.timestamp() if self.send_at else "")
+        """A repeat has the same time, and the same hash or request hash."""
+        return (
+            self.content_hash,
+            self.request_hash,
+            str(self.send_at.timestamp() if self.send_at else ""),
+        )
 
     def note(self, use: IdUse) -> str:
-        digest, request_hash, send_at = self.identity
+        content_hash, request_hash, send_at = self.identity
         details = _encode([self.recipient, self.template, dict(self.labels or {})])
         at = f"{self.at.timestamp():.3f}"
-        parts = use, digest, send_at, at, self.channel, self.priority, request_hash, details
+        parts = use, content_hash, send_at, at, self.channel, self.priority, request_hash, details
         return "|".join(parts)
 
 
@@ -115,11 +119,11 @@ def read_admission(id: str, note: str | None) -> Admission | None:
     """Reads a note; returns None unless its notification was accepted."""
     if note is None or not note.startswith(IdUse.ACCEPTED):
         return None
-    _, digest, send_at, at, channel, priority, *newer = note.split("|", 7)
+    _, content_hash, send_at, at, channel, priority, *newer = note.split("|", 7)
     recipient, template, labels = json.loads(newer[1])[:3] if newer else (None, None, None)
     return Admission(
         id=id,
-        digest=digest,
+        content_hash=content_hash,
         request_hash=newer[0] if newer else "",
         channel=channel,
         priority=priority,

@@ -69,7 +69,7 @@ class Command(Generic[_T]):
 
 
 class Script:
-    """A Lua script, called by its digest.
+    """A Lua script, called by its hash.
 
     redis-py's own class asks in every pipeline whether the server knows the script, which costs a
     round trip. ``SharedRedis`` sends the text only after the server has answered NOSCRIPT.

@@ -149,7 +149,7 @@ class Digest:
 
     id: str
     person: str
-    """The digest of the person's id."""
+    """The hash of the person's id."""
     workflow: str
     priority: str
     """That of the item that opened it."""
@@ -175,7 +175,7 @@ class DigestStore:
     """The digests of all people. Thread-safe. Methods raise ``LedgerUnavailable``.
 
     A ``group`` is a hash of whatever items must have in common to share a digest. A ``person`` is
-    the digest of a person's id. ``retention`` is for how many seconds a digest is kept after it is
+    the hash of a person's id. ``retention`` is for how many seconds a digest is kept after it is
     due or closed.
     """
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from notify.core.message import Envelope
 from notify.ledger.connection import Command, Script, SharedRedis
-from notify.recipients import digest, mask
+from notify.recipients import hash_recipient, mask
 
 # A notification that returns from its delay queue may still wait behind a backlog.
 _KEPT_LONGER: Final = timedelta(hours=1)
@@ -99,4 +99,4 @@ class ThrottleHolds:
         return f"{self._prefix}:held:{id}"
 
     def _index(self, channel: str, recipient: str) -> str:
-        return f"{self._prefix}:held-for:{digest(channel, recipient)}"
+        return f"{self._prefix}:held-for:{hash_recipient(channel, recipient)}"

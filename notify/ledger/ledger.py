@@ -58,8 +58,7 @@ from notify.ledger.records import (
     read_summary,
 )
 from notify.ledger.runs import Runs
-from notify.recipients import digest as recipient_key
-from notify.recipients import mask
+from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import copy_records
 
 _PROGRESS_KEPT: Final = 7 * 86400
@@ -152,13 +151,13 @@ Claim = Claimed | Duplicate | Stale | Conflict | Busy | Unpublished | AwaitingCo
 class NewGeneration:
     """Asks to open the generation of ``envelope``.
 
-    ``archived`` and ``digest`` are the attempt and the content's digest of the dead letter.
+    ``archived`` and ``content_hash`` are the attempt and the content's hash of the dead letter.
     """
 
     envelope: Envelope
     retention: float
     archived: int
-    digest: str
+    content_hash: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -315,7 +314,7 @@ class Ledger:
         id: str,
         claim: Claimed,
         *,
-        digest: str,
+        content_hash: str,
         receipt: Receipt,
         retention: float,
         envelope: Envelope | None = None,
@@ -327,7 +326,7 @@ class Ledger:
         """
         provider = _provider_parts(receipt.provider, receipt.provider_id)
         # The script puts the time in place of %.0f.
-        text = f"v1|{claim.generation}|{claim.attempt}|{digest}|%.0f|{provider}"
+        text = f"v1|{claim.generation}|{claim.attempt}|{content_hash}|%.0f|{provider}"
         entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id, receipt)
         outcome = ("sent", "", "", _ms(retention), text, *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
@@ -407,7 +406,7 @@ class Ledger:
             notification.channel,
             notification.priority,
             mask(notification.recipient),
-            recipient_key(notification.channel, notification.recipient),
+            hash_recipient(notification.channel, notification.recipient),
             envelope.first_queued.timestamp(),
             notification.template,
             dict(notification.labels),
@@ -428,7 +427,7 @@ class Ledger:
         accepted, fields = letter.first_queued or letter.dead_at, letter.notification or {}
         entry = (
             *(id, letter.generation, "cancelled", channel, letter.priority),
-            *(mask(recipient), recipient_key(channel, recipient), accepted.timestamp()),
+            *(mask(recipient), hash_recipient(channel, recipient), accepted.timestamp()),
             *(fields.get("template"), letter.labels, fields.get("callback"), "", ""),
         )
         arguments = (
@@ -575,7 +574,7 @@ class Ledger:
                 envelope.routing_key,
                 envelope.first_queued.isoformat(),
                 replay.archived,
-                replay.digest,
+                replay.content_hash,
                 _details(envelope),
             )
             key = self._key(envelope.notification.id)

@@ -80,7 +80,7 @@ class Record:
     state: str
     generation: int
     attempt: int
-    digest: str
+    content_hash: str
     changed_at: datetime
     created_at: datetime | None = None
     first_queued: str = ""
@@ -141,14 +141,14 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
     if form == "none":
         return None
     if form == "string":
-        _, generation, attempt, digest, ms, provider, provider_id = values[0].split("|")[:7]
+        _, generation, attempt, content_hash, ms, provider, provider_id = values[0].split("|")[:7]
         state = _final_state(provider)
         return Record(
             id=id,
             state=state,
             generation=int(generation),
             attempt=int(attempt),
-            digest=digest,
+            content_hash=content_hash,
             changed_at=_instant(ms),
             provider=provider if state == "sent" else "",
             provider_id=provider_id if state == "sent" else "",
@@ -163,7 +163,7 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
         state=stored[RecordField.STATE],
         generation=int(stored[RecordField.GENERATION]),
         attempt=int(stored[RecordField.ATTEMPT]),
-        digest=stored[RecordField.DIGEST],
+        content_hash=stored[RecordField.CONTENT_HASH],
         changed_at=_instant(stored[RecordField.CHANGED_AT]),
         created_at=_instant(stored[RecordField.CREATED_AT]),
         first_queued=stored.get(RecordField.FIRST_QUEUED, ""),
@@ -182,7 +182,7 @@ def read_record(id: str, reply: Sequence[str]) -> Record | None:
 class RecordSummary:
     """The part of a record that decides whether a notification may be replayed.
 
-    ``lease_until`` is in milliseconds of the Redis server's clock. ``digests`` are that of the
+    ``lease_until`` is in milliseconds of the Redis server's clock. ``hashes`` are that of the
     present content, then those from before replays edited it.
     """
 
@@ -190,24 +190,24 @@ class RecordSummary:
     generation: int
     attempt: int = 0
     lease_until: int = 0
-    digests: tuple[str, ...] = ()
+    hashes: tuple[str, ...] = ()
 
 
 def read_summary(reply: Sequence[Any]) -> RecordSummary:
     """Reads what the script ``SUMMARIES`` replies for a record that exists."""
     if reply[0] == "sent":
         parts = reply[1].split("|")
-        generation, attempt, digest = parts[1:4]
+        generation, attempt, content_hash = parts[1:4]
         state, lease_until = _final_state(parts[5]), 0
         earlier = parts[7] if len(parts) > 7 else ""
     else:
-        state, generation, attempt, digest, lease_until, earlier = reply
+        state, generation, attempt, content_hash, lease_until, earlier = reply
     return RecordSummary(
         state=state,
         generation=int(generation),
         attempt=int(attempt),
         lease_until=int(lease_until or 0),
-        digests=(digest, *filter(None, (earlier or "").split(","))),
+        hashes=(content_hash, *filter(None, (earlier or "").split(","))),
     )
 
 

@@ -7,7 +7,7 @@
 Until its notification is sent, a record is a hash with the fields of ``RecordField``. After that
 it shrinks to one string, from which empty trailing parts may be omitted:
 
-    v1|generation|attempt|digest|time|provider|provider's id|earlier digests|tags
+    v1|generation|attempt|hash|time|provider|provider's id|earlier hashes|tags
 
 A notification that ends as routed or skipped shrinks to the same string, with "=routed" or
 "=skipped" in place of the provider. The scripts treat it as sent: no copy or replay follows it.
@@ -42,10 +42,10 @@ class RecordField(StrEnum):
     STATE = "s"  # sending, waiting, dead or unknown
     GENERATION = "g"
     ATTEMPT = "a"  # the number of the latest attempt
-    DIGEST = "d"
+    CONTENT_HASH = "d"
     # Other hashes that identify a duplicate, each followed by a comma: the request hash, and the
-    # digests that the content had before a replay edited it.
-    EARLIER_DIGESTS = "e"
+    # hashes that the content had before a replay edited it.
+    EARLIER_HASHES = "e"
     OWNER = "o"  # the owner of the latest claim
     LEASE_UNTIL = "l"
     RELEASED = "x"  # "1" if the claim was released before anything was sent
@@ -97,7 +97,7 @@ local function type_of(name) return redis.call('TYPE', name)['ok'] end
 -- Returns the values of these fields of the record; false for a field that is not set.
 local function get(...) return unpack(redis.call('HMGET', key, ...)) end
 -- Returns the parts of a sent record, which these constants index.
-local GENERATION, ATTEMPT, DIGEST, PROVIDER_ID, EARLIER_DIGESTS, TAGS = 2, 3, 4, 7, 8, 9
+local GENERATION, ATTEMPT, CONTENT_HASH, PROVIDER_ID, EARLIER_HASHES, TAGS = 2, 3, 4, 7, 8, 9
 local function get_sent()
   local parts = {}
   for part in string.gmatch(redis.call('GET', key) .. '|', '([^|]*)|') do
@@ -105,13 +105,13 @@ local function get_sent()
   end
   return parts
 end
-local function contains(digests, digest)
-  return digests and string.find(digests, digest .. ',', 1, true) ~= nil
+local function contains(hashes, content_hash)
+  return hashes and string.find(hashes, content_hash .. ',', 1, true) ~= nil
 end
--- Whether the list has a message's digest or request hash. Either of them may be empty.
-local function is_known(digests, digest, request_hash)
-  return digest ~= '' and contains(digests, digest)
-    or request_hash ~= '' and contains(digests, request_hash)
+-- Whether the list has a message's content_hash or request hash. Either of them may be empty.
+local function is_known(hashes, content_hash, request_hash)
+  return content_hash ~= '' and contains(hashes, content_hash)
+    or request_hash ~= '' and contains(hashes, request_hash)
 end
 -- Returns the record's state if this is its latest claim, and false otherwise.
 local function state_under_claim(owner, generation, attempt)
@@ -145,7 +145,7 @@ def _script(body: str) -> Script:
 CLAIM: Final = _script(
     WATCH_FUNCTIONS
     + """
-local owner, generation, attempt, digest, lease, on_unknown, retention, queue, first_queued,
+local owner, generation, attempt, content_hash, lease, on_unknown, retention, queue, first_queued,
   steps_seen, redelivered, first_queued_ms, provider, first_delay, tags,
   request_hash, details, consent_seen, may_wait = unpack(ARGV)
 generation, attempt, lease = tonumber(generation), tonumber(attempt), tonumber(lease)
@@ -157,7 +157,7 @@ local must_wait = consent_lost == 1 and may_wait == '1'
 local function grant(its_generation, its_attempt, is_new)
   if must_wait then return {'awaiting consent'} end
   redis.call('HSET', key, $state, 'sending', $generation, its_generation, $attempt, its_attempt,
-    $digest, digest, $owner, owner, $lease_until, now + lease, $queue, queue,
+    $content_hash, content_hash, $owner, owner, $lease_until, now + lease, $queue, queue,
     $first_queued, first_queued, $provider, provider, $details, details, $changed_at, now,
     is_new and $created_at or $changed_at, now)
   if tags ~= '' then redis.call('HSET', key, $tags, tags) end
@@ -189,7 +189,7 @@ local function record_unknown(its_generation, its_attempt, its_provider, reason,
     step = string.format('{"do":"delay","seconds":%d,"provider":"%s"}', first_delay, its_provider)
   end
   redis.call('HSET', key, $state, retry and 'waiting' or 'unknown', $generation, its_generation,
-    $attempt, its_attempt, $digest, digest, $queue, queue, $first_queued, first_queued,
+    $attempt, its_attempt, $content_hash, content_hash, $queue, queue, $first_queued, first_queued,
     $details, details, $unpublished, '1', $next_step, step, $changed_at, now)
   redis.call('HSETNX', key, $created_at, now)
   redis.call('HDEL', key, $owner, $lease_until)
@@ -206,7 +206,7 @@ local function claim()
     if must_wait and not (predates_loss and redelivered == '1') then return {'awaiting consent'} end
     -- The record takes the place of the HTTP API's note.
     delete_note(KEYS[3], KEYS[4])
-    if request_hash ~= '' then redis.call('HSET', key, $earlier_digests, request_hash .. ',') end
+    if request_hash ~= '' then redis.call('HSET', key, $earlier_hashes, request_hash .. ',') end
     if predates_loss then
       -- The message is older than the last loss of keys: its record may have been among them.
       if redelivered == '1' then
@@ -219,22 +219,23 @@ local function claim()
   end
   if form == 'string' then
     local sent = get_sent()
-    local same = sent[DIGEST] == digest or is_known(sent[EARLIER_DIGESTS], digest, request_hash)
+    local same = sent[CONTENT_HASH] == content_hash
+      or is_known(sent[EARLIER_HASHES], content_hash, request_hash)
     return {same and 'duplicate' or 'conflict'}
   end
 
   -- The prefix "its_" marks values from the record, as opposed to those from the message.
-  local state, its_generation, its_attempt, its_digest, earlier_digests, its_owner, lease_until,
+  local state, its_generation, its_attempt, its_hash, earlier_hashes, its_owner, lease_until,
     released, its_provider, unpublished, next_step = get(
-    $state, $generation, $attempt, $digest, $earlier_digests, $owner, $lease_until,
+    $state, $generation, $attempt, $content_hash, $earlier_hashes, $owner, $lease_until,
     $released, $provider, $unpublished, $next_step)
   its_generation, its_attempt = tonumber(its_generation), tonumber(its_attempt)
   if generation < its_generation and not unpublished and state ~= 'sending' then
     return {'stale', state}
   end
-  if its_digest ~= digest then
+  if its_hash ~= content_hash then
     -- A copy from before a replay's edit, or rendered after a template's edit, is no conflict.
-    return is_known(earlier_digests, digest, request_hash) and {'stale', state} or {'conflict'}
+    return is_known(earlier_hashes, content_hash, request_hash) and {'stale', state} or {'conflict'}
   end
   if state == 'sending' then
     if its_owner == owner then
@@ -276,8 +277,8 @@ if form == 'string' then
   return {steps, repeated and 'ok' or 'lost'}
 end
 -- One read serves the whole script. A missing record has no fields, and so no claim.
-local state, its_owner, its_generation, its_attempt, history_length, earlier_digests, tags = get(
-  $state, $owner, $generation, $attempt, $history_length, $earlier_digests, $tags)
+local state, its_owner, its_generation, its_attempt, history_length, earlier_hashes, tags = get(
+  $state, $owner, $generation, $attempt, $history_length, $earlier_hashes, $tags)
 if its_owner ~= owner or its_generation ~= generation or its_attempt ~= attempt then
   return {steps, 'lost'}
 end
@@ -300,7 +301,7 @@ end
 for json in string.gmatch(new_history, '[^\\n]+') do history_length = add_to_history(json) end
 if new_state == 'sent' then
   add_to_stream(history_length)
-  local suffix = string.gsub('|' .. (earlier_digests or '') .. '|' .. (tags or ''), '|+$$', '')
+  local suffix = string.gsub('|' .. (earlier_hashes or '') .. '|' .. (tags or ''), '|+$$', '')
   redis.call('SET', key, string.format(sent_format, now) .. suffix, 'PX', retention)
 else
   if new_state == 'waiting' and entry ~= '' and get($reported) ~= generation then
@@ -320,14 +321,14 @@ return {steps, 'ok'}
 # marked as published.
 # KEYS: the record and the stream
 END_UNQUEUED: Final = _script("""
-local digest, request_hash, queue, first_queued, tags, next_step, entry, kept = unpack(ARGV)
+local content_hash, request_hash, queue, first_queued, tags, next_step, entry, kept = unpack(ARGV)
 local form = type_of(key)
 if form == 'none' then
   local now = now_ms()
-  redis.call('HSET', key, $state, 'dead', $generation, 1, $attempt, 1, $digest, digest,
+  redis.call('HSET', key, $state, 'dead', $generation, 1, $attempt, 1, $content_hash, content_hash,
     $queue, queue, $first_queued, first_queued, $tags, tags, $next_step, next_step,
     $created_at, now, $changed_at, now)
-  if request_hash ~= '' then redis.call('HSET', key, $earlier_digests, request_hash .. ',') end
+  if request_hash ~= '' then redis.call('HSET', key, $earlier_hashes, request_hash .. ',') end
   redis.call('PEXPIRE', key, kept)
   if entry == '' then
     redis.call('HSET', key, $unpublished, '1')
@@ -389,8 +390,8 @@ return 'ok'
 
 # Opens a new generation for a dead letter. KEYS: the record
 REPLAY: Final = _script("""
-local generation, digest, retention, queue, first_queued, archived_attempt,
-  archived_digest, details = unpack(ARGV)
+local generation, content_hash, retention, queue, first_queued, archived_attempt,
+  archived_hash, details = unpack(ARGV)
 generation = tonumber(generation)
 local now = now_ms()
 local form = type_of(key)
@@ -398,8 +399,8 @@ if form == 'string' then return {'sent', get_sent()[GENERATION]} end
 
 local earlier = ''
 if form == 'hash' then
-  local state, its_generation, its_attempt, lease_until, its_digest, earlier_digests = get(
-    $state, $generation, $attempt, $lease_until, $digest, $earlier_digests)
+  local state, its_generation, its_attempt, lease_until, its_hash, earlier_hashes = get(
+    $state, $generation, $attempt, $lease_until, $content_hash, $earlier_hashes)
   its_generation, its_attempt = tonumber(its_generation), tonumber(its_attempt)
   local repeated = state == 'waiting' and its_generation == generation and its_attempt == 0
   local abandoned = state == 'sending' and tonumber(lease_until) < now
@@ -409,24 +410,25 @@ if form == 'hash' then
   local ended = (state == 'dead' or state == 'unknown' or abandoned or stranded)
     and its_generation < generation
   if not repeated and not ended then return {'in flight', its_generation, state} end
-  earlier = earlier_digests or ''
-  local same = its_digest == archived_digest or (repeated and its_digest == digest)
-    or contains(earlier, archived_digest)
+  earlier = earlier_hashes or ''
+  local same = its_hash == archived_hash or (repeated and its_hash == content_hash)
+    or contains(earlier, archived_hash)
   if not same then return {'conflict', its_generation} end
   -- Another replay may have published this generation with other edits.
-  if repeated and not contains(earlier, its_digest) then earlier = earlier .. its_digest .. ',' end
+  if repeated and not contains(earlier, its_hash) then earlier = earlier .. its_hash .. ',' end
 end
-if archived_digest ~= digest and not contains(earlier, archived_digest) then
-  earlier = earlier .. archived_digest .. ','
+if archived_hash ~= content_hash and not contains(earlier, archived_hash) then
+  earlier = earlier .. archived_hash .. ','
 end
-if contains(earlier, digest) then earlier = string.gsub(earlier, digest .. ',', '') end
+if contains(earlier, content_hash) then earlier = string.gsub(earlier, content_hash .. ',', '') end
 
-redis.call('HSET', key, $state, 'waiting', $generation, generation, $attempt, 0, $digest, digest,
-  $queue, queue, $first_queued, first_queued, $details, details, $changed_at, now)
+redis.call('HSET', key, $state, 'waiting', $generation, generation, $attempt, 0,
+  $content_hash, content_hash, $queue, queue, $first_queued, first_queued, $details, details,
+  $changed_at, now)
 redis.call('HSETNX', key, $created_at, now)
 redis.call('HDEL', key, $unpublished, $next_step, $owner, $lease_until, $worker_deaths, $released,
-  $earlier_digests)
-if earlier ~= '' then redis.call('HSET', key, $earlier_digests, earlier) end
+  $earlier_hashes)
+if earlier ~= '' then redis.call('HSET', key, $earlier_hashes, earlier) end
 redis.call('PEXPIRE', key, retention)
 return {'ok', generation}
 """)
@@ -435,17 +437,17 @@ return {'ok', generation}
 CONFIRM_DELIVERY: Final = _script("""
 local generation, provider_and_id = unpack(ARGV)
 if type_of(key) ~= 'hash' then return 0 end
-local state, its_generation, attempt, digest, earlier_digests, tags = get(
-  $state, $generation, $attempt, $digest, $earlier_digests, $tags)
+local state, its_generation, attempt, content_hash, earlier_hashes, tags = get(
+  $state, $generation, $attempt, $content_hash, $earlier_hashes, $tags)
 if its_generation ~= generation or (state ~= 'unknown' and state ~= 'dead') then return 0 end
-local sent = {'v1', generation, attempt, digest, string.format('%.0f', now_ms()), provider_and_id,
-  earlier_digests or '', tags or ''}
+local sent = {'v1', generation, attempt, content_hash, string.format('%.0f', now_ms()),
+  provider_and_id, earlier_hashes or '', tags or ''}
 redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
 return 1
 """)
 
 # Removes what could identify the recipient: provider responses and ids, the tags and the
-# details. State, generation and digest stay until the record expires, so no stray copy is sent.
+# details. State, generation and hash stay until the record expires, so no stray copy is sent.
 # KEYS: the record and the note's two keys
 ERASE: Final = _script("""
 delete_note(KEYS[2], KEYS[3])
@@ -479,7 +481,7 @@ for i, record in ipairs(KEYS) do
     summaries[i] = {'sent', redis.call('GET', record)}
   elseif form == 'hash' then
     summaries[i] = redis.call('HMGET', record,
-      $state, $generation, $attempt, $digest, $lease_until, $earlier_digests)
+      $state, $generation, $attempt, $content_hash, $lease_until, $earlier_hashes)
   else
     summaries[i] = {'none'}
   end
@@ -498,7 +500,8 @@ for _, record in ipairs(KEYS) do
   if text and string.find(text, ARGV[1], 1, true) then
     local reply = {record, form, text}
     if form == 'hash' then
-      local names = {$state, $generation, $attempt, $digest, $created_at, $changed_at, $next_step}
+      local names = {$state, $generation, $attempt, $content_hash, $created_at, $changed_at,
+        $next_step}
       reply = {record, form}
       for i, value in ipairs(redis.call('HMGET', record, unpack(names))) do
         if value then reply[#reply + 1], reply[#reply + 2] = names[i], value end
@@ -538,11 +541,11 @@ DELETE_NOTE: Final = Script(NOTE_FUNCTIONS + "delete_note(KEYS[1], KEYS[2])")
 
 # The first three arguments of these scripts identify the request.
 _REQUEST: Final = """
-local digest, request_hash, send_at = unpack(ARGV)
+local content_hash, request_hash, send_at = unpack(ARGV)
 local note = get_note(KEYS[2], KEYS[3])
 local is_pending = note and string.sub(note, 1, 8) == 'pending|'
-local function is_same(its_digest, others)
-  return is_known(its_digest .. ',' .. (others or ''), digest, request_hash)
+local function is_same(its_hash, others)
+  return is_known(its_hash .. ',' .. (others or ''), content_hash, request_hash)
 end
 local function note_is_same()
   local parts = {}
@@ -562,9 +565,9 @@ if note then
   if not note_is_same() then return 'conflict' end
 elseif form == 'string' then
   local sent = get_sent()
-  if not is_same(sent[DIGEST], sent[EARLIER_DIGESTS]) then return 'conflict' end
+  if not is_same(sent[CONTENT_HASH], sent[EARLIER_HASHES]) then return 'conflict' end
 elseif form == 'hash' then
-  if not is_same(get($digest, $earlier_digests)) then return 'conflict' end
+  if not is_same(get($content_hash, $earlier_hashes)) then return 'conflict' end
 else
   if pending ~= '' then redis.call('SET', KEYS[2], pending, 'EX', seconds) end
   return 'new'

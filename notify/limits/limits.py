@@ -177,7 +177,7 @@ class Limits:
         self,
         channel: str,
         recipient: str,
-        digest: str,
+        content_hash: str,
         id: str,
         settings: ThrottleSettings,
         *,
@@ -192,7 +192,7 @@ class Limits:
         """
         keys: list[str] = []
         values: list[Any] = [id]
-        windows = {(): settings.per_recipient, (digest,): settings.same_content}
+        windows = {(): settings.per_recipient, (content_hash,): settings.same_content}
         for content, wanted in windows.items():
             if wanted:
                 key = f"{self._prefix}:t:{_hash(channel, recipient, *content)}"

@@ -22,7 +22,7 @@ from notify.providers.plain_bounces import read_plain_bounce
 from notify.providers.receipts import bare_address, read_receipt
 from notify.providers.returned_mail import Fields, ReturnedMail, read_returned_mail
 from notify.providers.smtp_reports import AFTER_RCPT
-from notify.recipients import canonical, digest
+from notify.recipients import canonical, hash_recipient
 
 _MAX_REPORTS: Final = 100
 _KEYWORD: Final = re.compile(r"[a-z-]*")
@@ -114,5 +114,5 @@ def _attributed(receipt: DeliveryReceipt, report: Fields, addressed: set[str]) -
     if final & addressed or original <= final:
         return receipt
     # An alias is not dead just because it forwards to an address that is.
-    alias = digest("email", bare_address(report["original-recipient"]))
+    alias = hash_recipient("email", bare_address(report["original-recipient"]))
     return replace(receipt, recipient_key=alias, suppress=False)

@@ -255,7 +255,7 @@ class MailComposer:
             for attachment, content in files
             if not attachment.inline
         ]
-        # No text can contain its own digest, and every attempt gets the same boundary.
+        # No text can contain its own hash, and every attempt gets the same boundary.
         boundary = f"=_{notification.digest}"
         html = MIMEPart(policy=_POLICY) if notification.body else message
         if notification.html:

@@ -49,7 +49,7 @@ def _encode_multipart(fields: Mapping[str, Any]) -> tuple[str, bytes]:
             head += f'; filename="{name}"\r\nContent-Type: application/octet-stream'
         content = value if isinstance(value, bytes) else as_text(value).encode()
         parts.append(b"%s\r\n\r\n%s" % (head.encode(), content))
-    # No content can contain its own digest.
+    # No content can contain its own hash.
     boundary = sha256(b"".join(parts)).hexdigest()[:32].encode()
     body = b"".join(b"--%s\r\n%s\r\n" % (boundary, part) for part in parts)
     return f"multipart/form-data; boundary={boundary.decode()}", b"%s--%s--\r\n" % (body, boundary)

@@ -69,8 +69,8 @@ def _twilio(request: VendorRequest, key: str) -> bool:
     form = "".join(name + value for name, value in sorted(set(_fields(request.body.decode()))))
     for netloc in (host, f"{host}:{port}"):
         text = url._replace(netloc=netloc).geturl() + form
-        digest = hmac.digest(key.encode(), text.encode(), "sha1")
-        if _same(b64encode(digest).decode(), request.headers.get("x-twilio-signature")):
+        mac = hmac.digest(key.encode(), text.encode(), "sha1")
+        if _same(b64encode(mac).decode(), request.headers.get("x-twilio-signature")):
             return True
     return False
 
@@ -85,11 +85,11 @@ def _vonage(request: VendorRequest, key: str) -> bool:
         return False
     given = str(fields.pop("sig", "")).lower()
     text = "".join(f"&{name}={re.sub('[&=]', '_', str(fields[name]))}" for name in sorted(fields))
-    digests = [hashlib.md5((text + key).encode()).digest()] + [
+    macs = [hashlib.md5((text + key).encode()).digest()] + [
         hmac.digest(key.encode(), text.encode(), method)
         for method in ("md5", "sha1", "sha256", "sha512")
     ]
-    return any(_same(digest.hex(), given) for digest in digests)
+    return any(_same(mac.hex(), given) for mac in macs)
 
 
 def _mailgun(request: VendorRequest, key: str) -> bool:
@@ -99,9 +99,9 @@ def _mailgun(request: VendorRequest, key: str) -> bool:
     """
     signature = find(request.content("json"), "signature")
     text = f"{find(signature, 'timestamp')}{find(signature, 'token')}"
-    digest = hmac.digest(key.encode(), text.encode(), "sha256")
+    mac = hmac.digest(key.encode(), text.encode(), "sha256")
     names = ("signature", "parent-signature")
-    return any(_same(digest.hex(), find(signature, name)) for name in names)
+    return any(_same(mac.hex(), find(signature, name)) for name in names)
 
 
 def _standard_webhooks(request: VendorRequest, key: str) -> bool:
@@ -118,8 +118,8 @@ def _standard_webhooks(request: VendorRequest, key: str) -> bool:
 
 def _meta(request: VendorRequest, key: str) -> bool:
     """Checks an HMAC-SHA256 of the body, as Meta sends it for WhatsApp."""
-    digest = hmac.digest(key.encode(), request.body, "sha256")
-    return _same(f"sha256={digest.hex()}", request.headers.get("x-hub-signature-256"))
+    mac = hmac.digest(key.encode(), request.body, "sha256")
+    return _same(f"sha256={mac.hex()}", request.headers.get("x-hub-signature-256"))
 
 
 def _plivo(request: VendorRequest, key: str) -> bool:

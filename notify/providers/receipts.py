@@ -36,7 +36,7 @@ from notify.providers.receipt_events import has_values, split_events
 from notify.providers.receipt_signatures import CHECKS, VendorRequest
 from notify.providers.smtp_reports import judge_report
 from notify.providers.sns import open_message
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 _GENERATION: Final = re.compile(r"[1-9][0-9]{0,8}")
 # An unlisted code or status is kept unless it could be a phone number, an address or a sentence.
@@ -181,7 +181,7 @@ def read_receipt(
         detail=failure.detail,
         suppress=suppress,
         unsubscribe=suppress and _is_listed(event, word, spec.unsubscribes),
-        recipient_key=digest(scope.channel, address) if address else "",
+        recipient_key=hash_recipient(scope.channel, address) if address else "",
         part=_text(event, spec.part, PROVIDER_ID),
         parts=read_parts(event, spec.parts),
     )

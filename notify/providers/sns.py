@@ -83,9 +83,9 @@ def _verify(fields: dict[str, str], endpoint: _Endpoint, now: datetime) -> None:
     """Raises ``ForgedReceipt`` unless Amazon has signed the fields."""
     url = fields.get("SigningCertURL", "")
     path = url.removeprefix(endpoint.url)
-    digest = _HASHES.get(fields.get("SignatureVersion", ""))
+    algorithm = _HASHES.get(fields.get("SignatureVersion", ""))
     # A pattern for all of Amazon's hosts would not do: some of them serve its customers' files.
-    if digest is None or path == url or not _CERTIFICATE_PATH.fullmatch(path):
+    if algorithm is None or path == url or not _CERTIFICATE_PATH.fullmatch(path):
         raise ForgedReceipt("signature")
     certificate = _certificate(endpoint, path)
     key = certificate.public_key()
@@ -94,7 +94,7 @@ def _verify(fields: dict[str, str], endpoint: _Endpoint, now: datetime) -> None:
     text = "".join(f"{name}\n{fields[name]}\n" for name in _SIGNED_FIELDS if name in fields)
     try:
         signature = b64decode(fields.get("Signature", ""))
-        key.verify(signature, text.encode(), padding.PKCS1v15(), digest())
+        key.verify(signature, text.encode(), padding.PKCS1v15(), algorithm())
     except (InvalidSignature, ValueError):
         raise ForgedReceipt("signature") from None
 

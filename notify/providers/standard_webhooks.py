@@ -21,7 +21,7 @@ from notify.core.untrusted_json import read_json
 # The clock difference that the Standard Webhooks libraries accept, in either direction.
 TOLERANCE: Final = 300.0
 _SECONDS: Final = re.compile(r"[0-9]{1,11}")
-_DIGEST_SIZE: Final = 32
+_MAC_SIZE: Final = 32
 
 
 def headers(id: str, timestamp: int, body: bytes, secrets: Sequence[str]) -> dict[str, str]:
@@ -54,8 +54,8 @@ def rejection_reason(
     """
     if not _SECONDS.fullmatch(timestamp):
         return "malformed: the timestamp must be whole epoch seconds"
-    digests = _parse_signatures(signature)
-    if not digests:
+    macs = _parse_signatures(signature)
+    if not macs:
         return 'malformed: the signature must have "v1," and base64 of 32 bytes'
 
     def is_signed(content: bytes) -> bool:
@@ -63,8 +63,8 @@ def rejection_reason(
             expected = _sign(secret, id, int(timestamp), content.decode())
         except UnicodeError:  # webhooks are text, so nobody has signed this
             return False
-        digest = b64decode(expected.partition(",")[2])
-        return any(hmac.compare_digest(digest, each) for each in digests)
+        mac = b64decode(expected.partition(",")[2])
+        return any(hmac.compare_digest(mac, each) for each in macs)
 
     if not is_signed(body):
         # Undo the two changes that receivers often make to a body by accident.
@@ -91,11 +91,11 @@ def _sign(secret: str, id: str, timestamp: int, body: str) -> str:
 
 
 def _parse_signatures(header: str) -> list[bytes]:
-    """Return the digests of version 1. Senders may add other versions, which are ignored."""
-    digests = []
+    """Return the signatures of version 1. Senders may add other versions, which are ignored."""
+    macs = []
     for signature in header.split():
         version, _, encoded = signature.partition(",")
         if version == "v1":
             with suppress(ValueError):
-                digests.append(b64decode(encoded, validate=True))
-    return [digest for digest in digests if len(digest) == _DIGEST_SIZE]
+                macs.append(b64decode(encoded, validate=True))
+    return [mac for mac in macs if len(mac) == _MAC_SIZE]

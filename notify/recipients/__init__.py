@@ -4,7 +4,7 @@ Every entry point reads a recipient with ``read_recipient``. ``Notification`` th
 syntax, with ``core.recipient_syntax``.
 """
 
-from notify.recipients.identity import canonical, destination, digest
+from notify.recipients.identity import canonical, destination, hash_recipient
 from notify.recipients.masking import mask
 from notify.recipients.phones import (
     Phone,
@@ -20,7 +20,7 @@ __all__ = [
     "canonical",
     "channel_of",
     "destination",
-    "digest",
+    "hash_recipient",
     "is_region",
     "load_numbering_plans",
     "mask",

@@ -9,7 +9,7 @@ from notify.core.copies import CopyRecord, LeftOut
 from notify.core.email_fields import COPY_FIELDS, Mailbox, read_mailboxes
 from notify.core.notification import Notification
 from notify.errors import InvalidNotification
-from notify.recipients.identity import canonical, digest
+from notify.recipients.identity import canonical, hash_recipient
 from notify.recipients.masking import mask
 
 
@@ -35,11 +35,11 @@ def copy_records(
 ) -> tuple[CopyRecord, ...]:
     """Returns the copies as the notification's record holds them."""
     channel = notification.channel
-    failures = {digest(channel, each.address): each for each in left_out}
+    failures = {hash_recipient(channel, each.address): each for each in left_out}
     records = []
     for kind, (address, _) in copies_of(notification):
         record = CopyRecord(
-            kind=kind, recipient=mask(address), recipient_key=digest(channel, address)
+            kind=kind, recipient=mask(address), recipient_key=hash_recipient(channel, address)
         )
         if failure := failures.get(record.recipient_key):
             record = replace(record, reason=str(failure.reason), code=failure.code[:64] or None)
@@ -62,7 +62,7 @@ def stored_copies(values: Mapping[str, Any]) -> tuple[CopyRecord, ...]:
 
 
 def without_copies(values: Mapping[str, Any], keys: Collection[str]) -> dict[str, Any]:
-    """Returns the JSON form of a notification or schedule without the copies to these digests."""
+    """Returns the JSON form of a notification or schedule without the copies to these hashes."""
     changed = dict(values)
     for kind in COPY_FIELDS:
         with suppress(InvalidNotification):
@@ -76,4 +76,4 @@ def without_copies(values: Mapping[str, Any], keys: Collection[str]) -> dict[str
 
 
 def _key_of(mailbox: str) -> str:
-    return digest("email", Mailbox.parse(mailbox).address)
+    return hash_recipient("email", Mailbox.parse(mailbox).address)

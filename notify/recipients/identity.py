@@ -30,7 +30,7 @@ def canonical(channel: str, recipient: str) -> str:
     return _canonical_url(recipient) if kind is URL else recipient
 
 
-def digest(channel: str, recipient: str) -> str:
+def hash_recipient(channel: str, recipient: str) -> str:
     """A 128-bit hash that replaces the recipient in keys, since keys get logged and dumped."""
     spelling = canonical(channel, recipient)
     content = f"{channel}\0{spelling}".encode(errors="replace")

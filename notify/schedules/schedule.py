@@ -198,8 +198,8 @@ class Schedule(Recurrence):
         earliest = quiet[1] if quiet else planned
         if not self.jitter:
             return earliest
-        digest = sha256(occurrence_id(self.name, earliest).encode()).digest()
-        share = int.from_bytes(digest[:6]) / 2.0**48
+        hashed = sha256(occurrence_id(self.name, earliest).encode()).digest()
+        share = int.from_bytes(hashed[:6]) / 2.0**48
         later = earliest + timedelta(seconds=share * self.jitter)
         following = self.next_after(earliest)
         later = later if following is None else min(later, following)

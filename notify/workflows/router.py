@@ -24,7 +24,7 @@ from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
 from notify.ledger import AttemptRecord, Command
 from notify.ledger.runs import FixedStep, RunState
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from notify.stores import Stores
 from notify.workflows.digests import Digests, is_digest
 from notify.workflows.evaluation import Evaluation
@@ -295,7 +295,10 @@ def _new_step(
 ) -> FixedStep:
     """A step for the usable recipients on these channels. Its lists compare equal after JSON."""
     messages = {
-        message_id(evaluation.run.id, channel, digest(channel, recipient)): [channel, recipient]
+        message_id(evaluation.run.id, channel, hash_recipient(channel, recipient)): [
+            channel,
+            recipient,
+        ]
         for channel in channels
         for recipient in reach[channel].recipients
     }

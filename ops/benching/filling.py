@@ -17,7 +17,7 @@ from notify.archive import Store
 from notify.archive.columns import micros
 from notify.archive.records.rows import label_key
 from notify.archive.schema import METADATA
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 # The first got every hundredth notification; the other got twenty, like everybody else.
 ON_CALL: Final = "+491701000000"
@@ -107,8 +107,8 @@ def _add_records(connection: Connection, records: int) -> None:
         provider_id=f"CASE WHEN n = 11 THEN 'SM11' WHEN n % 10 > 0 THEN {_scattered('n')} END",
         priority="'normal'",
         recipient="'+49***00'",
-        recipient_key=f"CASE WHEN n % 99 = 0 THEN '{digest('sms', ON_CALL)}'"
-        f" WHEN n % 3 = 1 AND {person} = 3 THEN '{digest('sms', CUSTOMER)}'"
+        recipient_key=f"CASE WHEN n % 99 = 0 THEN '{hash_recipient('sms', ON_CALL)}'"
+        f" WHEN n % 3 = 1 AND {person} = 3 THEN '{hash_recipient('sms', CUSTOMER)}'"
         f" ELSE {_scattered(f'{person} * 3 + n % 3')} END",
         template=f"CASE WHEN NOT {hook} THEN {_pick('n', ['code-', 'code-', 'invoice-'])}"
         " || (n % 11 / 4) END",

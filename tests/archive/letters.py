@@ -67,7 +67,7 @@ def record_sent(ledger: Ledger, notification: Notification) -> None:
     ledger.record_sent(
         notification.id,
         claim,
-        digest=notification.digest,
+        content_hash=notification.digest,
         receipt=receipt,
         retention=600,
         envelope=envelope,

@@ -17,7 +17,7 @@ from notify.config import ArchiveSettings
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from tests.archive.conftest import on_sqlite
 from tests.archive.letters import ATTEMPT, NOW, dead, raw
 
@@ -34,7 +34,7 @@ def sent(id: str = "n-1", to: str = ADA, day: int = 0, **changes: Any) -> Notifi
         channel="sms",
         priority="normal",
         recipient="+49***",
-        recipient_key=digest("sms", to),
+        recipient_key=hash_recipient("sms", to),
         created_at=at,
         changed_at=at + SECOND,
         sent_at=at + SECOND,

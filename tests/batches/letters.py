@@ -79,7 +79,7 @@ def deliver(deployment: Deployment, notification: Notification, generation: int)
     deployment.ledger.record_sent(
         notification.id,
         claim,
-        digest=notification.digest,
+        content_hash=notification.digest,
         receipt=Receipt(provider="texts"),
         retention=RETENTION,
     )

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from notify.ledger.consent.suppressions import ImportedSuppression
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from tests.batches.bills import PHONE, configure
 from tests.tables.files import xlsx
 
@@ -83,7 +83,7 @@ def test_an_export_restores_every_entry(offline, import_, stored, tmp_path):
         ImportedSuppression(
             channel=channel,
             recipient="m***@example.com" if "masked" in recipient else recipient,
-            digest=digest(channel, recipient),
+            recipient_key=hash_recipient(channel, recipient),
             reason="=reason",
             source="texts",
             by="",

@@ -14,13 +14,13 @@ from notify.ledger.consent.suppressions import ImportedSuppression
 from notify.ledger.consent.sync import PAGE
 from notify.ledger.consent.watch import ConsentWatch
 from notify.operations.people.consent import erase_history, history, needs_restore, restore
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from tests.consent.conftest import Site
 
 pytestmark = [pytest.mark.redis]
 
 ADA, BO = "ada@example.com", "bo@example.com"
-SUBJECT = suppression_subject("email", digest("email", ADA))
+SUBJECT = suppression_subject("email", hash_recipient("email", ADA))
 
 
 def suppress(site, address=ADA, reason="requested", **more):
@@ -30,7 +30,10 @@ def suppress(site, address=ADA, reason="requested", **more):
 
 
 def add_like_an_earlier_release(site, address):
-    name, since = digest("email", address), round(datetime.now(UTC).timestamp() * 1e6) + 2000
+    name, since = (
+        hash_recipient("email", address),
+        round(datetime.now(UTC).timestamp() * 1e6) + 2000,
+    )
     fields = {"recipient": address, "reason": "opted_out", "source": "ses", "by": ""}
     site.redis.client.hset(f"{site.prefix}:b:email:{name}", mapping=fields | {"since": since})
     site.redis.client.zadd(f"{site.prefix}:b:email", {name: since})
@@ -159,7 +162,7 @@ def test_notifications_wait_until_the_last_page_is_restored(site):
     addresses = [f"u{n}@example.com" for n in range(2 * PAGE + 1)]
     notes = {"channel": "email", "reason": "moved", "source": "import", "by": ""}
     site.suppressions.add_many(
-        ImportedSuppression(recipient=each, digest=digest("email", each), **notes)
+        ImportedSuppression(recipient=each, recipient_key=hash_recipient("email", each), **notes)
         for each in addresses
     )
     site.archive()
@@ -262,7 +265,7 @@ def test_erasing_leaves_only_the_opt_outs_under_their_digests(site, lost):
     erase_history(site)
 
     stored = archived_text(site)
-    gone = digest("email", "gone@example.com"), digest("email", "never@example.com")
+    gone = hash_recipient("email", "gone@example.com"), hash_recipient("email", "never@example.com")
     assert [each for each in (ADA, "gone@", "Berlin", "ttttt", *gone) if each in stored] == []
     assert len(site.changes) == 0
     for subject in (SUBJECT, person_subject(person_key("u1"))):

@@ -279,7 +279,7 @@ def test_suppressions_are_masked_need_their_own_scope_and_removals_are_audited(s
     stored = site.stores.suppressions.get("sms", number)
     listed = call("crm", "GET")
     assert number not in listed.text
-    assert stored.digest[:12] not in listed.text
+    assert stored.recipient_key[:12] not in listed.text
     path = f"/{listed.json()['suppressions'][0]['id']}"
 
     assert call("old", "GET").status_code == 403

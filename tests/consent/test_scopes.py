@@ -18,7 +18,7 @@ from notify.ledger import SharedRedis
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.consent.sync import ConsentSync
 from notify.providers.receipts import read_receipt
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 pytestmark = [pytest.mark.redis]
 
@@ -168,7 +168,7 @@ def test_the_sms_profiles_words_tell_a_stop_from_a_dead_number():
 def test_an_application_cannot_remove_a_stop_or_a_complaint(
     stored, reason, source, by, result, erased
 ):
-    key = stored.add("sms", NUMBER, reason=reason, source=source, by=by).digest
+    key = stored.add("sms", NUMBER, reason=reason, source=source, by=by).recipient_key
     if erased:
         stored.erase("sms", NUMBER)
     assert stored.remove_unprotected("sms", key, by="api:shop") == result
@@ -179,7 +179,10 @@ def test_a_stop_that_arrives_during_a_removal_stays(stored, monkeypatch):
     before = stored.add("sms", NUMBER, reason="requested", source="api")
     stored.apply_reply(reply("STOP", 0))
     monkeypatch.setattr(stored, "get_by_key", lambda *_: monkeypatch.undo() or before)
-    assert stored.remove_unprotected("sms", digest("sms", NUMBER), by="api:shop") == "protected"
+    assert (
+        stored.remove_unprotected("sms", hash_recipient("sms", NUMBER), by="api:shop")
+        == "protected"
+    )
 
 
 @pytest.mark.parametrize(

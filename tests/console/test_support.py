@@ -17,7 +17,7 @@ from notify.config import load_settings
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason, TemporaryFailure
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from notify.schedules.store import Schedules
 from notify.testing.sandbox import Answer
 from tests import provision
@@ -153,7 +153,7 @@ def test_a_newcomer_finds_why_a_text_did_not_arrive_and_sends_it_to_the_right_nu
     expect(page.locator("tbody tr")).to_have_count(1)
     check_page(page, "actions")
     for trace in (*urls, site.processes[0].text()):
-        assert not re.search(f"11100(01|10)|111-0001|{digest('sms', wrong)[:12]}", trace)
+        assert not re.search(f"11100(01|10)|111-0001|{hash_recipient('sms', wrong)[:12]}", trace)
 
     assert (answer := page.goto("/providers/sms/texts/pause")) and answer.status == 403
     says(page, "needs the operator role; you are support")

@@ -34,7 +34,13 @@ NOW = datetime(2026, 12, 1, tzinfo=UTC)
 BUSY = TemporaryFailure(Reason.PROVIDER_BUSY)
 TOO_MUCH = TemporaryFailure(Reason.PROVIDER_BUSY, code="429", slow_down=True)
 OPTED_OUT = Suppression(
-    channel="sms", recipient="", digest="", reason="requested", source="operator", by="", since=NOW
+    channel="sms",
+    recipient="",
+    recipient_key="",
+    reason="requested",
+    source="operator",
+    by="",
+    since=NOW,
 )
 
 

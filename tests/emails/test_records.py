@@ -14,7 +14,7 @@ from notify.core.record import NotificationRecord, State
 from notify.core.settlement import apply_receipt, settle, whom_to_suppress
 from notify.core.status import Ending, StatusEvidence, may_have_arrived
 from notify.operations.lookup.story import copy_status
-from notify.recipients import digest, mask
+from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import copy_records
 from tests.archive.letters import NOW
 from tests.providers.values import ADDRESS, mail
@@ -29,7 +29,7 @@ RECORD = NotificationRecord(
     channel="email",
     priority="normal",
     recipient=mask(ADDRESS),
-    recipient_key=digest("email", ADDRESS),
+    recipient_key=hash_recipient("email", ADDRESS),
     created_at=NOW,
     changed_at=NOW,
     sent_at=NOW,
@@ -39,7 +39,7 @@ RECORD = NotificationRecord(
 
 
 def about(address, state="undelivered", **changes):
-    key = address and digest("email", address)
+    key = address and hash_recipient("email", address)
     suppress = state != "delivered"
     return receipt(state, channel="email", recipient_key=key, suppress=suppress, **changes)
 
@@ -62,7 +62,7 @@ def test_a_receipt_counts_for_the_address_that_it_names(event, state, copy_state
     record = settle(RECORD, [event])
     assert (record.state, copy_status(record, *record.copies, [event]).state) == (state, copy_state)
     named = whom_to_suppress(event, record)
-    assert (named and named.recipient_key) == (suppressed and digest("email", suppressed))
+    assert (named and named.recipient_key) == (suppressed and hash_recipient("email", suppressed))
 
 
 def test_a_receipt_needs_no_address_if_every_copy_was_left_out():
@@ -80,7 +80,7 @@ def test_the_bounce_of_a_copy_does_not_make_a_replay_safe():
 
 
 def test_an_erased_copy_stays_apart_from_the_recipient(archive_url):
-    keys = [digest("email", MARY)]
+    keys = [hash_recipient("email", MARY)]
     dead = Envelope(notification=mail(id="n-2", bcc=["books@example.com", MARY.upper()]))
     with closing(Store(archive_url)) as letters:
         letters.create()

@@ -20,7 +20,7 @@ import requests
 from notify import Attachment, InvalidNotification, Schedules, load_settings
 from notify.core.message import Envelope
 from notify.errors import InvalidInput
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from notify.stores import Stores
 from notify.testing.sandbox import Answer, Sandbox
 from tests.deployment import PROVIDERS, ROOT, Deployment
@@ -330,7 +330,7 @@ def test_erasing_a_person_removes_their_copies_and_keeps_the_emails(site, people
     assert (found["copies"], found["copied_letters"], found["schedules"]) == (0, [], [])
     with site.store.reading() as connection:
         dump = "".join(connection.connection.dbapi_connection.iterdump())
-    assert [each for each in (mary, "Shelley", digest("email", mary)) if each in dump] == []
+    assert [each for each in (mary, "Shelley", hash_recipient("email", mary)) if each in dump] == []
     assert [each["recipient"] for each in site.shop.get(sent).json()["copies"]] == [
         "erased",
         "c***@example.com",

@@ -76,7 +76,7 @@ class LedgerDriver:
             return self.ledger.record_sent(
                 ID,
                 claim,
-                digest=self.notification.digest,
+                content_hash=self.notification.digest,
                 receipt=receipt,
                 retention=RETENTION,
                 envelope=envelope,
@@ -105,7 +105,7 @@ class LedgerDriver:
             envelope=self.envelope(generation, **changes),
             retention=RETENTION,
             archived=archived,
-            digest=self.notification.digest,
+            content_hash=self.notification.digest,
         )
         return self.ledger.replay([replaying])[0].answer
 

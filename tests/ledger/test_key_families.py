@@ -60,9 +60,11 @@ def stores(driver, redis_url):
         )
 
 
-def admission(id, digest="d1"):
+def admission(id, content_hash="d1"):
     now = datetime.now(UTC).replace(microsecond=0)
-    return Admission(id=id, digest=digest, channel="sms", priority="normal", at=now, kept=600)
+    return Admission(
+        id=id, content_hash=content_hash, channel="sms", priority="normal", at=now, kept=600
+    )
 
 
 def cancellation(id):
@@ -131,7 +133,7 @@ def use_everywhere(text, stores, driver):
     stores.admissions.for_test_keys.settle([(admission(text), False)])
     stores.admissions.reserve([(admission(text), True)])
     stores.admissions.settle([(admission(text), True)])
-    assert stores.ledger.admission(text).digest == "d1"
+    assert stores.ledger.admission(text).content_hash == "d1"
     stores.ledger.forget_admission(text)
     stores.admissions.settle([(admission(text), False)])
     stores.admissions.take_tokens(text, 1, rate=0.001, burst=1)
@@ -205,7 +207,9 @@ def test_a_note_of_an_earlier_release_counts_until_it_ends(end, stores, driver):
     key = f"{driver.prefix}:a:{ID}"
     driver.raw.set(key, "accepted|d1||1790000000.000|sms|urgent", ex=600)
     assert stores.ledger.admission(ID).priority == "urgent"
-    uses = stores.admissions.reserve([(admission(ID), True), (admission(ID, digest="d2"), True)])
+    uses = stores.admissions.reserve(
+        [(admission(ID), True), (admission(ID, content_hash="d2"), True)]
+    )
     assert uses == [IdUse.ACCEPTED, IdUse.CONFLICT]
 
     if end == "claim":

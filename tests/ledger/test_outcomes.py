@@ -164,11 +164,13 @@ def test_a_delivered_record_is_small_and_reads_back(
     claim = driver.claimed(2**31 - 1, 2**31 - 1)
     receipt = Receipt(provider="p" * 32, provider_id=provider_id)
     digest = driver.notification.digest
-    assert driver.ledger.record_sent(ID, claim, digest=digest, receipt=receipt, retention=RETENTION)
+    assert driver.ledger.record_sent(
+        ID, claim, content_hash=digest, receipt=receipt, retention=RETENTION
+    )
     assert len(driver.dump().encode()) <= 150
     record = driver.ledger.record(ID)
     assert record is not None
-    assert (record.state, record.digest, record.provider) == ("sent", digest, "p" * 32)
+    assert (record.state, record.content_hash, record.provider) == ("sent", digest, "p" * 32)
     assert (record.generation, record.attempt) == (2**31 - 1, 2**31 - 1)
     assert record.provider_id == kept or (kept is None and set(record.provider_id) == {"x"})
     assert abs(record.changed_at.timestamp() - driver.ledger.now().timestamp()) < 5

@@ -12,7 +12,7 @@ from notify.core.person import MAX_DEVICES, Person, Preference, RegisteredDevice
 from notify.ledger import SharedRedis
 from notify.ledger.consent.changes import ChangeLog
 from notify.ledger.consent.people import PersonStore, PersonUpdate
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 pytestmark = pytest.mark.redis
 
@@ -64,7 +64,7 @@ def update(store, id="ada", by="shop", **change):
 
 
 def test_a_persons_key_is_the_digest_of_the_recipient_of_their_runs():
-    assert digest("person", "ada") == ADA
+    assert hash_recipient("person", "ada") == ADA
 
 
 def test_an_unknown_person_is_empty(store):
@@ -190,7 +190,7 @@ def test_erasing_leaves_only_its_time_and_the_opt_outs(store, clock, raw, prefix
     opt_out = Preference(category="news", channel="email", enabled=False, at=before, by="")
     assert store.get_by_key(ADA) == Person(key=ADA, preferences=(opt_out,), erased_at=clock.now)
     assert not store.get("ada").exists
-    assert not raw.exists(f"{prefix}:device:{digest('push', PHONE)}")
+    assert not raw.exists(f"{prefix}:device:{hash_recipient('push', PHONE)}")
 
     clock.seconds += 1
     again = update(store, fields={"email": "ada@example.com"})

@@ -13,7 +13,7 @@ from notify.errors import LedgerUnavailable, NotFound
 from notify.ledger.runs import FixedStep, RunState
 from notify.operations.people.consent import erase_history, history, restore
 from notify.operations.people.subject import parse_person
-from notify.recipients import digest, mask
+from notify.recipients import hash_recipient, mask
 from notify.stores import Stores
 from tests.archive.letters import dead
 from tests.privacy.contents import everything
@@ -46,7 +46,7 @@ def record(id, channel, recipient, labels=None):
         channel=channel,
         priority="normal",
         recipient=mask(recipient),
-        recipient_key=digest(channel, recipient),
+        recipient_key=hash_recipient(channel, recipient),
         labels=labels or {},
         created_at=now,
         changed_at=now,
@@ -244,7 +244,7 @@ def test_an_id_is_not_searched_for_in_texts(data, stores, people):
     assert erase(data, "person:42").left == []
 
     assert stores.dead_letters.get("parcel-42")[0].letter.notification == {"body": "Parcel 42"}
-    assert "order-42" in [each.id for each in data.archive.records([digest("sms", NUMBER)])]
+    assert "order-42" in [each.id for each in data.archive.records([hash_recipient("sms", NUMBER)])]
 
 
 def test_nothing_is_erased_while_redis_lacks_the_people(data, stores, people):

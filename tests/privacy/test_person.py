@@ -4,7 +4,7 @@ import pytest
 
 from notify.errors import InvalidInput
 from notify.operations.people.subject import parse_person
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 NUMBER = "+4915112345678"
 ADDRESS = "ada.lovelace@example.com"
@@ -24,7 +24,7 @@ HOOK = "https://example.com/hooks/7"
 def test_who_is_meant(written: str, channel: str, recipient: str) -> None:
     found = parse_person(written, "DE")
     assert (found.channel, found.recipient) == (channel, recipient)
-    assert found.key == digest(channel, recipient)
+    assert found.key == hash_recipient(channel, recipient)
 
 
 @pytest.mark.parametrize("written", ["", "ada", "12", "ada@", "https://", "0151 1234567"])

@@ -8,7 +8,7 @@ from notify.errors import ForgedReceipt, InvalidInput
 from notify.providers.bounces import read_bounces
 from notify.providers.receipts import read_receipt
 from notify.providers.smtp_replies import SmtpStage, refusal
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from tests.providers.test_receipts import NOW, provider_named, settings, written
 from tests.providers.test_smtp_refusals import REPLIES
 
@@ -87,7 +87,7 @@ def effects(mail, settings):
 def test_only_a_dead_address_is_suppressed(settings, original, action, status, reply, expected):
     receipt = read(bounced(original, action, status, reply), settings)
     assert (receipt.state, receipt.code, receipt.suppress) == expected
-    assert receipt.recipient_key == digest("email", ADA)
+    assert receipt.recipient_key == hash_recipient("email", ADA)
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def test_other_forms_of_a_report(settings, original, old, new, is_ada):
     receipt = read(bounced(original).replace(old, new), settings)
     assert (receipt.state, receipt.suppress) == ("undelivered", True)
     # The other address may be a hidden copy. If it is not, the archiver suppresses nobody.
-    assert (receipt.recipient_key == digest("email", ADA)) == is_ada
+    assert (receipt.recipient_key == hash_recipient("email", ADA)) == is_ada
 
 
 EXIM = """This message was created automatically by mail delivery software.
@@ -208,7 +208,10 @@ def test_the_original_may_be_quoted_or_encoded(settings, original):
 def test_each_address_gets_its_own_receipt(settings, original):
     copied = b"Cc: Bob <bob@example.com>\r\n" + original
     full, dead = "552 5.2.2 Mailbox full", "550 5.1.1 User unknown"
-    expected = [(digest("email", ADA), False), (digest("email", "bob@example.com"), True)]
+    expected = [
+        (hash_recipient("email", ADA), False),
+        (hash_recipient("email", "bob@example.com"), True),
+    ]
     groups = fields(reply=full) + fields("bob@example.com", reply=dead)
     assert effects(report(copied, groups), settings) == expected
     text = EXIM.format(f"{ADA}\n    {full}\n  bob@example.com\n    {dead}")
@@ -219,7 +222,7 @@ def test_an_alias_is_not_suppressed_for_the_address_behind_it(settings, original
     groups = f"Original-Recipient: rfc822;{ADA}\n" + fields("old@example.org")
     text = EXIM.format(f"old@example.org\n    (generated from {ADA})\n    550 5.1.1 User unknown")
     for mail in (report(original, groups), plain(original, text)):
-        assert effects(mail, settings) == [(digest("email", ADA), False)]
+        assert effects(mail, settings) == [(hash_recipient("email", ADA), False)]
 
 
 def test_the_content_of_the_original_is_not_read_as_a_report(settings, original):
@@ -256,7 +259,7 @@ def test_our_subject_is_not_read_as_the_servers_words(settings, original):
 def test_a_complaint_is_an_opt_out(settings, original):
     named = read(complaint(original, more=f"Original-Rcpt-To: <{ADA}>\n"), settings)
     assert (named.state, named.suppress) == ("opted_out", True)
-    assert named.recipient_key == digest("email", ADA)
+    assert named.recipient_key == hash_recipient("email", ADA)
     assert effects(complaint(original, "Fraud"), settings) == [("", True)]
     for kind in ("not-spam", "auth-failure"):
         with pytest.raises(InvalidInput, match="not a complaint"):

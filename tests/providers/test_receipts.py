@@ -20,7 +20,7 @@ from notify.providers.mail_message import MailComposer
 from notify.providers.receipt_events import split_events
 from notify.providers.receipt_signatures import CHECKS, VendorRequest
 from notify.providers.receipts import read_events, read_receipt
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from notify.testing.sandbox import Answer, Sandbox
 from tests.providers.values import mail, sms, sms_settings
 from tests.unit.configs import EMAIL, SMS, load, problems
@@ -180,8 +180,8 @@ def test_each_recipient_of_an_event_gets_a_receipt(settings: Settings) -> None:
     events = split_events(body, provider.receipt_spec)
     receipts = [read_receipt(each, provider.receipt_spec, scope, NOW) for each in events]
     assert [(each.recipient_key, each.suppress) for each in receipts] == [
-        (digest("email", "ada@example.com"), True),
-        (digest("email", "bob@example.com"), False),
+        (hash_recipient("email", "ada@example.com"), True),
+        (hash_recipient("email", "bob@example.com"), False),
     ]
 
 

@@ -10,7 +10,7 @@ from notify.config.profiles import shipped
 from notify.core.devices import Device
 from notify.providers.answers import lookup, read_body
 from notify.providers.http import Response
-from notify.recipients import channel_of, digest, mask
+from notify.recipients import channel_of, hash_recipient, mask
 from notify.testing import FakeClient
 from notify.testing.sandbox import example_device
 
@@ -50,9 +50,9 @@ def test_a_browsers_keys_may_be_in_standard_base64():
 
 def test_a_device_is_identified_by_its_token_or_endpoint():
     other_keys = example_device("web", "bo").partition("#")[2]
-    assert digest("push", WEB) == digest("push", f"{ENDPOINT}#{other_keys}")
-    assert digest("push", IOS) == digest("push", f"ios:{IOS[4:].upper()}")
-    assert digest("push", ANDROID) != digest("push", ANDROID.lower())
+    assert hash_recipient("push", WEB) == hash_recipient("push", f"{ENDPOINT}#{other_keys}")
+    assert hash_recipient("push", IOS) == hash_recipient("push", f"ios:{IOS[4:].upper()}")
+    assert hash_recipient("push", ANDROID) != hash_recipient("push", ANDROID.lower())
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from notify.errors import InvalidInput
 from notify.ledger import SharedRedis
 from notify.ledger.consent.suppressions import SuppressionList
-from notify.recipients import canonical, digest
+from notify.recipients import canonical, hash_recipient
 from tests.suppressions.values import HOOK, MAIL, PHONE
 
 SAME = [
@@ -38,16 +38,20 @@ OTHERS = [
 @pytest.mark.parametrize(("channel", "one", "other"), SAME)
 def test_the_same(channel: str, one: str, other: str) -> None:
     assert canonical(channel, one) == canonical(channel, other)
-    assert digest(channel, one) == digest(channel, other)
+    assert hash_recipient(channel, one) == hash_recipient(channel, other)
 
 
 @pytest.mark.parametrize(("channel", "one", "other"), OTHERS)
 def test_others(channel: str, one: str, other: str) -> None:
-    assert digest(channel, one) != digest(channel, other)
+    assert hash_recipient(channel, one) != hash_recipient(channel, other)
 
 
 def test_a_recipient_of_one_channel_is_none_of_another() -> None:
-    assert digest("sms", MAIL) != digest("email", MAIL) != digest("webhook", MAIL)
+    assert (
+        hash_recipient("sms", MAIL)
+        != hash_recipient("email", MAIL)
+        != hash_recipient("webhook", MAIL)
+    )
 
 
 @given(channel=st.sampled_from(["sms", "email", "webhook"]), recipient=st.text(max_size=60))

@@ -16,7 +16,7 @@ from notify.ledger.consent.suppressions import (
     Suppression,
     SuppressionList,
 )
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, Clock, hook
 
 pytestmark = pytest.mark.redis
@@ -56,7 +56,7 @@ def test_only_failures_for_so_long(
     assert given_up == Suppression(
         channel="webhook",
         recipient=HOOK,
-        digest=digest("webhook", HOOK),
+        recipient_key=hash_recipient("webhook", HOOK),
         reason=ENDPOINT_FAILING,
         source="notify",
         by="",
@@ -142,7 +142,7 @@ def test_those_that_fail_can_be_listed(
     assert first == FailureStreak(
         channel="webhook",
         recipient=HOOK,
-        digest=digest("webhook", HOOK),
+        recipient_key=hash_recipient("webhook", HOOK),
         failures=2,
         since=began,
         last=began.fromtimestamp(began.timestamp() + 60, began.tzinfo),
@@ -165,7 +165,7 @@ def test_what_expired_leaves_the_list(
     attempt: Attempt, suppressions: SuppressionList, clock: Clock, raw: redis.Redis, prefix: str
 ) -> None:
     attempt(ok=False)
-    raw.delete(f"{prefix}:f:webhook:{digest('webhook', HOOK)}")
+    raw.delete(f"{prefix}:f:webhook:{hash_recipient('webhook', HOOK)}")
     assert suppressions.failing("webhook") == []
     clock.pass_(10 * DAY)
     attempt(ok=False, recipient=OTHER)

@@ -8,7 +8,7 @@ import redis
 from notify.errors import InvalidInput, LedgerUnavailable
 from notify.ledger import SharedRedis
 from notify.ledger.consent.suppressions import Suppression, SuppressionList
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from tests.suppressions.values import DAY, DOWN, HOOK, MAIL, PHONE, Clock, hook
 
 pytestmark = pytest.mark.redis
@@ -28,7 +28,7 @@ def test_a_suppression_lasts_until_it_is_removed(
     assert added == Suppression(
         channel="sms",
         recipient=PHONE,
-        digest=digest("sms", PHONE),
+        recipient_key=hash_recipient("sms", PHONE),
         reason="recipient_refused",
         source="texts",
         by="HTTP 400, rule 3",

@@ -21,7 +21,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES, Ending, dead_state
-from notify.recipients import digest, mask
+from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import stored_copies
 
 # The states that a record can have. It only ever moves to the right: a mail can bounce after it was
@@ -123,7 +123,7 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
         channel=letter.channel,
         priority=letter.priority or "",
         recipient=mask(letter.recipient or ""),
-        recipient_key=digest(letter.channel, letter.recipient or ""),
+        recipient_key=hash_recipient(letter.channel, letter.recipient or ""),
         created_at=letter.first_queued or letter.dead_at,
         changed_at=letter.dead_at,
         labels=letter.labels,

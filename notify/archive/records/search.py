@@ -29,7 +29,7 @@ from notify.archive.schema import (
 from notify.core.channels import CHANNELS
 from notify.core.record import NotificationRecord, State
 from notify.errors import InvalidInput
-from notify.recipients import channel_of, digest
+from notify.recipients import channel_of, hash_recipient
 
 _EXACT_FIELDS: Final = (
     "id",
@@ -206,7 +206,7 @@ def _conditions(wanted: RecordFilter) -> list[ColumnElement[bool]]:
         found.append(application == clean(wanted.application))
     if wanted.recipient is not None:
         channel = wanted.channel or channel_of(wanted.recipient)
-        found.append(columns.recipient_key == digest(channel, wanted.recipient))
+        found.append(columns.recipient_key == hash_recipient(channel, wanted.recipient))
     if wanted.id or wanted.recipient or wanted.recipient_key:
         other = NOTIFICATIONS.alias().c
         later = select(func.count()).where(

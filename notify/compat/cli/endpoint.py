@@ -43,7 +43,7 @@ def list_(context: Context, limit: int, reveal: bool, as_json: bool) -> None:
             "channel": "webhook",
             "since": utc(each.since),
             "recipient": each.recipient if reveal else mask(each.recipient),
-            "key": each.digest[:12],
+            "key": each.recipient_key[:12],
             **{name: getattr(each, name, None) for name in ("failures", "reason", "source", "by")},
         }
         for state, each in found

@@ -1,4 +1,4 @@
-"""Stored people. Each is one Redis hash under the digest of the id, read with one command.
+"""Stored people. Each is one Redis hash under the hash of the id, read with one command.
 
 ``person_scripts`` describes the hash, and has the Lua that makes each change atomic.
 """
@@ -26,7 +26,7 @@ from notify.core.person import (
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent import person_scripts as scripts
 from notify.ledger.consent.changes import log_key
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 
 _PAGE: Final = 500
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -90,7 +90,7 @@ class PersonStore:
         return self._get_command(person_key(id), id)
 
     def get_by_key(self, key: str) -> Person:
-        """Like ``get``, for a person of whom only the digest is known."""
+        """Like ``get``, for a person of whom only the hash is known."""
         command = self.get_by_key_command(key)
         self._redis.execute(command)
         return command.reply
@@ -100,7 +100,7 @@ class PersonStore:
         return self._get_command(key, None)
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Person]:
-        """Like ``get_by_key``, for several digests in one round trip."""
+        """Like ``get_by_key``, for several hashes in one round trip."""
         commands = {key: self._get_command(key, None) for key in keys}
         if commands:
             self._redis.execute(*commands.values())
@@ -179,7 +179,7 @@ class PersonStore:
 
 
 def hash_key(prefix: str, key: str) -> str:
-    """The Redis key of the person with this digest."""
+    """The Redis key of the person with this hash."""
     return f"{prefix}:{person_subject(key)}"
 
 
@@ -255,7 +255,7 @@ def _with_replaced(channels: Mapping[str, bool | None]) -> Mapping[str, bool | N
 
 
 def _device_field(address: str) -> str:
-    return f"d:{digest('push', address)}"
+    return f"d:{hash_recipient('push', address)}"
 
 
 def _instant(micros: str) -> datetime:

@@ -1,19 +1,19 @@
 """The Lua scripts that change a stored person.
 
-Times are epoch microseconds. The hash ``PREFIX:person:DIGEST`` has these fields:
+Times are epoch microseconds. The hash ``PREFIX:person:HASH`` has these fields:
 
     id, language, zone                         text
     CHANNEL                                    the address on that channel
     quiet                                      spans, joined by ";"
     erased                                     the time of the latest erasure
     p:CATEGORY:CHANNEL                         a preference: "1" or "0", its time and its author
-    d:DIGEST                                   a device: when it was renewed, and its address
+    d:HASH                                     a device: when it was renewed, and its address
 
-The hash ``PREFIX:device:DIGEST`` has the digest of the device's ``owner``. Both are written through
+The hash ``PREFIX:device:HASH`` has the hash of the device's ``owner``. Both are written through
 the change log, so the archive can restore them.
 
 KEYS are the person's hash and the log. ARGV begins with the time (empty for the server's clock),
-the prefix, the person's digest and the author.
+the prefix, the person's hash and the author.
 """
 
 from typing import Final

@@ -1,13 +1,13 @@
 """The Lua scripts that change the suppression list.
 
 Times are microseconds. ARGV begins with the time (empty for the server's clock) and the recipient's
-digest. KEYS begin with:
+hash. KEYS begin with:
 
     entry    the suppression, a hash: recipient, reason, source, by, since, and perhaps unreported,
              scope ("optional") and locked (the time of the recipient's latest STOP or complaint)
-    entries  the digests of all suppressions of the channel, by the time they were added
+    entries  the recipient keys of all suppressions of the channel, by the time they were added
     streak   the failures since the last success, a hash: recipient, first, last, failures
-    streaks  the digests of all streaks of the channel, by the time of their last failure
+    streaks  the recipient keys of all streaks of the channel, by the time of their last failure
     log      the change log
     state    the hash that says whether Redis is being restored
 
@@ -33,12 +33,12 @@ local function clock()
   local t = redis.call('TIME')
   return t[1] * 1000000 + t[2]
 end
-local now, digest = clock(), ARGV[2]
+local now, recipient_key = clock(), ARGV[2]
 local function exact(number) return string.format('%.0f', number) end
 local function get(name) return redis.call('HGET', entry, name) end
 local function end_streak()
   redis.call('DEL', streak)
-  redis.call('ZREM', streaks, digest)
+  redis.call('ZREM', streaks, recipient_key)
 end
 -- Returns the new entry, or nothing if there is one with at least this scope. `locked` is the time
 -- of a STOP or a complaint, or 'now'; an existing entry notes it too.
@@ -58,7 +58,7 @@ local function suppress(recipient, reason, source, by, unreported, scope, locked
   write_fields(entry, fields)
   log_change(log, entry, 'suppressed', author, 'suppress', fields)
   if unreported == '1' then redis.call('HSET', entry, 'unreported', '1') end
-  redis.call('ZADD', entries, exact(now), digest)
+  redis.call('ZADD', entries, exact(now), recipient_key)
   end_streak()
   return redis.call('HGETALL', entry)
 end
@@ -68,7 +68,7 @@ local function restoring()
 end
 local function remove(by)
   end_streak()
-  redis.call('ZREM', entries, digest)
+  redis.call('ZREM', entries, recipient_key)
   if not get('since') then return restoring() and RESTORING or 0 end
   replace(log, entry, 'removed', by, {})
   return 1
@@ -138,9 +138,9 @@ return change(log, entry, 'opted in', author, {}, {'locked'}) and 1 or 0
 
 END_STREAK: Final = Script(
     """
-local streak, streaks, digest = KEYS[3], KEYS[4], ARGV[2]
+local streak, streaks, recipient_key = KEYS[3], KEYS[4], ARGV[2]
 redis.call('DEL', streak)
-redis.call('ZREM', streaks, digest)
+redis.call('ZREM', streaks, recipient_key)
 """
 )
 
@@ -164,7 +164,7 @@ redis.call('HSET', streak, 'recipient', recipient, 'first', exact(first), 'last'
   'failures', exact(failures))
 redis.call('PEXPIRE', streak, exact(math.ceil(kept / 1000)))
 redis.call('ZREMRANGEBYSCORE', streaks, '-inf', exact(now - kept))
-redis.call('ZADD', streaks, exact(now), digest)
+redis.call('ZADD', streaks, exact(now), recipient_key)
 redis.call('PEXPIRE', streaks, exact(math.ceil(kept / 1000)))
 return {}
 """

@@ -28,7 +28,7 @@ from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent import suppression_scripts as scripts
 from notify.ledger.consent.changes import log_key, state_key
-from notify.recipients import digest, mask
+from notify.recipients import hash_recipient, mask
 
 # The reason for an endpoint that was given up after nothing but failures.
 ENDPOINT_FAILING: Final = "endpoint_failing"
@@ -58,14 +58,15 @@ class Suppression:
     """A recipient that gets nothing through a channel.
 
     ``source`` is a provider's name, "operator" or "notify"; ``by`` is a comment for people.
-    ``digest`` stands for the recipient where that must not be shown. ``unreported`` is set until
-    the report about it has been published. ``opted_out_at`` is the time of the recipient's latest
-    STOP or complaint, where that is known; it may have followed a suppression for another reason.
+    ``recipient_key`` stands for the recipient where that must not be shown. ``unreported`` is set
+    until the report about it has been published. ``opted_out_at`` is the time of the recipient's
+    latest STOP or complaint, where that is known; it may have followed a suppression for another
+    reason.
     """
 
     channel: str
     recipient: str
-    digest: str
+    recipient_key: str
     reason: str
     source: str
     by: str
@@ -100,7 +101,7 @@ class ImportedSuppression:
 
     channel: str
     recipient: str
-    digest: str
+    recipient_key: str
     reason: str
     source: str
     by: str
@@ -113,7 +114,7 @@ class FailureStreak:
 
     channel: str
     recipient: str
-    digest: str
+    recipient_key: str
     failures: int
     since: datetime
     last: datetime
@@ -162,7 +163,7 @@ class SuppressionList:
         return [command.reply for command in commands]
 
     def get_by_key(self, channel: str, key: str) -> Suppression | None:
-        """Like ``get``, for a recipient of whom only the digest is known."""
+        """Like ``get``, for a recipient of whom only the hash is known."""
         with translated(self._redis.client):
             values = self._redis.client.hgetall(self._keys(channel, key)[0])
         return self._read(channel, key, cast("dict[str, str]", values))
@@ -174,7 +175,7 @@ class SuppressionList:
 
         With ``stopping``, the reply is None unless the suppression stops that notification.
         """
-        name = digest(channel, recipient)
+        name = hash_recipient(channel, recipient)
 
         def parse(values: Mapping[str, str]) -> Suppression | None:
             found = self._read(channel, name, values)
@@ -206,7 +207,7 @@ class SuppressionList:
         essential = notification.priority == "urgent" or self._is_required(notification)
         if channel == _EMAIL and essential and self._unsubscribe_scope != "all":
             return f"{self._suppressions}:{channel}:"
-        return f"{self._suppressions}:{channel}:{digest(channel, notification.recipient)}"
+        return f"{self._suppressions}:{channel}:{hash_recipient(channel, notification.recipient)}"
 
     # After a send.
 
@@ -262,14 +263,14 @@ class SuppressionList:
         explanation = (
             f"{subject}\n\nSince {day} nothing is sent to it ({suppression.reason}); what is meant"
             " for it is archived as endpoint_disabled.\n\n"
-            f"Its URL: notify suppression list --reveal, key {suppression.digest[:12]}\n"
+            f"Its URL: notify suppression list --reveal, key {suppression.recipient_key[:12]}\n"
             "When it works again: notify suppression remove webhook URL\n"
         )
         sms = channel == "sms"
         return Notification(
             channel=channel,
             recipient=recipient,
-            id=f"endpoint-disabled:{suppression.digest}:{day}:{suppression.reason}",
+            id=f"endpoint-disabled:{suppression.recipient_key}:{day}:{suppression.reason}",
             subject=None if sms else subject,
             body=f"{subject} ({suppression.reason}, {day})" if sms else explanation,
         )
@@ -314,7 +315,7 @@ class SuppressionList:
         Replies may be repeated and out of order: each works once, and the latest one decides. A
         START raises ``LedgerUnavailable`` while the STOP may exist only in the archive.
         """
-        name = digest(reply.channel, reply.sender)
+        name = hash_recipient(reply.channel, reply.sender)
         done, started = (f"{self._prefix}:reply:{name}:{end}" for end in (reply.identity, "start"))
         keys = (*self._keys(reply.channel, name), done, started)
         common = "", name, _ONCE_SECONDS, _micros(reply.at)
@@ -368,9 +369,10 @@ class SuppressionList:
         while page := [*islice(rest, _PAGE)]:
             commands: list[Command[list[str]]] = [
                 scripts.ADD.command(
-                    self._keys(each.channel, each.digest),
+                    self._keys(each.channel, each.recipient_key),
                     (
-                        *("", each.digest, each.recipient, each.reason, each.source, each.by, 0),
+                        *("", each.recipient_key, each.recipient),
+                        *(each.reason, each.source, each.by, 0),
                         *_scope(each.scope, each.reason, each.source, each.by),
                     ),
                 )
@@ -382,10 +384,10 @@ class SuppressionList:
 
     def remove(self, channel: str, recipient: str, *, by: str = "") -> bool:
         """Ends a suppression and forgets the failures. Returns False if there was none."""
-        return self.remove_by_key(channel, digest(channel, recipient), by=by)
+        return self.remove_by_key(channel, hash_recipient(channel, recipient), by=by)
 
     def remove_by_key(self, channel: str, key: str, *, by: str = "") -> bool:
-        """Like ``remove``, for a recipient of whom only the digest is known."""
+        """Like ``remove``, for a recipient of whom only the hash is known."""
         removed: Command[int] = scripts.REMOVE.command(self._keys(channel, key), ("", key, by))
         self._replication.confirm(self._prefix, removed)
         return _changed(removed.reply)
@@ -407,13 +409,13 @@ class SuppressionList:
     def erase(self, channel: str, recipient: str, *, by: str = "") -> bool:
         """Forgets the recipient's address and failures. Returns False if it is not suppressed.
 
-        The suppression itself stays, under the digest: a person who opted out remains opted out.
+        The suppression itself stays, under the hash: a person who opted out remains opted out.
         The archive deletes the recipient's history when it gets this change.
         """
-        return self.erase_by_key(channel, digest(channel, recipient), by=by)
+        return self.erase_by_key(channel, hash_recipient(channel, recipient), by=by)
 
     def erase_by_key(self, channel: str, key: str, *, by: str = "") -> bool:
-        """Like ``erase``, for a recipient of whom only the digest is known."""
+        """Like ``erase``, for a recipient of whom only the hash is known."""
         found = self.get_by_key(channel, key)
         # The comment is erased, and may be all that shows an opt-out.
         in_comment = found and found.protected and not is_opt_out(found.reason, found.source, "")
@@ -450,7 +452,7 @@ class SuppressionList:
             FailureStreak(
                 channel=channel,
                 recipient=fields["recipient"],
-                digest=name,
+                recipient_key=name,
                 failures=int(fields["failures"]),
                 since=_instant(fields["first"]),
                 last=_instant(fields["last"]),
@@ -463,7 +465,7 @@ class SuppressionList:
         self._redis.close()
 
     def _command(self, script: Script, channel: str, recipient: str, *args: Any) -> Command[Any]:
-        name = digest(channel, recipient)
+        name = hash_recipient(channel, recipient)
         keys = self._keys(channel, name)
         now = "" if self._clock is None else int(self._clock() * 1e6)
         return script.command(keys, (now, name, *args))
@@ -481,7 +483,7 @@ class SuppressionList:
     def _newest(
         self, index: str, limit: int, before: int | None = None
     ) -> list[tuple[str, Mapping[str, str]]]:
-        """Returns the newest digests of an index with their hashes, which are empty if gone."""
+        """Returns the newest members of an index with their fields, which are empty if gone."""
         with translated(self._redis.client):
             newest = "+inf" if before is None else f"({before}"
             found = self._redis.client.zrevrangebyscore(index, newest, "-inf", 0, limit)
@@ -499,16 +501,18 @@ class SuppressionList:
     def _read_added(self, channel: str, recipient: str, reply: Sequence[str]) -> Suppression | None:
         """Reads the reply of a script that may suppress the recipient; None if it did not."""
         fields = dict(zip(reply[::2], reply[1::2], strict=True))
-        return self._read(channel, digest(channel, recipient), fields)
+        return self._read(channel, hash_recipient(channel, recipient), fields)
 
-    def _read(self, channel: str, digest: str, values: Mapping[str, str]) -> Suppression | None:
+    def _read(
+        self, channel: str, recipient_key: str, values: Mapping[str, str]
+    ) -> Suppression | None:
         """Reads the hash of a suppression, which is empty if there is none."""
         if not values:
             return None
         return Suppression(
             channel=channel,
             recipient=values["recipient"],
-            digest=digest,
+            recipient_key=recipient_key,
             reason=values["reason"],
             source=values["source"],
             by=values["by"],

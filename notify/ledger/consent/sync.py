@@ -180,7 +180,7 @@ end
 for _, each in ipairs(restored) do
   local subject, fields, changed_at = unpack(each)
   local key = prefix .. subject
-  local index, digest = string.match(subject, '^(' .. SUPPRESSIONS .. '[^:]+):(.+)$')
+  local index, recipient_key = string.match(subject, '^(' .. SUPPRESSIONS .. '[^:]+):(.+)$')
   -- An earlier release adds suppressions without logging them. The log's times are milliseconds.
   local since = index and tonumber(redis.call('HGET', key, 'since'))
   local unlogged = since and since >= tonumber(changed_at) + 1000
@@ -188,9 +188,9 @@ for _, each in ipairs(restored) do
     redis.call('DEL', key)
     write_fields(key, fields)
     if index and fields.since then
-      redis.call('ZADD', prefix .. index, fields.since, digest)
+      redis.call('ZADD', prefix .. index, fields.since, recipient_key)
     elseif index then
-      redis.call('ZREM', prefix .. index, digest)
+      redis.call('ZREM', prefix .. index, recipient_key)
     end
   end
 end

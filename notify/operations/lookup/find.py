@@ -135,14 +135,14 @@ def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -
 
 
 def person_meant(text: str) -> str | None:
-    """Returns the digest of the id in ``person:ID``, or None for any other text."""
+    """Returns the hash of the id in ``person:ID``, or None for any other text."""
     prefix, _, id = text.partition(":")
     id = id.strip()
     return person_key(id) if prefix.lower() == PERSON and not person_id_problem(id) else None
 
 
 def runs_of(key: str, records: RecordStore, base: RecordFilter) -> RecordPage:
-    """Returns the runs of the person with this digest, each followed by its messages.
+    """Returns the runs of the person with this hash, each followed by its messages.
 
     ``base`` selects and pages the runs.
     """
@@ -180,7 +180,7 @@ def how_long_kept(settings: Settings) -> str:
 
 
 def record_facts(record: NotificationRecord) -> dict[str, Any]:
-    """A record for JSON, without the digest, from which a phone number could be worked out."""
+    """A record for JSON, without the hash, from which a phone number could be worked out."""
     facts = asdict(record) | {"run": record.labels.get(RUN_LABEL)}
     for each in (facts, *facts["copies"]):
         del each["recipient_key"]

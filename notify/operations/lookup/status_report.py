@@ -19,7 +19,7 @@ from notify.stores import Stores
 
 Queues = Sequence[Mapping[str, Any]] | None
 
-_INTERNAL: Final = ("digest", "tags", "details")
+_INTERNAL: Final = ("content_hash", "tags", "details")
 _SHOWN_ELSEWHERE: Final = (RUN_LABEL, PERSON_LABEL, UNTIL_LABEL)
 
 
@@ -81,7 +81,7 @@ def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[
 
 
 def _receipt_facts(applied: AppliedReceipt) -> dict[str, Any]:
-    """Shows the masked copy that a receipt names, and not the digest of an address."""
+    """Shows the masked copy that a receipt names, and not the hash of an address."""
     facts = asdict(applied.receipt) | {"conflict": applied.conflict}
     del facts["recipient_key"]
     return facts | {"copy": applied.copy and applied.copy.recipient}

@@ -111,7 +111,7 @@ class Story:
 
     @property
     def person_key(self) -> str | None:
-        """The digest of the id of the person whom this run or message is for, if it is known."""
+        """The hash of the id of the person whom this run or message is for, if it is known."""
         if self.record and self.record.channel == PERSON:
             return self.record.recipient_key
         return (self.details.labels or {}).get(PERSON_LABEL)

@@ -122,7 +122,7 @@ class People:
     def erase(self, id: str) -> None:
         """Erases the person, and everything that was sent to them. Also needs the archive.
 
-        Opt-outs stay, as digests. Unlike ``notify privacy erase``, this does not read the whole
+        Opt-outs stay, as hashes. Unlike ``notify privacy erase``, this does not read the whole
         archive for texts that mention the person. Raises ``StoreUnavailable``.
         """
         # Imported late: nothing else here needs the database's libraries.

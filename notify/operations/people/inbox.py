@@ -17,7 +17,7 @@ _MARKED_AT_ONCE: Final = 1000
 
 
 class PersonInbox:
-    """The inbox of the person whose id has the digest ``key``. ``Inbox`` describes the methods."""
+    """The inbox of the person whose id has the hash ``key``. ``Inbox`` describes the methods."""
 
     def __init__(self, stores: Stores, key: str) -> None:
         self._stores = stores
@@ -138,7 +138,7 @@ class Inbox:
 
 
 def inbox_key(person: str) -> str:
-    """Returns the digest of a person's id. Raises ``InvalidInput``."""
+    """Returns the hash of a person's id. Raises ``InvalidInput``."""
     problem = person_id_problem(person) if isinstance(person, str) else "must be text"
     if problem:
         raise InvalidInput(f"person: {problem}")

@@ -5,14 +5,14 @@ from typing import Any, Final
 
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.person import Person
-from notify.recipients import digest, mask
+from notify.recipients import hash_recipient, mask
 
 DEVICE_KEY_LENGTH: Final = 12
 
 
 def device_key(address: str) -> str:
     """Names a device where its token is masked, as in ``notify suppression list``."""
-    return digest("push", address)[:DEVICE_KEY_LENGTH]
+    return hash_recipient("push", address)[:DEVICE_KEY_LENGTH]
 
 
 def person_facts(person: Person, *, reveal: bool = False) -> dict[str, Any]:

@@ -31,7 +31,7 @@ from notify.operations.lookup.story import copy_status
 from notify.operations.people.consent import erase_history, history
 from notify.operations.people.privacy_people import PeopleData, PeopleReport, own_runs
 from notify.operations.people.subject import DataSubject
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from notify.recipients.copies import without_copies
 from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
@@ -88,7 +88,9 @@ class PersonReport:
     @property
     def suppression(self) -> Suppression | None:
         """That of the recipient whom the request names."""
-        return next((each for each in self.suppressions if each.digest == self.person.key), None)
+        return next(
+            (each for each in self.suppressions if each.recipient_key == self.person.key), None
+        )
 
     @property
     def facts(self) -> dict[str, Any]:
@@ -258,7 +260,7 @@ class PersonalData:
         """
         records = [asdict(record) for record in report.records]
         for record in records:
-            del record["digest"]
+            del record["content_hash"]
         theirs = {(each.id, each.generation) for each in report.notifications}
         receipts = [
             asdict(each.receipt)
@@ -280,7 +282,7 @@ class PersonalData:
             "copy_records": self._export_copies(report),
             "receipts": receipts,
             "ledger_records": records,
-            "suppression": report.suppression and asdict(report.suppression),
+            "suppression": report.suppression and _suppression_facts(report.suppression),
             "all_suppressions": [*map(asdict, report.suppressions)],
             "changes": [*map(asdict, report.history)],
             **self._people.export(person, report.by_id),
@@ -421,13 +423,13 @@ def _distinct(records: Iterable[NotificationRecord]) -> list[NotificationRecord]
 def _recipient_keys(
     person: DataSubject, addressed: Iterable[NotificationRecord | DeadLetter]
 ) -> set[tuple[str, str]]:
-    """The channel and digest of each address, with the former and inline ones that runs used."""
+    """The channel and hash of each address, with the former and inline ones that runs used."""
     found = {(each.channel, each.key) for each in person.parts}
     for each in addressed:
         if isinstance(each, NotificationRecord):
             found.add((each.channel, each.recipient_key))
         elif each.channel and each.recipient:
-            found.add((each.channel, digest(each.channel, each.recipient)))
+            found.add((each.channel, hash_recipient(each.channel, each.recipient)))
     return found
 
 
@@ -471,4 +473,11 @@ def _is_only_to(person: DataSubject, entry: Entry) -> bool:
     schedule = entry.schedule
     if schedule is None or schedule.recipient is None or schedule.origin == "file":
         return False
-    return digest(schedule.channel or "", schedule.recipient) in person.keys
+    return hash_recipient(schedule.channel or "", schedule.recipient) in person.keys
+
+
+def _suppression_facts(suppression: Suppression) -> dict[str, Any]:
+    """The export calls the recipient's hash ``digest``."""
+    facts = asdict(suppression)
+    facts["digest"] = facts.pop("recipient_key")
+    return facts

@@ -15,7 +15,7 @@ from notify.ledger.runs import RunState
 from notify.operations.people.consent import erase_history, require_restored
 from notify.operations.people.person_facts import person_facts
 from notify.operations.people.subject import DataSubject, subject_for
-from notify.recipients import digest
+from notify.recipients import hash_recipient
 from notify.stores import Stores
 
 Labels = Mapping[str, str]
@@ -70,13 +70,15 @@ class PeopleData:
         else:
             subject, whole = self._people_at(subject, labels)
         theirs = {each.key for each in whole}
-        addresses = {digest(*each): each[0] for one in whole for each in one.addresses.items()}
+        addresses = {
+            hash_recipient(*each): each[0] for one in whole for each in one.addresses.items()
+        }
         if search and addresses:
             rest = (each for each in self._stores.people.scan() if each.key not in theirs)
             shared = {
                 key
                 for one in rest
-                for key in starmap(digest, one.addresses.items())
+                for key in starmap(hash_recipient, one.addresses.items())
                 if key in addresses
             }
         else:
@@ -121,7 +123,7 @@ class PeopleData:
             for run, state in report.steps.items()
             for step in filter(None, (state.always, *state.steps))
             for id, (channel, recipient) in step.messages.items()
-            if run in report.own_runs or digest(channel, recipient) in subject.keys
+            if run in report.own_runs or hash_recipient(channel, recipient) in subject.keys
         ]
         return {
             "stored_people": [person_facts(each, reveal=True) for each in report.people],
@@ -179,7 +181,7 @@ def _without_address(person: Person, subject: DataSubject) -> PersonUpdate:
 
 def _has_address(person: Person, subject: DataSubject) -> bool:
     channel = subject.channel
-    return any(digest(channel, each) == subject.key for each in person.recipients(channel))
+    return any(hash_recipient(channel, each) == subject.key for each in person.recipients(channel))
 
 
 def _with_people(subject: DataSubject, people: Sequence[Person]) -> DataSubject:
@@ -188,7 +190,7 @@ def _with_people(subject: DataSubject, people: Sequence[Person]) -> DataSubject:
         id = subject.recipient if person.key == subject.key else person.id
         recipients = [*person.addresses.items(), *(("push", d.address) for d in person.devices)]
         recipients += [(PERSON, id), ("inbox", id)] if id else []
-        found |= {digest(*each): subject_for(*each) for each in recipients}
+        found |= {hash_recipient(*each): subject_for(*each) for each in recipients}
     for key in (subject.key, *subject.excluded):
         found.pop(key, None)
     keys = dict.fromkeys((*subject.people, *(each.key for each in people)))

@@ -23,7 +23,7 @@ from notify.recipients import (
     canonical,
     channel_of,
     destination,
-    digest,
+    hash_recipient,
     national_digits,
     read_recipient,
 )
@@ -44,8 +44,8 @@ class DataSubject:
 
     ``patterns`` find the recipient in a text. ``hint`` is a cheap test that comes first: a text
     without it cannot match. For a number, the hint is looked for with the separators removed.
-    ``people`` are the digests of the people who are covered as a whole, and ``sharing`` those of
-    the stored people of whom only this address is covered. ``excluded`` are the digests of
+    ``people`` are the hashes of the people who are covered as a whole, and ``sharing`` those of
+    the stored people of whom only this address is covered. ``excluded`` are the hashes of
     the covered people's addresses that somebody else has too.
     """
 
@@ -60,8 +60,8 @@ class DataSubject:
 
     @property
     def key(self) -> str:
-        """The digest by which the archive finds their letters."""
-        return digest(self.channel, self.recipient)
+        """The hash by which the archive finds their letters."""
+        return hash_recipient(self.channel, self.recipient)
 
     @property
     def parts(self) -> tuple["DataSubject", ...]:
@@ -69,8 +69,8 @@ class DataSubject:
 
     @cached_property
     def keys(self) -> list[str]:
-        """The digests of all parts and people, and those for letters whose channel is not known."""
-        unknown = (digest("", each.recipient) for each in self.parts if each.patterns)
+        """The hashes of all parts and people, and those for letters whose channel is not known."""
+        unknown = (hash_recipient("", each.recipient) for each in self.parts if each.patterns)
         return [*dict.fromkeys((*(each.key for each in self.parts), *self.people, *unknown))]
 
     def is_in(self, text: str) -> bool:

@@ -14,7 +14,7 @@ from notify.core.times import utc
 from notify.errors import InvalidInput, InvalidNotification
 from notify.ledger.consent.suppressions import ImportedSuppression, Suppression, check_scope
 from notify.operations.spreadsheets import csv_cell
-from notify.recipients import channel_of, digest, read_recipient
+from notify.recipients import channel_of, hash_recipient, read_recipient
 from notify.tables import Columns, Table, TableRow, cell_text, plain_name
 
 COLUMNS: Final = ("channel", "recipient", "key", "reason", "source", "by", "since", "scope")
@@ -76,7 +76,7 @@ def _entry(cells: dict[str, str], region: str | None) -> ImportedSuppression:
         raise InvalidNotification("key", "must be a key from notify suppression export, or empty")
     if written:
         recipient = _recipient(channel, written, key, region)
-        key = digest(channel, recipient)
+        key = hash_recipient(channel, recipient)
     else:
         recipient = ERASED
     scope = cells.get("scope", "all").lower()
@@ -85,7 +85,7 @@ def _entry(cells: dict[str, str], region: str | None) -> ImportedSuppression:
     return ImportedSuppression(
         channel=channel,
         recipient=recipient,
-        digest=key,
+        recipient_key=key,
         reason=_one_line(cells["reason"])[:32],
         source=_one_line(cells["source"])[:32],
         by=_one_line(cells["by"])[:64],
@@ -98,7 +98,7 @@ def _recipient(channel: str, written: str, key: str, region: str | None) -> str:
     if key:
         # The export puts an apostrophe before what a spreadsheet would run as a formula.
         for spelling in (written, _ESCAPED.sub(r"\1", written)):
-            if digest(channel, spelling) == key:
+            if hash_recipient(channel, spelling) == key:
                 return spelling
         raise InvalidNotification("key", "belongs to another recipient; leave it empty")
     recipient = read_recipient(channel, written, region)
@@ -120,9 +120,9 @@ def write_suppressions(entries: Iterable[Suppression], file: TextIO) -> int:
     writer, count = csv.writer(file), 0
     writer.writerow(COLUMNS)
     for entry in entries:
-        is_known = digest(entry.channel, entry.recipient) == entry.digest
+        is_known = hash_recipient(entry.channel, entry.recipient) == entry.recipient_key
         recipient = csv_cell(entry.recipient) if is_known else ""
-        key = "" if _identifies(recipient, entry) else entry.digest
+        key = "" if _identifies(recipient, entry) else entry.recipient_key
         notes = map(csv_cell, (entry.reason, entry.source, entry.by))
         writer.writerow((entry.channel, recipient, key, *notes, utc(entry.since), entry.scope))
         count += 1
@@ -131,5 +131,8 @@ def write_suppressions(entries: Iterable[Suppression], file: TextIO) -> int:
 
 def _identifies(cell: str, entry: Suppression) -> bool:
     with suppress(InvalidNotification):
-        return digest(entry.channel, _recipient(entry.channel, cell, "", None)) == entry.digest
+        return (
+            hash_recipient(entry.channel, _recipient(entry.channel, cell, "", None))
+            == entry.recipient_key
+        )
     return False

@@ -1,6 +1,6 @@
 """``/v1/suppressions``: applications pass on opt-outs, and read and remove suppressions.
 
-A suppression's id is its channel and the microsecond in which it began. Its digest would do as
+A suppression's id is its channel and the microsecond in which it began. Its hash would do as
 well, but a phone number can be recovered from that.
 """
 
@@ -122,7 +122,7 @@ def remove_suppression(
         subject = f"{found.channel} {mask(found.recipient)}"
         database, stored = services.stores.database, services.stores.suppressions
         note_action(database, by, "suppression remove", subject, found.failure.detail)
-        if stored.remove_unprotected(found.channel, found.digest, by=by) != "protected":
+        if stored.remove_unprotected(found.channel, found.recipient_key, by=by) != "protected":
             return
     raise ProblemError(
         "not-allowed", "Only an operator or the recipient can remove a STOP or a complaint"

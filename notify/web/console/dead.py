@@ -57,7 +57,7 @@ _EXPORTED_AT_ONCE: Final = 500
 class LetterQuery(BaseModel):
     """The filters of ``notify dead list``, as the parameters of a URL.
 
-    ``recipient_of`` is the number of a letter, and stands for its recipient. A digest would not do:
+    ``recipient_of`` is the number of a letter, and stands for its recipient. A hash would not do:
     that of a phone number is reversed by trying them all.
     """
 

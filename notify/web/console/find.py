@@ -1,6 +1,6 @@
 """Find, which is the start page.
 
-What was typed must not reach a URL, and with it histories and proxies' logs. Nor must its digest:
+What was typed must not reach a URL, and with it histories and proxies' logs. Nor must its hash:
 all phone numbers of a country are hashed in minutes. So each search gets a random path, and its
 text stays in a cookie that the browser sends to that path only.
 """

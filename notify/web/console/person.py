@@ -1,6 +1,6 @@
 """The page of one person: masked addresses, devices, preferences and recent runs.
 
-Its path has the digest of the id, which the records of runs have too. The id itself is not shown,
+Its path has the hash of the id, which the records of runs have too. The id itself is not shown,
 because an application may use an address as the id.
 """
 

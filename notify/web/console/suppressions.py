@@ -55,7 +55,7 @@ def suppressions(
         page=page,
         next=micros(page[-1].since) if len(found) > PAGE_SIZE else None,
         failing=failing,
-        latest={each.digest: _latest_id(services, each.digest) for each in failing},
+        latest={each.recipient_key: _latest_id(services, each.recipient_key) for each in failing},
     )
 
 
@@ -131,16 +131,16 @@ def lift(
     found = _find(services, channel, since)
     masked = mask(found.recipient)
     record_action(request, "suppression remove", f"{channel} {masked}", found.failure.detail)
-    services.stores.suppressions.remove_by_key(channel, found.digest, by=user.name)
+    services.stores.suppressions.remove_by_key(channel, found.recipient_key, by=user.name)
     back = url("/notifications", id) if id else "/suppressions"
     return redirect(back, f"{masked} is no longer suppressed.")
 
 
-def _latest_id(services: Services, digest: str) -> str | None:
+def _latest_id(services: Services, recipient_key: str) -> str | None:
     """Masked URLs on one host look alike; the latest notification to each tells them apart."""
     with suppress(StoreUnavailable):
         for record in services.stores.records.find(
-            RecordFilter(recipient_key=digest, limit=1)
+            RecordFilter(recipient_key=recipient_key, limit=1)
         ).records:
             return record.id
     return None

@@ -2,7 +2,7 @@
 
 Each module or subpackage here is named after the package that calls it, and ranks with that
 package in the import order: ``notify.compat.config`` may import whatever ``notify.config`` may.
-Other packages contain no legacy cases, only a few calls into this one.
+Other packages call into this one, and handle only the earlier forms of the data that they read.
 
 ``ops/guides/upgrading.md`` lists the old forms and their replacements.
 """

@@ -20,7 +20,7 @@ from typing import Any, Final
 from notify.config import load_settings
 from notify.core.message import Envelope, decode, encode_parts
 from notify.core.outcomes import Reason
-from notify.delivery.pipeline import PauseQueue, Pipeline, Requeue
+from notify.delivery.claiming import BasePipeline, PauseQueue, Requeue
 from notify.delivery.stopping import GRACE
 from notify.loop import Flag, in_thread
 from notify.telemetry.logs import set_up_logging
@@ -34,7 +34,9 @@ _CHECK_EVERY: Final = 1.0
 _CHILD_TIMEOUT: Final = 1500.0
 
 
-def deliver_alone(pipeline: Pipeline, envelope: Envelope, redelivered: bool, on_trial: bool) -> str:
+def deliver_alone(
+    pipeline: BasePipeline, envelope: Envelope, redelivered: bool, on_trial: bool
+) -> str:
     """Like ``Pipeline.deliver``, but archives the notification as poison if the child dies."""
     headers, notification = encode_parts(envelope)
     document = {
@@ -99,7 +101,7 @@ def main(channel: str, document: dict[str, Any]) -> int:
     return 0
 
 
-def _end_when_stuck(pipeline: Pipeline) -> None:
+def _end_when_stuck(pipeline: BasePipeline) -> None:
     """Ends the child when its send overruns the deadline: a thread cannot be killed."""
     while True:
         time.sleep(_CHECK_EVERY)

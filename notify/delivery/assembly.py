@@ -12,6 +12,7 @@ from notify.config import Settings
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.notification import Notification
 from notify.core.runs import PERSON
+from notify.delivery.claiming import BasePipeline
 from notify.delivery.consent import start_watching
 from notify.delivery.health import ProviderHealth
 from notify.delivery.inbox import InboxProvider
@@ -48,13 +49,13 @@ class PipelineFactory:
         self.publisher = self._stores.publisher
         self._limits = self._stores.limits
         self._suppression_list = self._stores.suppressions
-        self._pipelines: list[Pipeline] = []
+        self._pipelines: list[BasePipeline] = []
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
         self._closed = threading.Event()
         start_watching(self._stores, self._closed)
 
-    def pipeline(self, name: str, concurrency: int = 1) -> Pipeline:
+    def pipeline(self, name: str, concurrency: int = 1) -> BasePipeline:
         """Makes the pipeline for one queue of a channel, for so many deliveries at once.
 
         The queues of a channel share its providers and their health. Each has its own
@@ -101,7 +102,7 @@ class PipelineFactory:
             return {each.name: InboxProvider(each.name, self.publisher) for each in providers}
         return {each.name: build_provider(each, attachments) for each in providers}
 
-    def _pipeline_type(self, name: str) -> Callable[..., Pipeline]:
+    def _pipeline_type(self, name: str) -> Callable[..., BasePipeline]:
         if name != PERSON:
             return Pipeline
         # Imported late: only a worker that evaluates runs needs the templates.

@@ -6,14 +6,14 @@ from dataclasses import replace
 from notify.core.heartbeats import HEARTBEAT_RETENTION
 from notify.core.message import Envelope
 from notify.core.outcomes import Receipt
+from notify.delivery.claiming import BasePipeline, PauseQueue
 from notify.delivery.health import Availability
-from notify.delivery.pipeline import PauseQueue, Pipeline
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claimed
 
 
 def deliver_heartbeat(
-    pipeline: Pipeline, envelope: Envelope, *, redelivered: bool, on_trial: bool
+    pipeline: BasePipeline, envelope: Envelope, *, redelivered: bool, on_trial: bool
 ) -> str:
     """Returns what was done with the heartbeat. Raises ``PauseQueue``, as a notification would.
 

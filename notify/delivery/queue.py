@@ -14,10 +14,10 @@ from notify.core.message import EXCHANGE, Envelope, decode, decode_published, pi
 from notify.core.runs import PERSON
 from notify.core.untrusted_json import read_json
 from notify.delivery.alone import deliver_alone
+from notify.delivery.claiming import BasePipeline, PauseQueue, Postponed, Requeue
 from notify.delivery.health import Consuming
 from notify.delivery.heartbeats import deliver_heartbeat
 from notify.delivery.pause import QueuePause
-from notify.delivery.pipeline import PauseQueue, Pipeline, Postponed, Requeue
 from notify.errors import LedgerUnavailable, MessageError
 from notify.loop import Flag
 from notify.telemetry.logs import event, safe_traceback
@@ -44,7 +44,9 @@ class Settlement:
 class WorkQueue:
     """A queue that this worker consumes, with a pipeline and a pause of its own."""
 
-    def __init__(self, pipeline: Pipeline, priority: str, concurrency: int, stopping: Flag) -> None:
+    def __init__(
+        self, pipeline: BasePipeline, priority: str, concurrency: int, stopping: Flag
+    ) -> None:
         self.channel, self.priority = pipeline.name, priority
         self.name = work_queue(self.channel, priority)
         self.concurrency = concurrency

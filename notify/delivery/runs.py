@@ -25,22 +25,13 @@ from notify.core.outcomes import (
 from notify.core.preferences import ERASED_TEXT
 from notify.core.record import State
 from notify.core.runs import ROUTER, EventKind, message_ids
-from notify.delivery.pipeline import (
-    EXPIRED,
-    Attempt,
-    PauseQueue,
-    Pipeline,
-    Postponed,
-    Requeue,
-    as_claimed,
-    history_entry,
-)
-from notify.errors import LedgerUnavailable
+from notify.delivery.claiming import EXPIRED, BasePipeline, Requeue, Turn
+from notify.delivery.pipeline import Attempt, history_entry
 from notify.ledger import AttemptRecord, Claimed, NextStep
 from notify.workflows.router import Router, RunOutcome
 
 
-class RunPipeline(Pipeline):
+class RunPipeline(BasePipeline):
     """Evaluates the runs from one queue. Thread-safe."""
 
     def __init__(
@@ -56,23 +47,15 @@ class RunPipeline(Pipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> str:
-        if problem := self._problem(envelope.notification):
-            return self.archive(envelope, Reason.INVALID, problem)
         is_new = envelope.attempt == envelope.generation == 1
         reads = self.router.reads(envelope.notification, is_new=is_new)
-        try:
-            reserved = self._reserve(envelope, on_trial)
-            if isinstance(reserved, Postponed):
-                return self.postpone(envelope, reserved)
-            claim, reserved = self._claim(envelope, reserved, redelivered, reads.commands)
-        except LedgerUnavailable as error:
-            raise PauseQueue(str(error)) from error
-        self._release(reserved)
-        if not isinstance(claim, Claimed):
-            return self._without_sending(envelope, claim)
-        envelope = as_claimed(envelope, claim)
+        turn = self.take_turn(envelope, reads.commands, redelivered=redelivered, on_trial=on_trial)
+        if not isinstance(turn, Turn):
+            return turn
+        envelope, claim, reserved = turn
+        self.release(reserved)
         if is_new and not claim.attempt == claim.generation == 1:  # a late copy has taken over
-            reads = self._until_durable(partial(self.router.read, envelope.notification))
+            reads = self.until_durable(partial(self.router.read, envelope.notification))
 
         started, begun = self.now(), time.monotonic()
         outcome: RunOutcome
@@ -83,7 +66,7 @@ class RunPipeline(Pipeline):
         elif isinstance(reserved, PermanentFailure) and self._ends_run(envelope, reserved):
             outcome, events = reserved, ()
         else:
-            outcome, events = self._until_durable(lambda: self.router.evaluate(envelope, reads))
+            outcome, events = self.until_durable(lambda: self.router.evaluate(envelope, reads))
         if isinstance(outcome, Waiting) and self._is_overdue(envelope, started):
             outcome = PermanentFailure(Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after")
         seconds = time.monotonic() - begun
@@ -103,19 +86,19 @@ class RunPipeline(Pipeline):
         """Whether a failure that was found with the claim ends the run without an evaluation."""
         if failure.reason == Reason.CANCELLED:  # too late for an item that has joined a digest
             has_joined = partial(self.router.digests.has_joined, envelope.notification)
-            return not self._until_durable(has_joined)
+            return not self.until_durable(has_joined)
         # The router judges an expired run, because its current step may have reached the person.
         return failure is not EXPIRED
 
     def _is_overdue(self, envelope: Envelope, now: datetime) -> bool:
-        horizon = self._policies[envelope.notification.priority].give_up_after
+        horizon = self.policies[envelope.notification.priority].give_up_after
         return (now - envelope.first_queued).total_seconds() > horizon
 
     def _next(self, envelope: Envelope, outcome: Waiting | PermanentFailure) -> NextStep:
         if isinstance(outcome, PermanentFailure):
             return NextStep(do="dead", reason=outcome.reason, detail=outcome.detail)
         seconds = min((outcome.until - self.now()).total_seconds(), outcome.check_after)
-        delay = delay_within(seconds, self._retry_delays)
+        delay = delay_within(seconds, self.retry_delays)
         return NextStep(do="delay", seconds=delay, rate_limited=envelope.rate_limited + 1)
 
     def _close(
@@ -130,7 +113,7 @@ class RunPipeline(Pipeline):
         id = envelope.notification.id
         state = State.SKIPPED if isinstance(outcome, Skipped) else State.ROUTED
         write = partial(self.ledger.record_closed, id, claim, state=state, history=history)
-        if not self._until_durable(
+        if not self.until_durable(
             lambda: write(
                 retention=self.terms.retention,
                 envelope=envelope,
@@ -140,10 +123,10 @@ class RunPipeline(Pipeline):
         ):
             raise Requeue("the lease ended before the outcome was written")
         if isinstance(outcome, Skipped):
-            self._log("closed", envelope, outcome=state, reason=outcome.reason)
+            self.log_step("closed", envelope, outcome=state, reason=outcome.reason)
         else:
             # Alerts compare a channel's dead letters and heartbeats with what it has "delivered".
-            self._log("delivered", envelope, outcome=state)
+            self.log_step("delivered", envelope, outcome=state)
         return state
 
     def _continue(
@@ -157,13 +140,13 @@ class RunPipeline(Pipeline):
         """Records a wait or a dead letter, and publishes it."""
         id = envelope.notification.id
         write = partial(self.ledger.record_next_step, id, claim, attempt=failed, events=events)
-        if not self._until_durable(
+        if not self.until_durable(
             lambda: write(step=step, retention=self.terms.retention, envelope=envelope)
         ):
             raise Requeue("the lease ended before the outcome was written")
         if step.do == "delay":
-            self._log("waiting", envelope, outcome=step.state, retry_in=step.seconds)
+            self.log_step("waiting", envelope, outcome=step.state, retry_in=step.seconds)
         else:
-            self._log("dead", envelope, outcome=step.state, dead_reason=step.reason)
-        self._outbox.publish(envelope, step)
+            self.log_step("dead", envelope, outcome=step.state, dead_reason=step.reason)
+        self.outbox.publish(envelope, step)
         return step.state

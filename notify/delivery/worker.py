@@ -23,13 +23,13 @@ from notify.config.providers import CallbackProvider
 from notify.core.message import TASK
 from notify.delivery.app import make_app
 from notify.delivery.assembly import PipelineFactory
+from notify.delivery.claiming import BasePipeline
 from notify.delivery.consumer import (
     DeliveryStrategy,
     PrefetchQueue,
     RemoteControl,
     tolerate_unreadable_properties,
 )
-from notify.delivery.pipeline import Pipeline
 from notify.delivery.probe import Probe, ProbeStep
 from notify.delivery.queue import WorkQueue
 from notify.delivery.stopping import stop_problem
@@ -171,7 +171,7 @@ def _is_paused(queue: WorkQueue) -> bool:
 
 
 def make_reloader(
-    settings: Settings, pipelines: Sequence[Pipeline], then: Callable[[str], None]
+    settings: Settings, pipelines: Sequence[BasePipeline], then: Callable[[str], None]
 ) -> Reloader:
     """Returns the handler of SIGHUP for a worker with these pipelines."""
 

@@ -19,8 +19,9 @@ from notify.core.outcomes import (
     TemporaryFailure,
 )
 from notify.core.outcomes import UnknownOutcome as Unknown
+from notify.delivery.claiming import EXPIRED, Requeue
 from notify.delivery.health import ProviderHealth
-from notify.delivery.pipeline import EXPIRED, Pipeline, Requeue
+from notify.delivery.pipeline import Pipeline
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
@@ -306,6 +307,7 @@ def test_a_process_that_was_stopped_after_its_claim_does_not_send(clock: Clock) 
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     clock = Clock()
+    monkeypatch.setattr("notify.delivery.claiming.time", clock)
     monkeypatch.setattr("notify.delivery.pipeline.time", clock)
     return clock
 

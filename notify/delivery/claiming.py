@@ -1,0 +1,382 @@
+"""What every pipeline does before an attempt: check the message, reserve a provider, and claim it.
+
+``pipeline`` then sends the notification, and ``runs`` evaluates it.
+"""
+
+import logging
+import random
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from typing import Any, Final, NamedTuple, TypeVar
+
+from notify.broker import Publisher
+from notify.config import ChannelSettings, EmailSettings
+from notify.config.senders import SenderList
+from notify.core.message import Envelope
+from notify.core.notification import PRIORITIES, Notification, check_size
+from notify.core.outcomes import (
+    OUTAGE_DELAY,
+    CannotSend,
+    PermanentFailure,
+    Reason,
+    delay_for,
+)
+from notify.delivery.outbox import Outbox
+from notify.delivery.preferences import PreferenceCheck
+from notify.delivery.providers import NoProvider, Providers
+from notify.delivery.receivers import ReceiverBusy, Suppressed
+from notify.delivery.reservation import Reservation
+from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, Unavailable
+from notify.ledger import Command
+from notify.ledger.consent.suppressions import Suppression, SuppressionList
+from notify.ledger.ledger import (
+    AwaitingConsent,
+    Busy,
+    Claim,
+    Claimed,
+    ClaimTerms,
+    Conflict,
+    Ledger,
+    Unpublished,
+)
+from notify.loop import caller_id, in_thread
+from notify.recipients import mask
+from notify.telemetry.logs import event, recurring
+from notify.telemetry.metrics import WorkerMetrics, reason_label
+
+log = logging.getLogger("notify.deliver")
+
+_T = TypeVar("_T")
+EXPIRED: Final = PermanentFailure(Reason.EXPIRED, "expires_at passed before it was sent")
+# The delay for a notification whose providers are down while the channel's other providers work.
+_NO_PROVIDER_DELAY: Final = 30.0
+# How long we keep trying to store an outcome in Redis and RabbitMQ. It must be less than RabbitMQ's
+# consumer timeout of 30 minutes, which would close the AMQP channel and requeue all its messages.
+_DURABLE_TIMEOUT: Final = 1200.0
+_DURABLE_TIMEOUT_WHEN_STOPPING: Final = 5.0
+_LONGEST_PAUSE: Final = 15.0
+# While consent is being restored, a delivery holds its message so long before it postpones it. A
+# backlog then stays in its queue, instead of circling through the delay queue.
+CONSENT_HOLD: Final = 5.0
+
+
+class Requeue(Exception):
+    """The message must go back to its queue, because its next step is not durable."""
+
+
+class PauseQueue(Requeue):
+    """The message must be requeued, and its queue must pause until sending is possible again."""
+
+
+class Postponed(NamedTuple):
+    """The message goes to a delay queue unchanged, which does not count as an attempt."""
+
+    seconds: float
+    reason: str
+
+
+class Turn(NamedTuple):
+    """The right to process a notification. ``envelope`` has the ledger's generation and attempt.
+
+    A notification that must not be sent has a ``PermanentFailure`` in place of the reservation. It
+    is claimed and recorded like any other, with that as its outcome.
+    """
+
+    envelope: Envelope
+    claim: Claimed
+    reserved: Reservation | PermanentFailure
+
+
+class BasePipeline(ABC):
+    """Processes the notifications from one queue of the channel ``name``. Thread-safe.
+
+    ``retry_delays`` are the delay queues' delays, in seconds. ``pause(seconds)`` waits, and returns
+    whether the worker is stopping. ``draw`` returns a random number in [0, 1), for jitter.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        settings: ChannelSettings,
+        *,
+        ledger: Ledger,
+        providers: Providers,
+        suppressions: SuppressionList,
+        preferences: PreferenceCheck,
+        publisher: Publisher,
+        metrics: WorkerMetrics,
+        retry_delays: Sequence[int],
+        pause: Callable[[float], bool],
+        now: Callable[[], datetime] = lambda: datetime.now(UTC),
+        draw: Callable[[], float] = random.random,
+    ) -> None:
+        self.name = name
+        self.ledger = ledger
+        self.providers = providers
+        self.metrics = metrics
+        self.pause = pause
+        self.now = now
+        self.holding: set[int] = set()
+        """The deliveries that hold a message because its next step cannot be made durable."""
+        self.suppressions = suppressions
+        self._preferences = preferences
+        self.retry_delays = retry_delays
+        short_delays = [each for each in retry_delays if each <= OUTAGE_DELAY]
+        self.outage_delay = max(short_delays, default=retry_delays[0])
+        self.draw = draw
+        # Unlike ``secrets``, this makes no system call; unlike ``random``, nobody else can seed it.
+        self._owners = random.Random()
+        self.outbox = Outbox(ledger, publisher, now, self.until_durable)
+        self.adopt(settings)
+
+    @abstractmethod
+    def deliver(
+        self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
+    ) -> str:
+        """Processes one message, and returns the kind of outcome once the next step is durable.
+
+        Raises ``Requeue`` if the message must go back to its queue. ``redelivered`` means that
+        RabbitMQ has delivered the message before. ``on_trial`` means that it was fetched from a
+        paused queue to probe a provider, and should wait until one is available.
+        """
+
+    def take_turn(
+        self,
+        envelope: Envelope,
+        lookups: Sequence[Command[Any]],
+        *,
+        redelivered: bool,
+        on_trial: bool,
+    ) -> Turn | str:
+        """Reserves and claims. ``lookups`` share the claim's round trip.
+
+        If there is nothing to attempt, this deals with the message and returns the kind of outcome.
+        """
+        if problem := self._problem(envelope.notification):
+            return self.archive(envelope, Reason.INVALID, problem)
+        try:
+            reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
+            if isinstance(reserved, Postponed):
+                return self.postpone(envelope, reserved)
+            claim, reserved = self._claim(envelope, reserved, redelivered, lookups)
+        except LedgerUnavailable as error:
+            raise PauseQueue(str(error)) from error
+        if not isinstance(claim, Claimed):
+            self.release(reserved)
+            return self._without_sending(envelope, claim)
+        return Turn(_as_claimed(envelope, claim), claim, reserved)
+
+    def archive(self, envelope: Envelope, reason: Reason, detail: str) -> str:
+        """Publishes the message as a dead letter, without an attempt."""
+        self.outbox.dead_letter(envelope, reason, detail, ())
+        self.log_step("archived", envelope, outcome="dead", reason=reason, detail=detail)
+        return "dead"
+
+    def adopt(self, settings: ChannelSettings) -> None:
+        """Applies the channel's settings, at start-up and after a reload."""
+        self.settings = settings
+        self._senders = settings.senders if isinstance(settings, EmailSettings) else SenderList()
+        resending = tuple(each.name for each in settings.providers if each.may_resend)
+        self.terms = ClaimTerms(
+            lease=settings.send.lease,
+            retention=settings.send.retention,
+            resend_unknown=settings.send.unknown == "resend",
+            resend_only=resending if any(p.is_email_api for p in settings.providers) else None,
+            first_delay=self.retry_delays[0],
+        )
+        self.policies = {priority: settings.policy(priority) for priority in PRIORITIES}
+        self.providers.adopt(settings)
+
+    # Reserve a provider.
+
+    def _problem(self, notification: Notification) -> str | None:
+        """Returns the reason why the notification can never be sent, or None."""
+        if notification.channel != self.name:
+            return f"channel: {notification.channel} on a queue of {self.name}"
+        try:
+            check_size(notification, self.settings.send.max_bytes)
+        except InvalidNotification as error:
+            return str(error)
+        if notification.sender and (problem := self._senders.problem(notification.sender)):
+            return f"sender: {problem}"
+        return self.providers.problem(notification)
+
+    def _reserve(
+        self, envelope: Envelope, on_trial: bool
+    ) -> Reservation | PermanentFailure | Postponed:
+        """Waits for a provider. Raises ``PauseQueue`` if none of the channel's is available."""
+        notification = envelope.notification
+        if cancellation := self.ledger.known_cancellation(envelope):
+            return PermanentFailure(Reason.CANCELLED, str(cancellation))
+        if notification.expired(self.now()):
+            return EXPIRED
+        if wait := self.providers.throttled(notification):
+            seconds = max(wait, delay_for(wait, self.retry_delays))
+            self.ledger.holds.note(envelope, self.now(), seconds)
+            return Postponed(wait, "throttled")
+        with self.metrics.turn_seconds.labels(*envelope.queue).time():
+            while True:
+                try:
+                    return self.providers.reserve(
+                        notification, pinned=envelope.provider, on_trial=on_trial
+                    )
+                except CannotSend as failure:
+                    return failure
+                except ReceiverBusy as busy:
+                    age = (self.now() - envelope.first_queued).total_seconds()
+                    if age + busy.seconds > self.policies[notification.priority].give_up_after:
+                        return PermanentFailure(Reason.RETRIES_EXHAUSTED, f"last: {busy}")
+                    return Postponed(busy.seconds, str(busy))
+                except (Suppressed, NoProvider) as error:
+                    found = self.suppressions.stopping(notification)
+                    if found is not None:
+                        self.report_suppression(notification, found)
+                        return found.failure
+                    if isinstance(error, Suppressed):
+                        continue  # the suppression has just been removed
+                    if self.pause(0):
+                        raise Requeue(str(error)) from error
+                    if error.everywhere:
+                        raise PauseQueue(str(error)) from error
+                    return Postponed(_NO_PROVIDER_DELAY, "no provider")
+
+    def release(self, reserved: Reservation | PermanentFailure) -> None:
+        if isinstance(reserved, Reservation):
+            self.providers.release(reserved)
+
+    def postpone(self, envelope: Envelope, postponed: Postponed) -> str:
+        """Publishes the message to a delay queue. Raises ``Requeue``."""
+        self.outbox.delay(envelope, delay_for(postponed.seconds, self.retry_delays))
+        self.log_step("skipped", envelope, outcome=postponed.reason)
+        return postponed.reason
+
+    # Claim the notification.
+
+    def _claim(
+        self,
+        envelope: Envelope,
+        reserved: Reservation | PermanentFailure,
+        redelivered: bool,
+        lookups: Sequence[Command[Any]],
+    ) -> tuple[Claim, Reservation | PermanentFailure]:
+        """Claims the right to send. A reason not to send replaces the reservation."""
+        notification, claimed_at = envelope.notification, time.monotonic()
+        # The recipient may have been suppressed during a long reservation, so check with the claim.
+        lookup = self.suppressions.get_command(
+            notification.channel, notification.recipient, notification
+        )
+        commands: list[Command[Any]] = [lookup, *lookups]
+        if person := self._preferences.lookup(notification):
+            commands.append(person)
+        try:
+            claim = self.ledger.claim(
+                envelope,
+                f"{self._owners.getrandbits(64):016x}",
+                self.terms,
+                redelivered=redelivered,
+                provider=reserved.name if isinstance(reserved, Reservation) else "",
+                commands=commands,
+                may_wait=notification.priority != "urgent",
+            )
+        except LedgerUnavailable:
+            self.release(reserved)
+            raise
+        if isinstance(claim, Claimed):
+            # This comes first, so that no dead letter keeps the content of an erased person.
+            if person and (skipped := self._preferences.objection(notification, person.reply)):
+                self.release(reserved)
+                reserved = skipped
+            elif claim.cancelled:
+                self.release(reserved)
+                reserved = PermanentFailure(Reason.CANCELLED, claim.cancelled)
+            elif isinstance(reserved, Reservation) and (suppression := lookup.reply):
+                self.release(reserved)
+                self.until_durable(lambda: self.report_suppression(notification, suppression))
+                reserved = suppression.failure
+            self.check_lease(notification.id, claim, reserved, claimed_at)
+        return claim, reserved
+
+    def check_lease(
+        self, id: str, claim: Claimed, reserved: Reservation | PermanentFailure, since: float
+    ) -> None:
+        """Requeues if the lease could expire during the send, as when the process was suspended."""
+        if time.monotonic() - since > self.terms.lease - self.settings.send.deadline:
+            self.release(reserved)
+            self.until_durable(lambda: self.ledger.release(id, claim))
+            raise Requeue("the lease was too short for a send")
+
+    def _without_sending(self, envelope: Envelope, claim: Claim) -> str:
+        """Handles a message whose claim the ledger has refused."""
+        if isinstance(claim, AwaitingConsent):
+            return self.postpone(envelope, Postponed(CONSENT_HOLD, "awaiting consent"))
+        self.metrics.claims_refused.labels(*envelope.queue, type(claim).__name__.lower()).inc()
+        if isinstance(claim, Unpublished):
+            envelope, step = _as_claimed(envelope, claim), claim.step
+            self.outbox.publish(envelope, step)
+            self.log_step("step repeated", envelope, outcome=step.do, reason=step.reason)
+            return step.do
+        if isinstance(claim, Conflict):
+            return self.archive(envelope, Reason.CONFLICT, "the id is known with other content")
+        if isinstance(claim, Busy):  # try again when the other worker's lease has expired
+            return self.postpone(envelope, Postponed(claim.seconds, "busy"))
+        self.log_step("skipped", envelope, outcome="duplicate")
+        return "skipped"
+
+    # What both kinds of attempt need.
+
+    def report_suppression(
+        self, notification: Notification, suppression: Suppression | None
+    ) -> None:
+        """Reports a disabled endpoint once. After a failure, its next notification tries again."""
+        report = self.suppressions.report(suppression) if suppression else None
+        if report is not None and self.outbox.try_report(report):
+            self.suppressions.mark_reported(notification.channel, notification.recipient)
+
+    def until_durable(self, write: Callable[[], _T]) -> _T:
+        """Retries a write to Redis or RabbitMQ with backoff. Raises ``Requeue`` on giving up."""
+        pause, give_up = 0.5, time.monotonic() + _DURABLE_TIMEOUT
+        try:
+            while True:
+                try:
+                    return write()
+                except (Unavailable, PublishError) as error:
+                    self.holding.add(caller_id())
+                    log.error(
+                        "step not durable yet", extra=recurring(error=str(error), pause=pause)
+                    )
+                    if time.monotonic() > give_up:
+                        raise Requeue(str(error)) from error
+                    if self.pause(pause):
+                        give_up = min(give_up, time.monotonic() + _DURABLE_TIMEOUT_WHEN_STOPPING)
+                        in_thread(time.sleep, min(pause, 1.0))  # ``self.pause`` no longer waits
+                    pause = min(pause * 2, _LONGEST_PAUSE)
+        finally:
+            self.holding.discard(caller_id())
+
+    def log_step(self, name: str, envelope: Envelope, **fields: Any) -> None:
+        """Counts and logs a step, with the recipient masked and without content."""
+        notification = envelope.notification
+        reason = reason_label(fields.get("dead_reason") or fields.get("reason"))
+        self.metrics.notifications.labels(*envelope.queue, name, reason).inc()
+        extra = event(
+            id=notification.id,
+            channel=notification.channel,
+            priority=notification.priority,
+            recipient=mask(notification.recipient),
+            generation=envelope.generation,
+            attempt=envelope.attempt,
+            **fields,
+        )
+        log.info(name, extra=extra)
+
+
+def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:
+    """Returns the envelope with the ledger's generation and attempt, which may differ."""
+    if (envelope.generation, envelope.attempt) == (claim.generation, claim.attempt):
+        return envelope
+    changes = {"generation": claim.generation, "attempt": claim.attempt}
+    if envelope.generation != claim.generation:
+        changes |= {"rate_limited": 0, "refusals": 0}
+    return envelope.evolve(**changes)

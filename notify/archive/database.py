@@ -32,11 +32,11 @@ from sqlalchemy import (
     select,
 )
 from sqlalchemy.dialects import postgresql
-from sqlalchemy.dialects.sqlite.base import SQLiteCompiler
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from notify.archive import migrations
 from notify.archive.schema import METADATA
+from notify.archive.sqlalchemy_internals import write_hints
 from notify.compat.archive.tables import kept_tables
 from notify.errors import QueryTimeout, StoreUnavailable
 from notify.telemetry.logs import event as fields
@@ -315,13 +315,6 @@ def _begin_on_postgresql(connection: Connection) -> None:
     connection.exec_driver_sql(_WRITE_SETTINGS if writes else _READ_SETTINGS)
 
 
-class _CompilerWithHints(SQLiteCompiler):
-    """Writes a query's ``with_hint``, such as INDEXED BY, which SQLAlchemy drops for SQLite."""
-
-    def get_from_hint_text(self, table: Any, text: str | None) -> str | None:
-        return text
-
-
 def _sqlite_engine(url: URL) -> Engine:
     if url.get_backend_name() != "sqlite":
         raise StoreUnavailable("the archive must be SQLite or PostgreSQL")
@@ -329,7 +322,7 @@ def _sqlite_engine(url: URL) -> Engine:
     # A database in memory has one connection per thread, and no pool to size.
     pool = {"max_overflow": _MAX_OVERFLOW} if path else {}
     engine = create_engine(url, hide_parameters=True, pool_pre_ping=True, **pool)
-    engine.dialect.statement_compiler = _CompilerWithHints
+    write_hints(engine)
     if path:
         path.parent.mkdir(parents=True, exist_ok=True)
         event.listen(engine, "do_connect", lambda *_: _keep_private(path))

@@ -7,20 +7,20 @@ that loop one step at a time (``run``), so that every wait can have a deadline.
 import logging
 import time
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator
 from itertools import takewhile
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 import pika
-from pika.adapters.select_connection import IOLoop
-from pika.data import encode_table
 from pika.exceptions import (
     ChannelClosedByBroker,
+    ChannelClosedByClient,
     ProbableAccessDeniedError,
     ProbableAuthenticationError,
 )
 
+from notify.broker.pika_internals import JoiningConnection, MessageProperties, SteppedLoop
 from notify.config import BrokerSettings
 from notify.config.certificates import certificate_problem, verifying_context
 from notify.core.message import Message
@@ -40,36 +40,11 @@ log = logging.getLogger(__name__)
 
 _PORTS: Final = {"amqp": 5672, "amqps": 5671}
 _NOT_FOUND: Final = 404
-_BLOCKED_TIMEOUT: Final = 30.0
 _CLOSE_TIMEOUT: Final = 1.0
 # After so many seconds without a message, ``drain`` asks whether the queue is empty.
 _DRAINED_AFTER: Final = 1.0
 # A nack on a channel that is younger than this many seconds means that the queue is full.
 _FRESH_CHANNEL: Final = 1.0
-# pika copies the rest of a buffer after each partial write, so a joined one must not grow large.
-_MAX_JOINED_BYTES: Final = 65_536
-
-
-class _JoiningConnection(pika.SelectConnection):
-    """Writes the frames that pika makes while ``joining`` is set in one piece, with ``flush``.
-
-    pika makes three system calls for each message, and each one lets another thread take the GIL.
-    """
-
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        self.joining = False
-        self._joined = bytearray()
-        super().__init__(*arguments, **options)
-
-    def _adapter_emit_data(self, data: bytes) -> None:
-        self._joined += data
-        if not self.joining or len(self._joined) >= _MAX_JOINED_BYTES:
-            self.flush()
-
-    def flush(self) -> None:
-        if self._joined:
-            data, self._joined = bytes(self._joined), bytearray()
-            super()._adapter_emit_data(data)
 
 
 class Connection:
@@ -78,20 +53,20 @@ class Connection:
     After any failure ``lost`` holds the error. A lost connection is replaced, never repaired.
     """
 
-    def __init__(self, broker: BrokerSettings, url: str, timeout: float) -> None:
+    def __init__(
+        self, broker: BrokerSettings, url: str, timeout: float, *, consumer: str = ""
+    ) -> None:
         """Connects to one node, allowing ``timeout`` seconds for each address of its host.
 
-        Raises ``BrokerUnavailable``.
+        A ``consumer`` keeps calling ``run``, so its connection has heartbeats; RabbitMQ lists it
+        under that name. Raises ``BrokerUnavailable``.
         """
-        parameters = pika_parameters(broker, url, name="notify")
-        parameters.socket_timeout = parameters.stack_timeout = timeout
-        # No thread would answer heartbeats between publishes; every wait is bounded instead.
-        parameters.heartbeat = 0
-        parameters.blocked_connection_timeout = None
+        parameters = _parameters(broker, url, timeout, consumer)
         self.url = url
         self.lost: BrokerUnavailable | None = None
         self.blocked = ""
         """Why RabbitMQ does not read from publishers, while it does not."""
+        self.cancelled = False
         self.answers: list[tuple[Any, NotifyError | None]] = []
         """The key of each publish that was answered, and what was wrong with it."""
         self.unconfirmed: dict[int, tuple[Any, str, Message]] = {}
@@ -100,14 +75,16 @@ class Connection:
         self._tag = 0
         self._returned: dict[str, str] = {}
         self._channel: Any = None
-        self._loop = IOLoop()
-        self._loop.activate_poller()
+        self._loop = SteppedLoop()
         try:
             self._connection = self._connect(parameters)
         except BaseException:
             self._loop.close()
             raise
         try:
+            self._connection.add_on_close_callback(self._on_closed)
+            self._connection.add_on_connection_blocked_callback(self._on_blocked)
+            self._connection.add_on_connection_unblocked_callback(self._on_unblocked)
             self._open_channel(time.monotonic() + timeout)
         except BaseException:
             self.abort()
@@ -116,13 +93,12 @@ class Connection:
 
     def _connect(self, parameters: pika.ConnectionParameters) -> Any:
         done: list[Any] = []
-        _JoiningConnection.create_connection(
+        JoiningConnection.create_connection(
             [parameters], on_done=done.append, custom_ioloop=self._loop
         )
         while not done:
-            self._loop.poll()
-            self._loop.process_timeouts()
-        if isinstance(done[0], _JoiningConnection):
+            self._loop.step()
+        if isinstance(done[0], JoiningConnection):
             return done[0]
         # pika reports one wrapped error for each address.
         errors = [getattr(each, "exception", each) for each in done[0].exceptions]
@@ -134,15 +110,26 @@ class Connection:
         raise BrokerUnavailable(f"RabbitMQ: {problem}") from errors[-1]
 
     def _open_channel(self, deadline: float) -> None:
-        connection, opened = self._connection, list[Any]()
-        connection.add_on_close_callback(self._on_closed)
-        connection.add_on_connection_blocked_callback(self._on_blocked)
-        connection.add_on_connection_unblocked_callback(self._on_unblocked)
-        self._channel = connection.channel(on_open_callback=opened.append)
-        self._channel.add_on_close_callback(self._on_closed)
+        opened: list[Any] = []
+        self._channel, self._tag = self._connection.channel(on_open_callback=opened.append), 0
+        self._channel.add_on_close_callback(self._on_channel_closed)
         self._channel.add_on_return_callback(self._on_return)
         self._wait_for(opened, deadline)
         self.call("confirm_delivery", self._on_confirm, deadline=deadline)
+
+    def renew_channel(self, deadline: float) -> None:
+        """Replaces the channel, which ends its consumers. No publish may be unconfirmed.
+
+        Raises ``BrokerUnavailable``.
+        """
+        closed: list[Any] = []
+        if self.lost is None:
+            self._channel.add_on_close_callback(lambda *each: closed.append(each))
+            self._channel.close()
+        self._wait_for(closed, deadline)
+        if self.lost is not None:
+            raise self.lost
+        self._open_channel(deadline)
 
     @property
     def doubtful(self) -> bool:
@@ -166,6 +153,22 @@ class Connection:
         self._wait_for(answers, deadline)
         return answers[0].method
 
+    def consume(
+        self,
+        queue: str,
+        on_message: Callable[[Any, Any, bytes], object],
+        *,
+        prefetch: int,
+        deadline: float,
+    ) -> None:
+        """Has ``run`` call ``on_message`` with pika's method, properties and body of each message.
+
+        ``cancelled`` is set if RabbitMQ ends the consumer. Raises ``BrokerUnavailable``.
+        """
+        self.call("basic_qos", prefetch_count=prefetch, deadline=deadline)
+        self._channel.add_on_cancel_callback(self._on_cancel)
+        self.call("basic_consume", queue, lambda _, *each: on_message(*each), deadline=deadline)
+
     def drain(self, queue: str, *, prefetch: int, timeout: float) -> Iterator[tuple[int, Message]]:
         """Yields a queue's messages with their delivery tags, until it has no more.
 
@@ -174,8 +177,9 @@ class Connection:
         """
         received: deque[Any] = deque()
         deadline = time.monotonic() + timeout
-        self.call("basic_qos", prefetch_count=prefetch, deadline=deadline)
-        self.call("basic_consume", queue, lambda *each: received.append(each), deadline=deadline)
+        self.consume(
+            queue, lambda *each: received.append(each), prefetch=prefetch, deadline=deadline
+        )
         while True:
             started = time.monotonic()
             while not received:
@@ -186,7 +190,7 @@ class Connection:
                     )
                     if not left.message_count and not received:
                         return
-            _, method, properties, body = received.popleft()
+            method, properties, body = received.popleft()
             values = {name: value for name, value in vars(properties).items() if value is not None}
             headers = values.pop("headers", {})
             message = Message(
@@ -194,10 +198,13 @@ class Connection:
             )
             yield method.delivery_tag, message
 
-    def acknowledge(self, tag: int) -> None:
-        """Removes a drained message from its queue. If the connection is lost, it stays there."""
+    def acknowledge(self, tag: int, *, multiple: bool = False) -> None:
+        """Removes a received message from its queue, and with ``multiple`` all before it too.
+
+        If the connection is lost, they stay there.
+        """
         if self.lost is None:
-            self._channel.basic_ack(tag)
+            self._channel.basic_ack(tag, multiple)
 
     def _wait_for(self, answers: list[Any], deadline: float) -> None:
         while not answers:
@@ -221,7 +228,11 @@ class Connection:
         self._connection.joining = True
         try:
             self._channel.basic_publish(
-                exchange, message.routing_key, message.body, _Properties(message), mandatory=True
+                exchange,
+                message.routing_key,
+                message.body,
+                MessageProperties(message),
+                mandatory=True,
             )
         except Exception as error:
             # The error's text may quote the message. pika has sent no part of it.
@@ -244,8 +255,7 @@ class Connection:
         timer = None if seconds is None else self._loop.call_later(max(0.0, seconds), _nothing)
         try:
             self._connection.flush()
-            self._loop.poll()
-            self._loop.process_timeouts()
+            self._loop.step()
         except Exception as error:
             # pika's own checks fail where a connection is lost at an awkward moment.
             self._on_closed(None, error)
@@ -274,9 +284,7 @@ class Connection:
     def abort(self) -> None:
         """Closes the socket without the closing handshake, which RabbitMQ might not answer."""
         if not self._connection.is_closed:
-            # pika can only close what answers: github.com/pika/pika/issues/1706.
-            self._connection._terminate_stream(ConnectionAbortedError())
-            self._loop.process_timeouts()
+            self._connection.cut()
         self._loop.close()
 
     def _on_confirm(self, frame: Any) -> None:
@@ -300,6 +308,14 @@ class Connection:
         self._returned[properties.correlation_id] = (
             unbound if exchange else f"there is no queue {key!r}"
         )
+
+    def _on_cancel(self, _: Any) -> None:
+        self.cancelled = True
+
+    def _on_channel_closed(self, channel: Any, error: Exception) -> None:
+        # Our own closing of an open connection's channel is a renewal.
+        if not (isinstance(error, ChannelClosedByClient) and self._connection.is_open):
+            self._on_closed(channel, error)
 
     def _on_closed(self, _: Any, error: Exception) -> None:
         """Fails all unconfirmed publishes. A closing connection closes its channel first."""
@@ -327,35 +343,9 @@ class Connection:
         self.blocked = ""
 
 
-class _Properties(pika.BasicProperties):
-    """A message's properties. The encoding of its common headers is reused between messages."""
-
-    _NO_HEADERS: Final = bytes(4)  # the length of a table
-    _last_common: tuple[Mapping[str, Any], bytes] = {}, b""
-
-    def __init__(self, message: Message) -> None:
-        super().__init__(headers={}, **message.properties)
-        self._message = message
-
-    def encode(self) -> list[bytes]:
-        headers = self._message.headers
-        common, encoded = self._last_common
-        if common is not self._message.common:
-            common = self._message.common
-            encoded = self._table(common)
-            _Properties._last_common = common, encoded
-        encoded += self._table({key: headers[key] for key in headers if key not in common})
-        pieces: list[bytes] = super().encode()
-        pieces[pieces.index(self._NO_HEADERS)] = len(encoded).to_bytes(4, "big") + encoded
-        return pieces
-
-    def _table(self, headers: Mapping[str, Any]) -> bytes:
-        pieces: list[bytes] = []
-        encode_table(pieces, headers)
-        return b"".join(pieces[1:])
-
-
-def connect(broker: BrokerSettings, *, deadline: float = float("inf")) -> Connection:
+def connect(
+    broker: BrokerSettings, *, deadline: float = float("inf"), consumer: str = ""
+) -> Connection:
     """Connects to the first of ``broker.urls`` that answers within ``broker.connect_timeout``.
 
     No URL is tried after ``deadline`` (monotonic). Raises ``BrokerUnavailable``; if any node had a
@@ -367,7 +357,8 @@ def connect(broker: BrokerSettings, *, deadline: float = float("inf")) -> Connec
         if remaining <= 0:
             break
         try:
-            connection = Connection(broker, url, min(broker.connect_timeout, remaining))
+            timeout = min(broker.connect_timeout, remaining)
+            connection = Connection(broker, url, timeout, consumer=consumer)
         except BrokerUnavailable as error:
             failed.append(error)
             continue
@@ -380,8 +371,10 @@ def connect(broker: BrokerSettings, *, deadline: float = float("inf")) -> Connec
     raise failed[-1] if failed else BrokerUnavailable("RabbitMQ: no time was left to connect")
 
 
-def pika_parameters(broker: BrokerSettings, url: str, *, name: str) -> pika.ConnectionParameters:
-    """pika's parameters for one node. RabbitMQ lists the connection under ``name``.
+def _parameters(
+    broker: BrokerSettings, url: str, timeout: float, consumer: str
+) -> pika.ConnectionParameters:
+    """pika's parameters for one node.
 
     Over TLS the node needs a certificate for the URL's host, signed by one of ``broker.ca_file``
     or, by default, by one that this machine trusts. pika's own parser of URLs is not used: it
@@ -398,13 +391,13 @@ def pika_parameters(broker: BrokerSettings, url: str, *, name: str) -> pika.Conn
             unquote(parts.username or "guest"), unquote(parts.password or "guest")
         ),
         ssl_options=pika.SSLOptions(verifying_context(broker.ca_file), host) if encrypted else None,
-        heartbeat=broker.heartbeat,
+        # No thread would answer heartbeats between publishes; every wait is bounded instead.
+        heartbeat=broker.heartbeat if consumer else 0,
         connection_attempts=1,
-        socket_timeout=broker.connect_timeout,
+        socket_timeout=timeout,
         # This one covers TCP, TLS and the AMQP handshake together.
-        stack_timeout=broker.connect_timeout * 2,
-        blocked_connection_timeout=_BLOCKED_TIMEOUT,
-        client_properties={"connection_name": name},
+        stack_timeout=timeout,
+        client_properties={"connection_name": consumer or "notify"},
     )
 
 

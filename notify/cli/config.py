@@ -9,6 +9,7 @@ from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.delivery.stopping import stop_problem
 from notify.errors import ConfigError, UsageError
+from notify.operations.libcurl import libcurl_problems
 from notify.operations.push_keys import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
@@ -58,6 +59,8 @@ def check(context: Context) -> None:
         for provider in settings.channel(channel).providers:
             if isinstance(provider, ProfileProvider) and provider.suggestion:
                 echo(f"warning: provider {provider.name}: {provider.suggestion}")
+    for problem in libcurl_problems(settings):
+        echo(f"warning: {problem}")
     if context.templates.names():
         echo(f"templates are valid: {', '.join(context.templates.names())}")
     if schedules:

@@ -35,22 +35,19 @@ def read_key(text: str) -> SigningKey:
     if _SEED.fullmatch(text.strip()):
         return SigningKey(algorithm="ed25519-sha256", text=text.strip())
     # Imported late: it loads a DNS client and a crypto library, which only signing needs.
-    from dkim.asn1 import INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE, asn1_parse
+    from notify.config.dkim_internals import read_pkcs8, read_rsa, read_seed
 
     block = _PEM.search(text)
     try:
         der = b64decode("".join(block[2].split()), validate=True) if block else b""
         if block and not block[1].startswith("RSA"):
-            # RFC 5958: version, algorithm, key.
-            pkcs8 = [(INTEGER,), (SEQUENCE, [(OBJECT_IDENTIFIER,)]), (OCTET_STRING,)]
-            [[_, [algorithm], der]] = asn1_parse([(SEQUENCE, pkcs8)], der)
+            algorithm, der = read_pkcs8(der)
             if algorithm == _ED25519:
-                [seed] = asn1_parse([(OCTET_STRING,)], der)
+                seed = read_seed(der)
                 if len(seed) != 32:
                     raise ValueError
                 return SigningKey(algorithm="ed25519-sha256", text=b64encode(seed).decode())
-        # RFC 8017: version, modulus, two exponents, two primes and what follows from them.
-        [[_, modulus, _, _, first, second, *_]] = asn1_parse([(SEQUENCE, [(INTEGER,)] * 9)], der)
+        modulus, first, second = read_rsa(der)
         if first * second != modulus:
             raise ValueError
     except Exception:

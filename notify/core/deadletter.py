@@ -256,7 +256,7 @@ _READERS: Final[dict[str, Callable[[Any], Any]]] = {
 # Reading any message in the dead-letter queue
 
 UNDECODABLE: Final = "notify-undecodable"
-"""The key that the archiver puts in place of a header table that it cannot decode."""
+"""The key under which the archiver keeps the bytes of a header value that it cannot decode."""
 DROPPED: Final = "notify-dropped"
 _MAX_HEADERS_BYTES: Final = 16_384
 _MAX_HEADER_DEPTH: Final = 6

@@ -1,6 +1,6 @@
 """The worker: takes notifications from RabbitMQ and carries them to a provider.
 
-A message passes ``consumer`` (Celery's side), ``queue`` (a greenlet on the event loop),
+A message passes ``celery_internals`` (Celery's side), ``queue`` (a greenlet on the event loop),
 ``claiming`` (reserve, claim), ``pipeline`` (send, decide, record) and ``providers``. Read
 ``pipeline`` first. ``worker`` puts the process together, and ``watchdog`` ends it when it only
 looks alive.

@@ -123,8 +123,9 @@ class GreenletPool(BasePool):
     def _running(self) -> int:
         return sum(jobs.running for jobs in self._queues.values())
 
-    def _get_info(self) -> dict[str, Any]:
+    @property
+    def info(self) -> dict[str, Any]:
         running = {name: jobs.running for name, jobs in self._queues.items()}
         # "threads" is the former name of "running"; programs may still read it.
         own = {"running": running, "threads": running, "helper_threads": self.loop.threads.count}
-        return {**super()._get_info(), **own}
+        return {**super().info, **own}

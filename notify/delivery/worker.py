@@ -2,34 +2,25 @@
 
 import logging
 import os
-import signal
 import socket
 import warnings
 from collections.abc import Callable, Sequence
 from functools import partial
-from types import FrameType
-from typing import Any, Final
+from typing import Final
 
 from celery import Celery, signals
-from celery.apps.worker import Worker as CeleryWorker
-from celery.apps.worker import install_cry_handler
 from celery.exceptions import CPendingDeprecationWarning, SecurityWarning
-from celery.worker import state
-from celery.worker.control import Panel
 
 from notify.broker import QueueDepth
 from notify.config import WORKERS, AnyProvider, ChannelSettings, Settings
 from notify.config.providers import CallbackProvider
 from notify.core.message import TASK
+from notify.delivery.amqp_internals import tolerate_unreadable_properties
 from notify.delivery.app import make_app
 from notify.delivery.assembly import PipelineFactory
+from notify.delivery.celery_internals import DeliveryStrategy, RemoteControl, Worker
 from notify.delivery.claiming import BasePipeline
-from notify.delivery.consumer import (
-    DeliveryStrategy,
-    PrefetchQueue,
-    RemoteControl,
-    tolerate_unreadable_properties,
-)
+from notify.delivery.kombu_internals import PrefetchQueue
 from notify.delivery.probe import Probe, ProbeStep
 from notify.delivery.queue import WorkQueue
 from notify.delivery.stopping import stop_problem
@@ -49,22 +40,6 @@ log = logging.getLogger(__name__)
 _RELOADABLE: Final = ("limits", "breaker", "weight")
 # How long the watchdog waits for RabbitMQ to confirm a probe, or to count a queue.
 _PROBE_TIMEOUT: Final = 3.0
-# Only systemd and the configuration may change a worker. A revoked notification
-# would be acknowledged unsent; a cancelled consumer would be idle and look healthy.
-_REFUSED_COMMANDS: Final = (
-    "add_consumer",
-    "autoscale",
-    "cancel_consumer",
-    "pool_grow",
-    "pool_restart",
-    "pool_shrink",
-    "rate_limit",
-    "revoke",
-    "revoke_by_stamped_headers",
-    "shutdown",
-    "terminate",
-    "time_limit",
-)
 
 
 def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "") -> int:
@@ -211,23 +186,6 @@ def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
     providers += tuple(callbacks.values())
     changes = {"retry": new.retry, "throttle": new.throttle, "providers": providers}
     return old.model_copy(update=changes)
-
-
-class Worker(CeleryWorker):
-    """Stops on SIGTERM and SIGINT: what is in flight is finished, the rest handed back."""
-
-    stopping: Flag
-
-    def install_platform_tweaks(self, worker: Any) -> None:
-        def stop_soon(number: int, frame: FrameType | None) -> None:
-            state.should_stop = 0
-            self.stopping.set()
-
-        for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, stop_soon)
-        install_cry_handler()
-        for name in _REFUSED_COMMANDS:
-            Panel.data.pop(name, None)
 
 
 def make_celery_worker(

@@ -17,14 +17,19 @@ from typing import Any, Final, Generic, TypeVar
 
 import redis
 from redis.backoff import NoBackoff
-from redis.connection import PythonRespSerializer, SSLConnection, parse_url
+from redis.connection import SSLConnection, parse_url
 from redis.exceptions import NoScriptError
 from redis.retry import Retry
-from redis.sentinel import MasterNotFoundError, Sentinel, SentinelManagedConnection
 
 from notify.config.certificates import SINCE_PYTHON_313
 from notify.config.types import read_sentinel_url
 from notify.errors import LedgerUnavailable
+from notify.ledger.redis_internals import (
+    EncryptedMasterConnection,
+    MajoritySentinels,
+    MasterConnection,
+    write_without_hiredis,
+)
 from notify.loop import Batcher, in_thread, on_loop
 
 _T = TypeVar("_T")
@@ -32,8 +37,6 @@ _Args = Sequence[Any]
 
 # No limit in effect: any number of threads may need a connection at once.
 _MAX_CONNECTIONS: Final = 2**31
-# Longer values are written without being copied into one buffer, as in redis-py.
-_BUFFER_CUTOFF: Final = 6000
 _COUNT_REPLICAS_EVERY: Final = 5.0
 _UNENCODABLE: Final = (UnicodeEncodeError, redis.DataError)
 
@@ -367,17 +370,15 @@ def open_redis(url: str, timeout: float, *, errors: str = "replace") -> redis.Re
     else:
         # All sentinels are asked within the time for one answer.
         sentinel_options = _socket_options(timeout / len(found.sentinels)) | sentinel_login | tls
-        sentinels = _Sentinels(
+        sentinels = MajoritySentinels(
             found.sentinels, sentinel_kwargs=sentinel_options | {"ssl": encrypted}
         )
         for key in ("host", "port"):  # of a sentinel
             options.pop(key, None)
-        managed = _EncryptedMasterConnection if encrypted else _MasterConnection
+        managed = EncryptedMasterConnection if encrypted else MasterConnection
         client = sentinels.master_for(found.master, _Client, connection_class=managed, **options)
     if errors == "surrogateescape":
-        # hiredis can read such bytes, but cannot write them back.
-        packer = PythonRespSerializer(_BUFFER_CUTOFF, client.get_encoder().encode)
-        client.get_connection_kwargs()["command_packer"] = packer
+        write_without_hiredis(client)
     return client
 
 
@@ -409,62 +410,6 @@ class _Client(redis.Redis):
 
     def execute_command(self, *args: Any, **options: Any) -> Any:
         return in_thread(super().execute_command, *args, **options)
-
-
-class _Sentinels(Sentinel):
-    """Asks a majority of the sentinels, and believes the one that knows the latest failover.
-
-    redis-py believes the first that answers. A sentinel that is cut off together with the old
-    master goes on naming that one, so a client that reaches both sides would never find the new
-    one. redis-py's search is not safe for threads either (github.com/redis/redis-py/pull/4331).
-    """
-
-    def discover_master(self, service_name: str) -> tuple[str, int]:
-        sentinels, silent, states = self.sentinels, [], []
-        for sentinel in sentinels:
-            try:
-                masters: Any = sentinel.sentinel_masters()
-            except (redis.ConnectionError, redis.TimeoutError):
-                silent.append(sentinel)
-                continue
-            if state := masters.get(service_name):
-                states.append(state)
-            if len(states) > len(sentinels) // 2 and self._usable(states, service_name):
-                break
-        # A silent sentinel costs its timeout only once.
-        self.sentinels = sorted(sentinels, key=lambda each: each in silent)
-        if state := self._usable(states, service_name):
-            return state["ip"], state["port"]
-        raise MasterNotFoundError(service_name)
-
-    def _usable(self, states: Sequence[Any], service_name: str) -> Any:
-        """Returns an answer of the latest epoch that has the master up, or None."""
-        epoch = max((each["config-epoch"] for each in states), default=0)
-        latest = (each for each in states if each["config-epoch"] == epoch)
-        return next((each for each in latest if self.check_master_state(each, service_name)), None)
-
-
-class _MasterConnection(SentinelManagedConnection):
-    """Disconnects when a read fails, as redis-py's other connections do.
-
-    Otherwise the next command would get the late reply
-    (https://github.com/redis/redis-py/pull/4292).
-    """
-
-    def read_response(
-        self,
-        disable_decoding: Any = False,
-        *,
-        disconnect_on_error: bool | None = True,
-        **options: Any,
-    ) -> Any:
-        return super().read_response(
-            disable_decoding, disconnect_on_error=disconnect_on_error, **options
-        )
-
-
-class _EncryptedMasterConnection(_MasterConnection, SSLConnection):
-    """The same over TLS."""
 
 
 @contextmanager

@@ -38,6 +38,7 @@ from notify.core.outcomes import (
 from notify.loop import in_thread, on_loop
 from notify.providers.addresses import AddressForbidden, AddressGuard
 from notify.providers.http_loop import LoopTransfers
+from notify.providers.pycurl_internals import QUICK_EXIT, reports_refused_stream
 
 MAX_BODY: Final = 65536
 # These limit all header lines together, including interim responses and trailers.
@@ -49,10 +50,6 @@ MAX_IDLE: Final = 4
 _MAX_CONNECTIONS: Final = 4
 # Seconds between the probes that keep a long-lived connection open in firewalls.
 _KEEP_ALIVE: Final = 60
-# libcurl tells only in its log that the server refused an HTTP/2 stream, or closed the connection
-# with a GOAWAY that excludes it. Either guarantees that the request was not processed (RFC 9113,
-# section 8.7).
-_STREAM_REFUSED: Final = re.compile(rb"HTTP/2 stream [0-9]+ refused by server|REFUSED_STREAM, ")
 # Once the meaning of a response is known, its rest may take so many more seconds. Reading it keeps
 # the connection usable, and the body of a failure is shown to operators.
 _LINGER_AFTER_SUCCESS: Final = 0.05
@@ -61,9 +58,6 @@ _STATUS_LINE: Final = re.compile(rb"HTTP/[0-9.]+ +([0-9])")
 # Each write fits one TLS record. The server can read nothing of a partial record, so REQUEST_SIZE
 # is 0 only if the server has received nothing.
 _WRITE_SIZE: Final = 16384
-# CURLOPT_QUICK_EXIT, for which pycurl has no name: closing a handle does not wait for abandoned
-# name lookups.
-_QUICK_EXIT: Final = 322
 # A Python that was built on another distribution does not find Fedora's certificates.
 _FEDORA_CERTIFICATES: Final = "/etc/pki/tls/certs/ca-bundle.crt"
 # A header line in libcurl's notation, where a header without a value ends in a semicolon.
@@ -157,7 +151,7 @@ class HttpClient:
         self._options: dict[int, Any] = {
             # Signals would hit other threads.
             pycurl.NOSIGNAL: 1,
-            _QUICK_EXIT: 1,
+            QUICK_EXIT: 1,
             pycurl.PROTOCOLS: pycurl.PROTO_HTTP | pycurl.PROTO_HTTPS,
             pycurl.HTTP_VERSION: pycurl.CURL_HTTP_VERSION_1_1,
             pycurl.PROXY: proxy or "",
@@ -450,7 +444,7 @@ class _Transfer:
 
     def on_log(self, kind: int, text: bytes) -> None:
         """Called with libcurl's log, for HTTP/2 only. libcurl may repeat a refused request."""
-        if kind == pycurl.INFOTYPE_TEXT and _STREAM_REFUSED.match(text):
+        if reports_refused_stream(kind, text):
             self.sent, self.stream_refused = False, True
 
     def on_header(self, line: bytes) -> int | None:

@@ -7,6 +7,7 @@ from typing import Final
 import pycurl
 
 from notify.loop import Wakeup
+from notify.providers.pycurl_internals import abort_transfer
 
 _CHECK_EVERY: Final = 0.1
 # The loop itself keeps only weak references to its tasks.
@@ -45,8 +46,6 @@ class LoopTransfers:
         transfer.add_done_callback(finished.wake)
         while not finished.wait(_CHECK_EVERY if abort else None):
             if abort and abort() and not transfer.done():
-                self._multi.remove_handle(curl)
-                # pycurl removes the handle again in the next turn, even from a new transfer.
-                finished.wait()
+                abort_transfer(self._multi, curl, finished.wait)
                 raise pycurl.error(pycurl.E_ABORTED_BY_CALLBACK, "aborted")
         transfer.result()

@@ -40,6 +40,7 @@ from notify.providers.smtp_replies import (
     readable,
     refusal,
 )
+from notify.providers.smtplib_internals import OwnSocketSMTP
 
 if TYPE_CHECKING:
     from notify.providers.tokens import TokenCache
@@ -205,7 +206,7 @@ class SmtpPool:
         return SmtpConnection(self._settings, self._tls, self._helo_name, ends, self._tokens)
 
 
-class SmtpConnection(smtplib.SMTP):
+class SmtpConnection(OwnSocketSMTP):
     """An SMTP connection with a deadline.
 
     ``ends`` is that deadline (monotonic), ``stage`` is the current step of the conversation, and
@@ -220,8 +221,7 @@ class SmtpConnection(smtplib.SMTP):
         ends: float,
         tokens: "TokenCache | None",
     ) -> None:
-        # Without ``local_hostname``, smtplib would block on a name lookup.
-        super().__init__(local_hostname=helo_name)
+        super().__init__(settings.host.strip("[]"), helo_name)
         self.ends = ends
         self.idle_since = 0.0
         self.stage = SmtpStage.CONNECT
@@ -231,15 +231,13 @@ class SmtpConnection(smtplib.SMTP):
         password = settings.password_file
         self._secrets: tuple[str, ...] = (password.get_secret_value(),) if password else ()
         self._tls = tls
-        # TLS verifies this name, which ``connect`` fails to set (python/cpython#80275).
-        self._host = settings.host.strip("[]")
 
     def __del__(self) -> None:
         self.close()
 
     def open(self) -> None:
         """Connect, secure and log in."""
-        self._check(self.connect(self._host, self._settings.port))
+        self._check(self.connect(self.host, self._settings.port))
         self._greet()
         if self._settings.security == "starttls":
             self.stage = SmtpStage.TLS
@@ -403,7 +401,7 @@ class SmtpConnection(smtplib.SMTP):
 
     # The following overrides limit each step of smtplib to the remaining time.
 
-    def _get_socket(self, host: str, port: int, timeout: float | None) -> socket.socket:
+    def open_socket(self, host: str, port: int) -> socket.socket:
         """Connect to the first address that answers, giving each an equal share of the time."""
         addresses = _resolve(host, port, _remaining(self.ends))
         failure = OSError("the host has no address")

@@ -24,7 +24,6 @@ from typing import Any, Final
 
 from celery import Celery
 from celery.beat import Service
-from redbeat import RedBeatScheduler
 from redis.exceptions import LockError
 
 from notify.broker.publisher import publish_outcome
@@ -47,6 +46,7 @@ from notify.schedules.ending import end_failed, without_cancelled
 from notify.schedules.files import count_lost
 from notify.schedules.firing import RETRY_AFTER, Firing, publish
 from notify.schedules.planning import plan
+from notify.schedules.redbeat_internals import SelfLockingScheduler, use_client
 from notify.schedules.store import CHUNK, ENDED, QUARANTINED, Entry, Schedules
 from notify.stores import Stores
 from notify.telemetry.logs import event, safe_traceback, set_up_logging
@@ -122,12 +122,11 @@ def beat_app(settings: Settings) -> Celery:
         redbeat_key_prefix=f"{redis.prefix}:beat:",
         redbeat_lock_timeout=_LOCK_SECONDS,
     )
-    # RedBeat takes the client that it finds here (``get_redis``).
-    app.redbeat_redis = open_redis(redis.url, redis.timeout)
+    use_client(app, open_redis(redis.url, redis.timeout))
     return app
 
 
-class Scheduler(RedBeatScheduler):
+class Scheduler(SelfLockingScheduler):
     """Uses RedBeat's keys and lock, and runs in the loop of Celery's beat."""
 
     def __init__(
@@ -149,11 +148,6 @@ class Scheduler(RedBeatScheduler):
         self._skewed = False
         self._clock_offset = _clock_offset()
         super().__init__(app, **options)
-        # RedBeat would wait for the lock in a Celery signal handler, which swallows errors.
-        # ``_lead`` takes it instead.
-        lock_key: str = app.redbeat_conf.lock_key
-        self.lock_key = None
-        self.lock = app.redbeat_redis.lock(lock_key, timeout=self.lock_timeout)
 
     def setup_schedule(self) -> None:
         """Nothing is installed: Celery would add a schedule of its own for result backends."""
@@ -190,7 +184,7 @@ class Scheduler(RedBeatScheduler):
     def _lead(self) -> bool:
         """Whether this beat has the lock: renews it, or takes it where it is free."""
         self._reporter.alive()
-        redis, leads = self.app.redbeat_redis, False
+        redis, leads = self.redis, False
         try:
             with translated(redis):
                 try:

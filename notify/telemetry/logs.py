@@ -307,10 +307,12 @@ class _BatchingHandler(_UnlockedHandler):
         self._behind = False
         self._writer: int | None = None
         self._batches = Batcher[logging.LogRecord](self._write_from_loop)
+        # A hook cannot be unregistered, so it must not keep the handler alive.
+        hook = weakref.WeakMethod(self._forget_queued)
+        os.register_at_fork(after_in_child=lambda: (forget := hook()) and forget())
 
-    def _at_fork_reinit(self) -> None:
+    def _forget_queued(self) -> None:
         """Drops the queued lines in a child process: the parent writes them."""
-        super()._at_fork_reinit()  # type: ignore[misc]
         self._queued.clear()
         self._writer = None
 

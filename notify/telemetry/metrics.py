@@ -10,7 +10,6 @@ import hashlib
 import json
 import logging
 import socket
-import time
 from collections import deque
 from collections.abc import Container, Iterable, Sequence
 from contextlib import suppress
@@ -23,7 +22,6 @@ from prometheus_client import (
     Counter,
     Gauge,
     Histogram,
-    ProcessCollector,
     start_http_server,
 )
 
@@ -32,6 +30,7 @@ from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.core.runs import PERSON
 from notify.telemetry.logs import event
+from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector
 
 log = logging.getLogger(__name__)
 
@@ -545,14 +544,3 @@ class ScrapeHandler(WSGIRequestHandler):
 
     def log_message(self, format: str, *args: Any) -> None:
         """Scrapes are too frequent to log."""
-
-
-class SandboxedProcessCollector(ProcessCollector):
-    """Start time, memory, CPU and open files of this process.
-
-    The base class reads the boot time from /proc/stat, and reports nothing if the unit hides that
-    file (``ProcSubset=pid``). This class reads a clock instead.
-    """
-
-    def _boot_time(self) -> float:
-        return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)

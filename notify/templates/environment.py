@@ -16,12 +16,12 @@ from typing import Any, Final
 import jinja2
 from jinja2 import meta, nodes, pass_context
 from jinja2.exceptions import SecurityError
-from jinja2.runtime import BlockReference, Context, Macro
+from jinja2.runtime import Context
 from jinja2.sandbox import ImmutableSandboxedEnvironment
-from jinja2.visitor import NodeTransformer
 
 from notify.templates.filters import FILTERS, TESTS
 from notify.templates.formats import OPTIONS, FormatOptions
+from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block
 from notify.templates.positions import check_positions, filtered, verify_links
 from notify.templates.variables import NotGiven, check_printable
 
@@ -123,7 +123,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
             OPTIONS.reset(token)
 
     def is_safe_callable(self, obj: Any) -> bool:
-        if not isinstance(obj, BlockReference | Macro):
+        if not is_macro_or_block(obj):
             raise SecurityError("only macros and blocks can be called; use a filter on a value")
         return True
 

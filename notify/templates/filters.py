@@ -5,19 +5,18 @@ A mark (see ``links``) must survive whatever produces text, and must not affect 
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from functools import wraps
+from functools import reduce, wraps
 from typing import Any, Final
+from urllib.parse import quote, quote_plus
 
 from jinja2 import Environment, StrictUndefined, TemplateRuntimeError, pass_environment
-from jinja2.filters import FILTERS as JINJA_FILTERS
-from jinja2.filters import do_trim, do_urlencode, ignore_case, make_multi_attrgetter
-from jinja2.tests import TESTS as JINJA_TESTS
-from jinja2.utils import url_quote
 
 from notify.templates.formats import FORMAT_FILTERS
 from notify.templates.links import mark, unmark
 from notify.templates.positions import GUARDS
 
+# The source of Jinja2's own filters and tests.
+_JINJA: Final = Environment()
 # The built-in filters that we allow: none makes markup or links, or lets a value inflate the
 # result.
 _BUILT_IN: Final = (
@@ -37,29 +36,42 @@ def _sort(
     case_sensitive: bool = False,
     attribute: str | int | None = None,
 ) -> list[Any]:
-    def comparable(key: Any) -> Any:
-        return unmark(key) if case_sensitive else ignore_case(unmark(key))
+    def comparable(item: Any, path: list[str | int]) -> Any:
+        key = unmark(reduce(environment.getitem, path, item))
+        return key.lower() if isinstance(key, str) and not case_sensitive else key
 
-    key = make_multi_attrgetter(environment, attribute, postprocess=comparable)
-    return sorted(value, key=key, reverse=reverse)
+    paths = _paths(attribute)
+    return sorted(value, key=lambda item: [comparable(item, p) for p in paths], reverse=reverse)
+
+
+def _paths(attribute: str | int | None) -> list[list[str | int]]:
+    """Reads Jinja2's notation for the keys to sort by, such as "city,names.0"."""
+    if not isinstance(attribute, str):
+        return [[] if attribute is None else [attribute]]
+    return [
+        [int(part) if part.isdigit() else part for part in path.split(".")]
+        for path in attribute.split(",")
+    ]
 
 
 def _trim(value: str, chars: str | None = None) -> str:
-    return do_trim(value, chars and unmark(chars) + mark(chars))
+    trimmed: str = _JINJA.filters["trim"](value, chars and unmark(chars) + mark(chars))
+    return trimmed
 
 
 def _urlencode(value: Any) -> str:
     if isinstance(value, str):
         return _quoted(value, in_query=False)
     if not isinstance(value, Iterable):
-        return do_urlencode(value)
+        return quote(str(value))
     pairs = value.items() if isinstance(value, dict) else value
     return "&".join(f"{_quoted(k, in_query=True)}={_quoted(v, in_query=True)}" for k, v in pairs)
 
 
 def _quoted(value: Any, *, in_query: bool) -> str:
     parts = (_NOT_ENCODED_IN_QUERY if in_query else _NOT_ENCODED).split(str(value))
-    parts[::2] = [url_quote(unmark(part), for_qs=in_query) for part in parts[::2]]
+    encode = quote_plus if in_query else quote
+    parts[::2] = [encode(unmark(part)) for part in parts[::2]]
     return "".join(parts)
 
 
@@ -84,7 +96,7 @@ def _on_unmarked(test: Callable[..., bool]) -> Callable[..., bool]:
 
 
 FILTERS: Final[Mapping[str, Any]] = {
-    **{name: JINJA_FILTERS[name] for name in _BUILT_IN.split()},
+    **{name: _JINJA.filters[name] for name in _BUILT_IN.split()},
     **FORMAT_FILTERS,
     **GUARDS,
     "sort": _sort,
@@ -96,5 +108,5 @@ FILTERS: Final[Mapping[str, Any]] = {
 """Those that begin with "_" are added to a file when it is compiled; authors cannot use them."""
 TESTS: Final[Mapping[str, Any]] = {
     name: _on_unmarked(test)  # type: ignore[arg-type]
-    for name, test in JINJA_TESTS.items()
+    for name, test in _JINJA.tests.items()
 }

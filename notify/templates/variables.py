@@ -91,7 +91,7 @@ class NotGiven(jinja2.Undefined):
     """An optional value that was omitted: false in a condition, and an error if it is rendered."""
 
     __slots__ = ()
-    __str__ = jinja2.Undefined._fail_with_undefined_error
+    __str__ = jinja2.StrictUndefined.__str__
 
 
 class VariableType(Strict):

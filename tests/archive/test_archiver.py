@@ -148,8 +148,9 @@ def test_deep_headers_do_not_stop_the_archive(
         for _level in range(3000):
             inner = b"\x01aF" + table
             table = struct.pack(">I", len(inner)) + inner
-        pieces.append(table)
-        return len(table)
+        fields = b"\x05firstt\x01" + b"\x04deepF" + table + b"\x04lastt\x01"
+        pieces.append(struct.pack(">I", len(fields)) + fields)
+        return 4 + len(fields)
 
     with monkeypatch.context() as patched, rabbit.channel() as channel:
         patched.setattr(pika.data, "encode_table", encode_deep)
@@ -157,7 +158,12 @@ def test_deep_headers_do_not_stop_the_archive(
         channel.basic_publish("notify.dead", "x", b"very deep", properties)
     with archiving(rabbit.url, store=store):
         until_archived(store, 1)
-    assert [row.letter.raw for row in store.find(ALL)] == [b"very deep"]
+    [letter] = [row.letter for row in store.find(ALL)]
+    assert (letter.raw, letter.headers["first"], letter.headers["last"]) == (
+        b"very deep",
+        True,
+        True,
+    )
     assert rabbit.ready() == 0
 
 

@@ -159,7 +159,7 @@ def test_one_that_is_passed_over_is_told_of(
         assert len(warned(caplog)) == 3
         broker = BrokerSettings(urls=urls).model_copy(update={"ca_file": front.trusted})
         archiver_connects(broker, DEAD, 1).close()
-        assert warned(caplog)[3:] == [words]
+        assert warned(caplog)[3:] == [f"RabbitMQ: cannot connect: {words}"]
     assert wrong.heard == []
 
 

@@ -45,11 +45,11 @@ from notify.telemetry.metrics import (
     BeatMetrics,
     ExporterMetrics,
     ProcessMetrics,
-    SandboxedProcessCollector,
     WorkerMetrics,
     bounded_label,
     fingerprint,
 )
+from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector
 from tests.metrics.scrapes import Sample, value
 
 NOW = datetime(2027, 1, 1, 12, 0, tzinfo=UTC)

@@ -26,7 +26,7 @@ from notify.config.channels import SendSettings
 from notify.providers.http_provider import HttpProvider
 from notify.ledger import Ledger
 from notify.delivery import worker
-from notify.delivery.consumer import WorkerConsumer
+from notify.delivery.celery_internals import WorkerConsumer
 
 STEPS = {{
     "claim": (Ledger, "claim"),

@@ -11,7 +11,7 @@ from notify.core import deadletter
 from notify.core.message import TASK, decode
 from notify.core.notification import Notification
 from notify.core.untrusted_json import MAX_JSON_DEPTH, TooDeep, read_json
-from notify.delivery.consumer import read_properties
+from notify.delivery.amqp_internals import read_properties
 from notify.errors import InvalidNotification
 from tests.unit.values import CREATED
 

@@ -22,7 +22,7 @@ from notify.operations.doctor import api as doctor
 from notify.telemetry.logs import set_up_logging
 from notify.telemetry.metrics import WebMetrics
 from notify.web.monitoring import RequestMonitor
-from notify.web.server import WebServer
+from notify.web.uvicorn_internals import WebServer
 from tests.broker.proxy import Proxy
 from tests.deployment import ROOT, Deployment, Process
 from tests.metrics.scrapes import samples, value
@@ -212,7 +212,7 @@ def test_stalling_clients_are_dropped_and_the_log_quotes_no_request(
         assert b" 500 " in begin(b"GET /people/hidden?q=hidden HTTP/1.1\r\n\r\n").recv(99)
         assert b" 404 " in begin(b"GET /hidden HTTP/1.1\r\n\r\n").recv(99)
         assert b" 400 " in begin(b"GET / HTTP/1.1\r\nCookie: ".ljust(65_537, b"x")).recv(99)
-        monkeypatch.setattr("notify.web.server.REQUEST_TIMEOUT", 0.2)
+        monkeypatch.setattr("notify.web.uvicorn_internals.REQUEST_TIMEOUT", 0.2)
         assert begin(b"").recv(99) == begin(b"GET / HT").recv(99) == b""
     failed, refused = map(json.loads, log.getvalue().splitlines())
     assert (failed["route"], refused["route"]) == ("/people/{name}", "other")

@@ -24,6 +24,7 @@ from notify.operations.doctor.checks import (
     unless_fine,
     warning,
 )
+from notify.operations.libcurl import libcurl_problems
 from notify.operations.push_keys import push_key_problems
 from notify.templates import check_templates
 from notify.workflows.checks import check_workflows
@@ -90,6 +91,8 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
         if path.with_suffix("").exists() and path.parent.name != "secrets"
     )
     yield from unless_fine("config-new", unmerged, "no file from an upgrade is waiting for review")
+    unfit = (warning("libcurl", problem) for problem in libcurl_problems(settings))
+    yield from unless_fine("libcurl", unfit, "supports every configured provider")
     if go_live:
         yield from _check_settings_for_go_live(settings)
     yield from check_servers(settings, go_live)

@@ -149,6 +149,11 @@ ALL_CHECKS: Final = (
     Check("logs-level", "go-live", "at DEBUG, libraries may log the content that they send"),
     # This machine.
     Check(
+        "libcurl",
+        "add-a-provider",
+        "notifications for a provider that uses HTTP/2 fail, or get unknown outcomes needlessly",
+    ),
+    Check(
         "secrets-modes",
         "rotate-a-secret",
         "other users of this machine can read passwords or change notifications",

@@ -12,7 +12,7 @@ from email.message import EmailMessage
 from itertools import count
 from socket import SO_LINGER, SOL_SOCKET, SOMAXCONN, socket
 from threading import Event, Thread
-from typing import AnyStr, Final, NoReturn
+from typing import AnyStr, Final, NoReturn, cast
 
 from aiosmtpd.smtp import SMTP, Envelope, Session
 
@@ -72,19 +72,6 @@ class MailServer:
             await asyncio.sleep(0)
 
 
-class ScriptedEnvelope(Envelope):
-    """A mail on its way, with the answer scripted for each accepted recipient."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.scripted: list[tuple[str, Answer]] = []
-
-    def at(self, stage: SmtpStage) -> Answer | None:
-        """Return the answer that decides a stage for all: SMTP has one reply for everyone."""
-        answers = [answer for _, answer in self.scripted if answer.stage == stage]
-        return min(answers, key=lambda each: each.smtp_outcome.startswith("2"), default=None)
-
-
 class MailHandler:
     """aiosmtpd's handler: accepts or refuses recipients, and records mails."""
 
@@ -117,7 +104,7 @@ class MailHandler:
         self,
         server: "ScriptedSMTP",
         session: Session,
-        envelope: ScriptedEnvelope,
+        envelope: Envelope,
         address: str,
         options: list[str],
     ) -> str:
@@ -125,15 +112,17 @@ class MailHandler:
         answer = self.scripts.take(address)
         if answer.stage == "rcpt":
             return await server.refuse(answer, [address])
+        if not envelope.rcpt_tos:
+            server.scripted.clear()
         envelope.rcpt_tos.append(address)
-        envelope.scripted.append((address, answer))
+        server.scripted.append(answer)
         return "250 2.1.5 OK"
 
     async def handle_DATA(
-        self, server: "ScriptedSMTP", session: Session, envelope: ScriptedEnvelope
+        self, server: "ScriptedSMTP", session: Session, envelope: Envelope
     ) -> str:
         """Record a whole mail, then answer its final dot."""
-        answer = envelope.at("dot") or Answer()
+        answer = server.answer_at("dot") or Answer()
         reply = answer.smtp_outcome
         if reply == MAIL_ACCEPTED:
             reply = f"{MAIL_ACCEPTED} email-{next(self._numbers):06}"
@@ -158,23 +147,23 @@ class ScriptedSMTP(SMTP):
         self._mail_handler = handler
         self._live = live
         self._drip = 0.0
+        self._greeted = False
+        self.scripted: list[Answer] = []
+        """The answer for each accepted recipient of the latest mail."""
 
-    def _create_envelope(self) -> ScriptedEnvelope:
-        return ScriptedEnvelope()
+    def answer_at(self, stage: SmtpStage) -> Answer | None:
+        """Return the answer that decides a stage for all: SMTP has one reply for everyone."""
+        answers = [answer for answer in self.scripted if answer.stage == stage]
+        return min(answers, key=lambda each: each.smtp_outcome.startswith("2"), default=None)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._wire = cast(asyncio.Transport, transport)
         self._live.add(self)
         super().connection_made(transport)
 
     def connection_lost(self, error: Exception | None) -> None:
         self._live.discard(self)
         super().connection_lost(error)
-
-    async def _handle_client(self) -> None:
-        if await self._refused_at("connect"):
-            self._writer.close()
-        else:
-            await super()._handle_client()
 
     async def smtp_EHLO(self, hostname: str) -> None:
         if not await self._refused_at("ehlo"):
@@ -190,12 +179,12 @@ class ScriptedSMTP(SMTP):
 
     async def smtp_DATA(self, arg: str) -> None:
         envelope = self.envelope
-        answer = envelope.at("data") if isinstance(envelope, ScriptedEnvelope) else None
+        answer = self.answer_at("data") if envelope and envelope.rcpt_tos else None
         if envelope is None or answer is None:
             await super().smtp_DATA(arg)
             return
         await self.push(await self.refuse(answer, envelope.rcpt_tos))
-        self.envelope = self._create_envelope()
+        self.envelope = Envelope()
 
     async def _refused_at(self, stage: SmtpStage) -> bool:
         answer = self._mail_handler.scripts.take_at(stage)
@@ -224,25 +213,29 @@ class ScriptedSMTP(SMTP):
     def _hang_up(self, *, reset: bool) -> NoReturn:
         if reset:
             linger = struct.pack("ii", 1, 0)
-            self._writer.get_extra_info("socket").setsockopt(SOL_SOCKET, SO_LINGER, linger)
-            self._writer.transport.abort()
-        self._writer.close()
+            self._wire.get_extra_info("socket").setsockopt(SOL_SOCKET, SO_LINGER, linger)
+            self._wire.abort()
+        self._wire.close()
         raise asyncio.CancelledError  # ends this connection's task, as a lost connection does
 
     async def push(self, status: AnyStr) -> None:
-        """Send a reply, slowly if the script wants it."""
+        """Send a reply, slowly if the script wants it. The first one is the greeting."""
+        if not self._greeted:
+            self._greeted = True
+            if await self._refused_at("connect"):
+                self._hang_up(reset=False)
         drip, self._drip = self._drip, 0.0
         if not drip:
             await super().push(status)
             return
         line = status.encode() if isinstance(status, str) else status
         for byte in line + b"\r\n":
-            self._writer.write(bytes([byte]))
+            self._wire.write(bytes([byte]))
             await asyncio.sleep(drip)
 
     def abort(self) -> None:
         """Cut the connection."""
-        self._writer.transport.abort()
+        self._wire.abort()
 
 
 def _decode(value: str) -> str:

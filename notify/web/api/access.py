@@ -13,6 +13,7 @@ from starlette.requests import HTTPConnection
 from notify.config.api_keys import ApiKey, Scope, find_key
 from notify.web.api.bodies import read_body
 from notify.web.api.body_limits import limits_for
+from notify.web.api.fastapi_internals import body_model, dependencies_of
 from notify.web.api.problems import ProblemError
 
 BODY_PROBLEMS: Final = ("malformed", "too-large", "unsupported-encoding")
@@ -28,7 +29,7 @@ class GuardedRoute(APIRoute):
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         check, respond = self.guard(), self.responder()
-        model: Any = self.body_field.field_info.annotation if self.body_field else None
+        model = body_model(self)
 
         async def guarded(request: Request) -> Response:
             check(request)
@@ -69,9 +70,9 @@ class KeyedRoute(GuardedRoute):
 
     def _scopes(self) -> tuple[Scope, ...]:
         """Returns the scopes that the route declares, by a dependency or in ``openapi_extra``."""
-        for dependency in self.dependant.dependencies:
-            if isinstance(dependency.call, KeyWithScope):
-                return dependency.call.scopes
+        for dependency in dependencies_of(self):
+            if isinstance(dependency, KeyWithScope):
+                return dependency.scopes
         if not self.openapi_extra or "security" not in self.openapi_extra:
             raise TypeError(f"the route {self.name} declares no scope")
         return tuple(self.openapi_extra["security"][0]["ApiKey"])
@@ -92,8 +93,14 @@ class _ValidatedRequest(Request):
 
     def __init__(self, request: Request, body: Any) -> None:
         super().__init__(request.scope, request.receive)
-        # FastAPI calls ``json`` only if ``body`` is not empty.
-        self._body, self._json = b"{}", body
+        self._validated = body
+
+    async def body(self) -> bytes:
+        """FastAPI calls ``json`` only if this is not empty."""
+        return b"{}"
+
+    async def json(self) -> Any:
+        return self._validated
 
 
 def _authenticate(request: Request) -> ApiKey:

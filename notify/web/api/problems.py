@@ -13,12 +13,12 @@ from typing import Any, Final, NamedTuple
 from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import HTMLResponse
-from fastapi.routing import iter_route_contexts
 from pydantic import ValidationError
 from starlette.exceptions import HTTPException
 
 from notify import errors
 from notify.telemetry.logs import recurring
+from notify.web.api.fastapi_internals import methods_at
 from notify.web.api.field_errors import describe_invalid, field_error
 from notify.web.api.models import Problem
 
@@ -210,8 +210,7 @@ def problem_of(error: Exception) -> Problem:
 def _allowed_methods(request: Request) -> list[str]:
     """Starlette names only the methods of the first route with the path; each has its own route."""
     path = getattr(request.scope.get("route"), "path_format", request.url.path)
-    routes = (each for each in iter_route_contexts(request.app.routes) if each.path_format == path)
-    return sorted({method for each in routes for method in each.methods or ()})
+    return sorted(methods_at(request.app, path))
 
 
 def answer_with_problems(app: FastAPI) -> None:

@@ -1,37 +1,36 @@
-"""Celery's side of a message: from RabbitMQ to the pool, and the acknowledgement.
+"""The adapter for Celery's internals: its worker, consumer, strategy and requests.
 
-``DeliveryStrategy`` is the way of every message. The classes after it change Celery, kombu and
-py-amqp where these would lose a message, log its content, or let one message stop the worker.
-Everything here runs in Celery's thread, the only one that may use the connection.
+``DeliveryStrategy`` takes every message from RabbitMQ to the pool, and acknowledges it. The classes
+after it change Celery where it would lose a message, log its content, or let one message stop the
+worker; Celery has no settings or signals for that. Everything here runs in Celery's thread, the
+only one that may use the connection.
 """
 
 import logging
 import os
+import signal
 import socket
-import struct
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
-from uuid import uuid4
 
-from amqp.exceptions import RecoverableConnectionError
-from amqp.serialization import PROPERTY_CLASSES, decode_properties_basic
-from amqp.spec import Basic
 from celery import Celery
 from celery.app.control import Control as CeleryControl
+from celery.apps.worker import Worker as CeleryWorker
+from celery.apps.worker import install_cry_handler
+from celery.worker import state
 from celery.worker.consumer.consumer import Consumer as CeleryConsumer
+from celery.worker.control import Panel
 from celery.worker.request import Request
 from celery.worker.state import task_ready, task_reserved
-from kombu.entity import Queue
-from kombu.exceptions import DecodeError
-from kombu.pidbox import Mailbox as KombuMailbox
-from kombu.transport import pyamqp
 
 from notify.core.message import ID, TASK
-from notify.core.untrusted_json import check_depth
 from notify.delivery.acks import Acknowledger
+from notify.delivery.kombu_internals import ControlMailbox
+from notify.loop import Flag
 from notify.telemetry.logs import event
 
 if TYPE_CHECKING:
@@ -41,11 +40,22 @@ log = logging.getLogger(__name__)
 
 
 _DELAY_STEP: Final = "celery.worker.consumer.delayed_delivery:DelayedDelivery"
-# AMQP 0-9-1, 4.2.3: type, channel and size; class, method, delivery tag and "multiple"; the end.
-_ACK_FRAME: Final = struct.Struct(">BHI HHQ? B")
-_METHOD_FRAME: Final = 1
-_ACK_PAYLOAD_SIZE: Final = 13
-_FRAME_END: Final = 0xCE
+# Only systemd and the configuration may change a worker. A revoked notification
+# would be acknowledged unsent; a cancelled consumer would be idle and look healthy.
+_REFUSED_COMMANDS: Final = (
+    "add_consumer",
+    "autoscale",
+    "cancel_consumer",
+    "pool_grow",
+    "pool_restart",
+    "pool_shrink",
+    "rate_limit",
+    "revoke",
+    "revoke_by_stamped_headers",
+    "shutdown",
+    "terminate",
+    "time_limit",
+)
 
 
 class DeliveryStrategy:
@@ -230,95 +240,22 @@ class WorkerConsumer(CeleryConsumer):
             message.reject_log_error(log, self.connection_errors)
 
 
-class PrefetchQueue(Queue):
-    """A queue with a prefetch of its own, which writes its name into each message it delivers."""
-
-    attrs = (*Queue.attrs, ("prefetch", int))  # type: ignore[assignment]
-    prefetch: int
-
-    def consume(
-        self, consumer_tag: str = "", callback: Any = None, *arguments: Any, **options: Any
-    ) -> Any:
-        def named(message: Any) -> None:
-            message.delivery_info["queue"] = self.name
-            callback(message)
-
-        # A consumer keeps the prefetch that its channel had when it began.
-        self.channel.basic_qos(0, self.prefetch, False)
-        return super().consume(consumer_tag, named, *arguments, **options)
-
-
-class GuardedMessage(pyamqp.Message):
-    """A message that refuses a compressed body, and JSON that is nested too deeply.
-
-    Kombu decompresses without a limit, before anybody has seen the message: 337 bytes of bzip2
-    become 0.9 GB (``kombu.message.Message``).
-    """
-
-    def __init__(self, message: Any, channel: Any = None, **options: Any) -> None:
-        if (message.properties.get("application_headers") or {}).get("compression"):
-            self.errors: list[Any] = [(DecodeError, DecodeError("is compressed"), None)]
-        super().__init__(message, channel=channel, **options)
-
-    def _decode(self) -> Any:
-        body = self.body
-        check_depth(body if isinstance(body, str) else bytes(body).decode("latin-1"))
-        return super()._decode()
-
-
-class GuardedChannel(pyamqp.Channel):
-    Message: Any = GuardedMessage
-
-    def write_acks(self, acks: Iterable[tuple[int, bool]]) -> None:
-        """Like ``basic_ack`` for each pair of tag and ``multiple``, but with one system call.
-
-        A worker with several queues finishes its messages out of order, so most need a frame each.
-        """
-        connection: Any = self.connection
-        if connection is None or not connection.connected:
-            raise RecoverableConnectionError("connection already closed")
-        start = _METHOD_FRAME, self.channel_id, _ACK_PAYLOAD_SIZE, *Basic.Ack
-        frames = (_ACK_FRAME.pack(*start, tag, multiple, _FRAME_END) for tag, multiple in acks)
-        connection.transport.write(b"".join(frames))
-
-
-def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
-    """Reads a message's properties as py-amqp does, but treats unreadable ones as empty.
-
-    py-amqp raises in the middle of reading from the socket if a property is not UTF-8, a time lies
-    beyond the year 9999, or tables are nested a thousand levels deep. Each delivery of such a
-    message would cost the worker its connection, and the messages behind it one of their
-    deliveries.
-    """
-    try:
-        properties, end = decode_properties_basic(content, offset)
-    except Exception:
-        return {}, len(content)
-    return properties, end
-
-
-def tolerate_unreadable_properties() -> None:
-    """Makes py-amqp use ``read_properties`` in this process."""
-    PROPERTY_CLASSES[Basic.CLASS_ID] = read_properties
-
-
-class ControlMailbox(KombuMailbox):
-    """Has a new queue for each connection.
-
-    Celery's is one for each worker and lives on one node of RabbitMQ. When that node dies, the
-    queue can be neither used nor declared again, and no worker of that name could connect to
-    the nodes that are left.
-    """
-
-    def get_queue(self, hostname: str) -> Queue:
-        return Queue(
-            f"{hostname}.{uuid4().hex}.{self.namespace}.pidbox",
-            exchange=self.exchange,
-            durable=False,
-            exclusive=True,
-            auto_delete=True,
-        )
-
-
 class RemoteControl(CeleryControl):
     Mailbox = ControlMailbox
+
+
+class Worker(CeleryWorker):
+    """Stops on SIGTERM and SIGINT: what is in flight is finished, the rest handed back."""
+
+    stopping: Flag
+
+    def install_platform_tweaks(self, worker: Any) -> None:
+        def stop_soon(number: int, frame: FrameType | None) -> None:
+            state.should_stop = 0
+            self.stopping.set()
+
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, stop_soon)
+        install_cry_handler()
+        for name in _REFUSED_COMMANDS:
+            Panel.data.pop(name, None)

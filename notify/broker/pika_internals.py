@@ -1,0 +1,162 @@
+"""The adapter for pika's internals: its event loop, its output, and its coding of properties.
+
+pika has no public way to run its loop for one step, to drop a connection whose peer is silent, to
+write several frames at once, or to survive a header that it cannot decode.
+"""
+
+import struct
+from collections.abc import Mapping
+from typing import Any, Final
+
+import pika
+from pika.adapters.select_connection import IOLoop
+from pika.data import decode_short_string, decode_value, encode_table
+
+from notify.core.deadletter import UNDECODABLE
+from notify.core.message import Message
+
+# pika copies the rest of a buffer after each partial write, so a joined one must not grow large.
+_MAX_JOINED_BYTES: Final = 65_536
+# The size that precedes a table, an array or a long string.
+_SIZE: Final = struct.Struct(">I")
+_NO_HEADERS: Final = _SIZE.pack(0)
+_TIMESTAMP_SIZE: Final = 8
+# So many levels of an undecodable header are still read, more than the archive keeps.
+_SALVAGED_LEVELS: Final = 8
+
+
+class SteppedLoop(IOLoop):
+    """An event loop that its owner runs one step at a time, instead of calling ``start``."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.activate_poller()
+
+    def step(self) -> None:
+        """Waits for I/O, a timer or a callback, for at most five seconds, and handles it."""
+        self.poll()
+        self.process_timeouts()
+
+
+class JoiningConnection(pika.SelectConnection):
+    """Writes the frames that pika makes while ``joining`` is set in one piece, with ``flush``.
+
+    pika makes three system calls for each message, and each one lets another thread take the GIL.
+    """
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        self.joining = False
+        self._joined = bytearray()
+        super().__init__(*arguments, **options)
+
+    def _adapter_emit_data(self, data: bytes) -> None:
+        self._joined += data
+        if not self.joining or len(self._joined) >= _MAX_JOINED_BYTES:
+            self.flush()
+
+    def flush(self) -> None:
+        if self._joined:
+            data, self._joined = bytes(self._joined), bytearray()
+            super()._adapter_emit_data(data)
+
+    def cut(self) -> None:
+        """Closes the socket; ``close`` needs an answer: github.com/pika/pika/issues/1706."""
+        self._terminate_stream(ConnectionAbortedError())
+        self.ioloop.process_timeouts()
+
+
+class MessageProperties(pika.BasicProperties):
+    """A message's properties. The encoding of its common headers is reused between messages."""
+
+    _last_common: tuple[Mapping[str, Any], bytes] = {}, b""
+
+    def __init__(self, message: Message) -> None:
+        super().__init__(headers={}, **message.properties)
+        self._message = message
+
+    def encode(self) -> list[bytes]:
+        headers = self._message.headers
+        common, encoded = self._last_common
+        if common is not self._message.common:
+            common = self._message.common
+            encoded = self._table(common)
+            MessageProperties._last_common = common, encoded
+        encoded += self._table({key: headers[key] for key in headers if key not in common})
+        pieces: list[bytes] = super().encode()
+        pieces[pieces.index(_NO_HEADERS)] = _SIZE.pack(len(encoded)) + encoded
+        return pieces
+
+    def _table(self, headers: Mapping[str, Any]) -> bytes:
+        pieces: list[bytes] = []
+        encode_table(pieces, headers)
+        return b"".join(pieces[1:])
+
+
+class TolerantProperties(pika.BasicProperties):
+    """Received properties, in which an undecodable header value is ``{UNDECODABLE: bytes}``.
+
+    RabbitMQ accepts a timestamp beyond the year 9999 (milliseconds taken for seconds) and a table
+    nested a thousand levels deep. pika would drop the connection at every delivery of such a
+    message, which would come back for ever and stop its consumer.
+    """
+
+    def decode(self, encoded: bytes, offset: int = 0) -> Any:
+        try:
+            return super().decode(encoded, offset)
+        except Exception:
+            flags, start = int.from_bytes(encoded[offset : offset + 2], "big"), offset + 2
+            if not flags & self.FLAG_HEADERS:
+                raise
+        for flag in (self.FLAG_CONTENT_TYPE, self.FLAG_CONTENT_ENCODING):
+            if flags & flag:
+                _, start = decode_short_string(encoded, start)
+        table, end = _sized(encoded, start)
+        super().decode(encoded[:start] + _NO_HEADERS + encoded[end:], offset)
+        self.headers = _salvage_table(table, _SALVAGED_LEVELS)
+        return self
+
+
+def tolerate_undecodable_headers() -> None:
+    """Makes pika use ``TolerantProperties`` in this process; a connection cannot choose."""
+    pika.spec.props[pika.BasicProperties.INDEX] = TolerantProperties
+
+
+def _sized(encoded: bytes, offset: int) -> tuple[bytes, int]:
+    """Returns the content that follows a size, and its end."""
+    start = offset + _SIZE.size
+    end = start + _SIZE.unpack_from(encoded, offset)[0]
+    return encoded[start:end], end
+
+
+def _salvage_table(content: bytes, levels: int) -> dict[Any, Any]:
+    table, offset = {}, 0
+    try:
+        while offset < len(content):
+            name, start = decode_short_string(content, offset)
+            table[name], offset = _salvage_value(content, start, levels)
+    except Exception:
+        # Where a value has no known size, the next one cannot be found.
+        table[UNDECODABLE] = content[offset:]
+    return table
+
+
+def _salvage_value(encoded: bytes, offset: int, levels: int) -> tuple[Any, int]:
+    kind, start = encoded[offset : offset + 1], offset + 1
+    if kind not in (b"F", b"A"):
+        try:
+            return decode_value(encoded, offset)  # type: ignore[no-any-return]
+        except Exception:
+            if kind != b"T":
+                raise
+            end = start + _TIMESTAMP_SIZE
+            return {UNDECODABLE: encoded[start:end]}, end
+    content, end = _sized(encoded, start)
+    if not levels:
+        return {UNDECODABLE: content}, end
+    if kind == b"F":
+        return _salvage_table(content, levels - 1), end
+    items, position = [], 0
+    while position < len(content):
+        item, position = _salvage_value(content, position, levels - 1)
+        items.append(item)
+    return items, end

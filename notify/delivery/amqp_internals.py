@@ -1,0 +1,100 @@
+"""The adapter for py-amqp's internals: its TLS socket, read buffer, frames and property decoders.
+
+py-amqp has no public way to pass a TLS context, to read or write several frames with one system
+call, or to survive a property that it cannot decode.
+"""
+
+import ssl
+import struct
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any, Final
+
+import amqp.transport
+from amqp.exceptions import RecoverableConnectionError
+from amqp.serialization import PROPERTY_CLASSES, decode_properties_basic
+from amqp.spec import Basic
+
+from notify.config.certificates import certificate_problem, verifying_context
+
+# Bytes per read: about thirty short messages, and more than a TLS record.
+_READ_SIZE: Final = 32768
+# AMQP 0-9-1, 4.2.3: type, channel and size; class, method, delivery tag and "multiple"; the end.
+_ACK_FRAME: Final = struct.Struct(">BHI HHQ? B")
+_METHOD_FRAME: Final = 1
+_ACK_PAYLOAD_SIZE: Final = 13
+_FRAME_END: Final = 0xCE
+
+
+class UntrustedServer(OSError):
+    """The server's certificate was refused; the message names the server and the reason."""
+
+
+class TlsSocket(amqp.transport.SSLTransport):
+    """Raises ``UntrustedServer``. Its option ``ssl`` holds the arguments of ``_wrap_socket``."""
+
+    def _setup_transport(self) -> None:
+        try:
+            super()._setup_transport()
+        except ssl.SSLCertVerificationError as error:
+            name = self.sslopts["name"]
+            host = f"[{name}]" if ":" in name else name
+            raise UntrustedServer(certificate_problem(error, f"{host}:{self.port}")) from error
+
+    def _wrap_socket(self, sock: Any, name: str, trusted: str | None) -> ssl.SSLSocket:
+        return verifying_context(trusted).wrap_socket(
+            sock, server_hostname=name, do_handshake_on_connect=False
+        )
+
+
+def read_arrived(connection: Any) -> bool:
+    """Reads what has arrived at once, and has py-amqp parse it from its buffer.
+
+    Returns False if nothing could be read. By itself py-amqp makes fifteen system calls for each
+    message, and each one hands the interpreter to the thread of the event loop.
+    """
+    transport, arrived = connection.connected and connection.transport, b""
+    if transport:
+        with suppress(OSError), transport.having_timeout(0) as sock:
+            arrived = sock.recv(_READ_SIZE)
+    if not arrived:
+        return False
+    transport._read_buffer += arrived
+    # What TLS has decrypted already would not make the socket readable again.
+    decrypted = getattr(transport.sock, "pending", lambda: 0)
+    while connection.connected and (transport._read_buffer or decrypted()):
+        connection.on_inbound_frame(transport.read_frame())
+    return True
+
+
+def write_acks(channel: Any, acks: Iterable[tuple[int, bool]]) -> None:
+    """Like ``basic_ack`` for each pair of tag and ``multiple``, but with one system call.
+
+    A worker with several queues finishes its messages out of order, so most need a frame each.
+    """
+    connection = channel.connection
+    if connection is None or not connection.connected:
+        raise RecoverableConnectionError("connection already closed")
+    start = _METHOD_FRAME, channel.channel_id, _ACK_PAYLOAD_SIZE, *Basic.Ack
+    frames = (_ACK_FRAME.pack(*start, tag, multiple, _FRAME_END) for tag, multiple in acks)
+    connection.transport.write(b"".join(frames))
+
+
+def read_properties(content: bytes, offset: int) -> tuple[dict[str, Any], int]:
+    """Reads a message's properties as py-amqp does, but treats unreadable ones as empty.
+
+    py-amqp raises in the middle of reading from the socket if a property is not UTF-8, a time lies
+    beyond the year 9999, or tables are nested a thousand levels deep. Each delivery of such a
+    message would cost the worker its connection, and the messages behind it one of their
+    deliveries.
+    """
+    try:
+        properties, end = decode_properties_basic(content, offset)
+    except Exception:
+        return {}, len(content)
+    return properties, end
+
+
+def tolerate_unreadable_properties() -> None:
+    """Makes py-amqp use ``read_properties`` in this process."""
+    PROPERTY_CLASSES[Basic.CLASS_ID] = read_properties

@@ -1,0 +1,79 @@
+"""The adapter for redis-py's internals: its search for the master, its reads, and its serializer.
+
+Each part works around a fault for which redis-py has no option.
+"""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import redis
+from redis.connection import PythonRespSerializer, SSLConnection
+from redis.sentinel import MasterNotFoundError, Sentinel, SentinelManagedConnection
+
+# Longer values are written without being copied into one buffer, as in redis-py.
+_BUFFER_CUTOFF: Final = 6000
+
+
+class MajoritySentinels(Sentinel):
+    """Asks a majority of the sentinels, and believes the one that knows the latest failover.
+
+    redis-py believes the first that answers. A sentinel that is cut off together with the old
+    master goes on naming that one, so a client that reaches both sides would never find the new
+    one. redis-py's search is not safe for threads either (github.com/redis/redis-py/pull/4331).
+    """
+
+    def discover_master(self, service_name: str) -> tuple[str, int]:
+        sentinels, silent, states = self.sentinels, [], []
+        for sentinel in sentinels:
+            try:
+                masters: Any = sentinel.sentinel_masters()
+            except (redis.ConnectionError, redis.TimeoutError):
+                silent.append(sentinel)
+                continue
+            if state := masters.get(service_name):
+                states.append(state)
+            if len(states) > len(sentinels) // 2 and self._usable(states, service_name):
+                break
+        # A silent sentinel costs its timeout only once.
+        self.sentinels = sorted(sentinels, key=lambda each: each in silent)
+        if state := self._usable(states, service_name):
+            return state["ip"], state["port"]
+        raise MasterNotFoundError(service_name)
+
+    def _usable(self, states: Sequence[Any], service_name: str) -> Any:
+        """Returns an answer of the latest epoch that has the master up, or None."""
+        epoch = max((each["config-epoch"] for each in states), default=0)
+        latest = (each for each in states if each["config-epoch"] == epoch)
+        return next((each for each in latest if self.check_master_state(each, service_name)), None)
+
+
+class MasterConnection(SentinelManagedConnection):
+    """Disconnects when a read fails, as redis-py's other connections do.
+
+    Otherwise the next command would get the late reply
+    (https://github.com/redis/redis-py/pull/4292).
+    """
+
+    def read_response(
+        self,
+        disable_decoding: Any = False,
+        *,
+        disconnect_on_error: bool | None = True,
+        **options: Any,
+    ) -> Any:
+        return super().read_response(
+            disable_decoding, disconnect_on_error=disconnect_on_error, **options
+        )
+
+
+class EncryptedMasterConnection(MasterConnection, SSLConnection):
+    """The same over TLS."""
+
+
+def write_without_hiredis(client: redis.Redis) -> None:
+    """Makes a client that has not connected yet encode its commands in Python.
+
+    hiredis can read bytes that are not UTF-8 as surrogates, but cannot write them back.
+    """
+    packer = PythonRespSerializer(_BUFFER_CUTOFF, client.get_encoder().encode)
+    client.get_connection_kwargs()["command_packer"] = packer

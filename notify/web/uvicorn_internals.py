@@ -1,0 +1,84 @@
+"""The adapter for uvicorn's internals: its server's loop and its HTTP protocol.
+
+uvicorn has no settings that limit a request's time or its headers with httptools, and no hook that
+shows that its loop still runs.
+"""
+
+import asyncio
+import logging
+import socket
+import time
+from typing import Final
+
+import uvicorn
+from starlette.types import ASGIApp
+from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+
+# The seconds in which a client must have sent its whole request.
+REQUEST_TIMEOUT: Final = 60.0
+_MAX_HEADER_BYTES: Final = 65_536
+
+
+class WebServer(uvicorn.Server):
+    """Serves one application, drops clients that stall, and stops without losing a request."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        config = uvicorn.Config(
+            app,
+            http=BoundedProtocol,
+            ws="none",
+            log_config=None,
+            log_level=logging.WARNING,
+            access_log=False,
+            proxy_headers=False,
+            server_header=False,
+            # Longer than proxies keep an idle connection, so that they never use one that we close.
+            timeout_keep_alive=75,
+            # For a second, open connections may bring one more request; its answer closes them.
+            timeout_lame_duck=1,
+            # Less than TimeoutStopSec in systemd/notify-api.service.
+            timeout_graceful_shutdown=20,
+        )
+        super().__init__(config)
+        self.last_tick = time.monotonic()
+
+    async def on_tick(self, counter: int) -> bool:
+        self.last_tick = now = time.monotonic()
+        for connection in self.server_state.connections:
+            assert isinstance(connection, BoundedProtocol)
+            if connection.reading_since and now - connection.reading_since > REQUEST_TIMEOUT:
+                connection.transport.abort()
+        return await super().on_tick(counter)
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        # uvicorn would accept connections to the last moment, and close the newest unanswered. This
+        # leaves them in systemd's socket, for the next process.
+        for listener in sockets or ():
+            asyncio.get_running_loop().remove_reader(listener)
+        await super().shutdown(sockets)
+
+
+class BoundedProtocol(HttpToolsProtocol):
+    """A connection of uvicorn, which by itself limits neither a request's time nor its headers."""
+
+    reading_since: float | None = None
+    _header_bytes = 0
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self.reading_since = time.monotonic()
+
+    def data_received(self, data: bytes) -> None:
+        self.reading_since = self.reading_since or time.monotonic()
+        self._header_bytes += len(data)
+        super().data_received(data)
+        if self._header_bytes > _MAX_HEADER_BYTES and not self.transport.is_closing():
+            self.send_400_response("The request's headers are too large.")
+
+    def on_body(self, body: bytes) -> None:
+        self._header_bytes = 0
+        super().on_body(body)
+
+    def on_message_complete(self) -> None:
+        self.reading_since, self._header_bytes = None, 0
+        super().on_message_complete()

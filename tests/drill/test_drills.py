@@ -54,6 +54,7 @@ def test_nothing_is_lost_when_workers_are_killed(tmp_path: Path) -> None:
 
 @drill
 @on_own_servers
+@pytest.mark.every_commit
 def test_nothing_is_lost_when_everything_happens_at_once(tmp_path: Path) -> None:
     facts = run("mixed", tmp_path, "--count", str(COUNT), "--rate", "30")
     assert (facts["account"]["published"], facts["account"]["lost"]) == (COUNT, 0)
@@ -131,6 +132,7 @@ def test_each_schedule_fires_once_when_the_leading_beat_is_killed(tmp_path: Path
 
 @drill
 @on_own_servers
+@pytest.mark.every_commit
 def test_runs_digests_and_opt_outs_survive_when_everything_is_killed(tmp_path: Path) -> None:
     facts = run("people", tmp_path, "--count", "270")
     account = facts["account"]

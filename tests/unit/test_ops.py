@@ -2,7 +2,6 @@
 
 import json
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -33,14 +32,6 @@ def test_the_shipped_policies_are_those_that_are_set(
 ) -> None:
     shipped = json.loads((ROOT / "ops/rabbitmq/policies.json").read_text())
     assert shipped[versions] == [as_shipped(policy) for policy in TOPOLOGY.policies(version)]
-
-
-def test_continuous_integration_names_tests_that_exist() -> None:
-    names = re.findall(r"\btests/\S+", (ROOT / ".ci/run").read_text())
-    expand = ["bash", "-c", f"printf '%s\\n' {' '.join(names)}"]
-    listed = subprocess.run(expand, capture_output=True, text=True, check=True).stdout.split()
-    assert len(listed) > 20
-    assert [name for name in listed if not (ROOT / name).exists()] == []
 
 
 @pytest.mark.parametrize("unit", UNITS, ids=lambda path: path.name)

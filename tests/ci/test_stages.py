@@ -1,0 +1,56 @@
+"""How stages are chosen, ordered and reported."""
+
+import re
+
+import pytest
+
+# "first" can end only while "second" runs, and "third" passes only after "first" has ended.
+TIER = """#!/usr/bin/env bash
+source "$(dirname "$0")/stages"
+beside first sh -c 'until [ -e second ]; do sleep 0.05; done; echo words; touch first; exit $FIRST'
+stage second sh -c 'touch second; exit $SECOND'
+alone third test -e first
+run_stages "$@"
+"""
+
+
+def results(done) -> dict[str, str]:
+    summary = done.stdout.partition(": summary ===\n")[2]
+    return {name: result for result, name in re.findall(r"(\w+) +\d+ s  (\S+)\n", summary)}
+
+
+@pytest.mark.parametrize("failing", [None, "first", "second"])
+def test_every_stage_runs_and_any_failure_fails_the_tier(scripts, failing: str | None) -> None:
+    scripts.write(".ci/tier", TIER)
+    done = scripts.run(".ci/tier", **({failing.upper(): "3"} if failing else {}))
+    names = "set-up", "first", "second", "third"
+    assert results(done) == {name: "FAILED" if name == failing else "passed" for name in names}
+    assert done.returncode == (1 if failing else 0)
+    assert "words" in done.stdout
+
+
+def test_only_the_named_stages_run(scripts) -> None:
+    done = scripts.run(".ci/release", "highest", "lowest")
+    assert results(done) == dict.fromkeys(["set-up", "lowest", "highest"], "passed")
+    assert [(call.program, call.arguments) for call in scripts.calls()] == [
+        ("ops/versions", ["lowest"]),
+        ("ops/versions", ["highest"]),
+    ]
+
+
+@pytest.mark.parametrize("name", ["debain", "", "*", "@", "lowest highest", "--help"])
+def test_an_unknown_name_is_refused_before_anything_runs(scripts, name: str) -> None:
+    done = scripts.run(".ci/release", "lowest", name)
+    assert (done.returncode, done.stdout, scripts.calls()) == (2, "", [])
+    assert f"there is no stage '{name}'" in done.stderr
+    assert " debian " in done.stderr
+
+
+def test_a_variable_names_the_virtual_environment(scripts) -> None:
+    (scripts.root / ".venv").rename(scripts.root / "other")
+    assert scripts.run("ops/test", "--quick", NOTIFY_TEST_VENV="other").returncode == 0
+    (call,) = scripts.calls()
+    assert call.program.endswith("other/bin/pytest")
+    done = scripts.run("ops/test", "--quick", NOTIFY_TEST_VENV="missing")
+    assert done.returncode == 2
+    assert "NOTIFY_TEST_VENV" in done.stderr

@@ -25,7 +25,9 @@ _LOOK_EVERY: Final = 1.0
 class Child:
     """A running command whose output is kept."""
 
-    def __init__(self, command: Sequence[str], environ: Mapping[str, str], log: Path) -> None:
+    def __init__(
+        self, command: Sequence[str], environ: Mapping[str, str], log: Path, cwd: Path = ROOT
+    ) -> None:
         self.name = " ".join(command)
         self._log = log
         with log.open("wb") as output:
@@ -34,7 +36,7 @@ class Child:
                 env=dict(environ),
                 stdout=output,
                 stderr=output,
-                cwd=ROOT,
+                cwd=cwd,
             )
         self._family: list[int] = []
         self._looked = -_LOOK_EVERY

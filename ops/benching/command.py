@@ -6,16 +6,19 @@ import sys
 import time
 import traceback
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from benching import report
+from benching.against import compare
+from benching.checkouts import export
 from benching.registry import SCENARIOS, Scenario
 from benching.saying import put, say
 from benching.sizes import FULL, SHORT, USUAL
 from benching.stage import Stage, stage
-from benching.values import Broken
+from benching.values import Broken, Findings, NotComparable
 from notify.errors import NotifyError
 
 DONE: Final = 0
@@ -37,31 +40,44 @@ def main(arguments: Sequence[str]) -> int:
         records=given.records or given.sizes.records,
         archives=given.archives,
     )
-    names = given.only or [each.name for each in SCENARIOS if each.by_default or given.all]
+    every = given.all or given.against is not None
+    names = given.only or [each.name for each in SCENARIOS if each.by_default or every]
     try:
-        with stage(sizes) as at:
+        # The other commit gets its own servers: its queues and keys may differ from today's.
+        other = nullcontext() if given.against is None else stage(sizes, export(given.against))
+        with stage(sizes) as at, other as against:
+            if against is not None:
+                against.gateway = at.gateway  # requests are alike only at the same address
             put(report.heading(sizes, at.machine()))
-            return run_scenarios([each for each in SCENARIOS if each.name in names], at)
+            return run_scenarios([each for each in SCENARIOS if each.name in names], at, against)
     except (Broken, NotifyError, OSError) as error:
         say(f"ops/bench: {type(error).__name__}: {error}")
         return FAILED
 
 
-def run_scenarios(scenarios: Sequence[Scenario], at: Stage) -> int:
+def run_scenarios(scenarios: Sequence[Scenario], at: Stage, against: Stage | None = None) -> int:
     """Prints each scenario's tables as soon as it ends. One that fails does not stop the others."""
     code = DONE
     for scenario in scenarios:
         say(f"{scenario.name}: {scenario.title}")
         begun = time.monotonic()
         try:
-            at.reset()
-            tables = report.tables(scenario.run(at))
+            tables = report.tables(_findings(scenario, at, against))
+        except NotComparable as reason:
+            tables = f"Not compared: {reason}"
         except Exception as error:
             say(traceback.format_exc())
             tables, code = f"Failed: {type(error).__name__}: {error}", FAILED
         put(f"\n### {scenario.title} (`{scenario.name}`)\n\n{tables}")
         say(f"  {scenario.name} took {time.monotonic() - begun:.0f} s")
     return code
+
+
+def _findings(scenario: Scenario, at: Stage, against: Stage | None) -> Findings:
+    if against is not None:
+        return compare(scenario.own, at, against)
+    at.reset()
+    return scenario.run(at)
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -77,6 +93,11 @@ def _parser() -> argparse.ArgumentParser:
         "--only", action="append", choices=names, metavar="NAME", help="run this scenario"
     )
     selection.add_argument("--all", action="store_true", help="run every scenario")
+    parser.add_argument(
+        "--against",
+        metavar="COMMIT",
+        help="compare CPU times with this commit instead of the baselines",
+    )
     form = parser.add_mutually_exclusive_group()
     for sizes, what in (
         (SHORT, "tiny sizes, to check that it works"),

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from benching.children import ROOT, Child, python
+from benching.checkouts import Checkout
+from benching.children import Child
 from benching.values import Broken
 from notify import Client, load_settings
 from notify.testing.drill.site import to_toml
@@ -22,10 +23,15 @@ LIMITS: Final[Mapping[str, Any]] = {"rate": "100000/s", "concurrency": 1000}
 class Ours:
     """One configuration, and the processes that run with it."""
 
-    def __init__(self, folder: Path, environ: Mapping[str, str], *, concurrency: int) -> None:
+    def __init__(
+        self, checkout: Checkout, folder: Path, environ: Mapping[str, str], *, concurrency: int
+    ) -> None:
+        self._root = checkout.root
+        # With -m, Python imports from the working directory before it looks at what is installed.
+        self._notify = str(checkout.python), "-m", "notify"
         self._folder = folder
         self.config = config = folder / "config"
-        shutil.copytree(ROOT / "config", config)
+        shutil.copytree(checkout.root / "config", config)
         for channel in CHANNELS:
             path = config / "channels" / f"{channel}.toml"
             values = tomllib.loads(path.read_text(encoding="utf-8"))
@@ -40,15 +46,16 @@ class Ours:
             "NOTIFY_ARCHIVE_URL": f"sqlite:///{folder}/archive.sqlite3",
             "NOTIFY_LOG_FORMAT": "json",
         }
+        self.environ.pop("PYTHONSAFEPATH", None)
         self._started = 0
 
     def client(self) -> Client:
         return Client(load_settings(environ=self.environ))
 
     def declare(self) -> None:
-        command = python("notify", "queues", "declare")
+        command = [*self._notify, "queues", "declare"]
         done = subprocess.run(
-            command, env=self.environ, cwd=ROOT, capture_output=True, text=True, check=False
+            command, env=self.environ, cwd=self._root, capture_output=True, text=True, check=False
         )
         if done.returncode:
             raise Broken(f"notify queues declare: {done.stderr}")
@@ -59,9 +66,15 @@ class Ours:
         ``prefix`` is that of its keys in Redis: with a new one the same ids can be sent again.
         ``url`` is the gateway's, where it is another.
         """
-        self._started += 1
-        environ = self.environ | {"NOTIFY_REDIS_PREFIX": prefix}
+        changes = {"NOTIFY_REDIS_PREFIX": prefix}
         if url:
-            environ["NOTIFY_SANDBOX_HTTP"] = url
-        log = self._folder / f"worker-{self._started}.log"
-        return Child(python("notify", "worker", queue), environ, log)
+            changes["NOTIFY_SANDBOX_HTTP"] = url
+        return self.start("worker", queue, **changes)
+
+    def start(self, command: str, *arguments: str, **variables: str) -> Child:
+        """Starts a command of ``notify``, with additional environment variables."""
+        self._started += 1
+        log = self._folder / f"{command}-{self._started}.log"
+        return Child(
+            [*self._notify, command, *arguments], self.environ | variables, log, self._root
+        )

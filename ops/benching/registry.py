@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from benching.against import Own
 from benching.scenarios import (
     api,
     console,
@@ -29,17 +30,19 @@ class Scenario:
     title: str
     run: Callable[[Stage], Findings]
     by_default: bool = True
+    own: Own | None = None
+    """The contestants that ``--against`` compares with those of another commit."""
 
 
 SCENARIOS: Final = (
-    Scenario("deliver", "Delivering and recording", delivering.run),
-    Scenario("api", "The HTTP API", api.run),
+    Scenario("deliver", "Delivering and recording", delivering.run, own=delivering.own),
+    Scenario("api", "The HTTP API", api.run, own=api.own),
     Scenario("end-to-end", "End to end", end_to_end.run),
     Scenario("cost", "Cost of one SMS", cost.run),
     Scenario("urgent", "Urgent latency", urgent.run),
-    Scenario("email", "Email", emailing.run),
+    Scenario("email", "Email", emailing.run, own=emailing.own),
     Scenario("publish", "Publishing", publishing.run),
-    Scenario("people", "Runs for people", people.run, by_default=False),
+    Scenario("people", "Runs for people", people.run, by_default=False, own=people.own),
     Scenario("memory", "Memory", memory.run, by_default=False),
     Scenario("storage", "Storage", storage.run, by_default=False),
     Scenario("schedules", "Schedules", schedules.run, by_default=False),

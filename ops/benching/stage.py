@@ -14,6 +14,7 @@ import redis
 import requests
 
 from benching.brokers import purge
+from benching.checkouts import HERE, Checkout
 from benching.gateway import Gateway
 from benching.mailsink import MailSink
 from benching.meters import family
@@ -39,6 +40,7 @@ class Stage:
     """Where it is measured, and how much."""
 
     sizes: Sizes
+    checkout: Checkout
     folder: Path
     servers: Servers
     private: PrivateServers
@@ -73,7 +75,7 @@ class Stage:
             "NOTIFY_METRICS_FIRST_PORT": str(_first_port()),
         }
         folder = self.folder / f"ours-{self._made}"
-        return Ours(folder, environ, concurrency=concurrency)
+        return Ours(self.checkout, folder, environ, concurrency=concurrency)
 
     def reset(self) -> None:
         """Removes what an earlier scenario has left, even if it failed."""
@@ -136,7 +138,7 @@ def _first_port() -> int:
 
 
 @contextmanager
-def stage(sizes: Sizes) -> Iterator[Stage]:
+def stage(sizes: Sizes, checkout: Checkout = HERE) -> Iterator[Stage]:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="notify-bench-")))
         # The mail server's user must get to its file.
@@ -145,6 +147,7 @@ def stage(sizes: Sizes) -> Iterator[Stage]:
         private = PrivateServers(folder / "servers", progress=say, fresh=True)
         yield Stage(
             sizes=sizes,
+            checkout=checkout,
             folder=folder,
             private=private,
             servers=stack.enter_context(private),

@@ -16,6 +16,10 @@ class Broken(Exception):
     """Something that a benchmark needs does not run."""
 
 
+class NotComparable(Exception):
+    """A scenario cannot be run with another commit."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Figure:
     """One figure of one run, such as messages a second."""

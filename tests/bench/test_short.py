@@ -1,6 +1,7 @@
 """The benchmarks work; how fast anything is, is not tested."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -17,8 +18,6 @@ GROUPS = {
     "storing": ("schedules", "console", "inbox", "people"),
     "sizes": ("memory", "storage"),
 }
-SMOKE_RUN = "publishing"
-"""The only group that CI runs."""
 
 
 def bench(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -39,19 +38,26 @@ def test_each_scenario_is_tried() -> None:
 
 
 @pytest.mark.drill
+@pytest.mark.benchmark
 @pytest.mark.timeout(630)
-@pytest.mark.parametrize(
-    "group",
-    [
-        pytest.param(name, marks=() if name == SMOKE_RUN else pytest.mark.benchmark)
-        for name in GROUPS
-    ],
-)
+@pytest.mark.parametrize("group", GROUPS)
 def test_the_short_form_prints_a_table_for_each_scenario(group: str) -> None:
     done = bench("--short", *(f"--only={name}" for name in GROUPS[group]))
     assert done.returncode == 0, done.stderr
     for name in GROUPS[group]:
         assert f"(`{name}`)\n\n|  | " in done.stdout
+
+
+@pytest.mark.drill
+@pytest.mark.benchmark
+@pytest.mark.timeout(630)
+def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    done = bench("--short", "--against", "HEAD")
+    assert done.returncode == 0, done.stderr
+    compared = re.findall(r"^\| (.+): CPU.* ÷ \1 at \w{8}: CPU", done.stdout, re.MULTILINE)
+    assert compared == ["Worker", "`notify api`", "Worker", "Plain SMS", "One-step run"]
+    assert done.stdout.count("Not compared") == sum(each.own is None for each in SCENARIOS)
 
 
 def test_each_scenario_is_reported() -> None:

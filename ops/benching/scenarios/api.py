@@ -3,14 +3,13 @@
 import json
 import time
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from benching.brokers import purge, take_all
 from benching.children import Child, ending, python
 from benching.comparing import digest, each_once
 from benching.meters import cpu_seconds
-from benching.ours import READY
+from benching.ours import READY, Ours
 from benching.posting import CONNECTIONS, post_all, request, sms_body
 from benching.rounds import Contestant, alternate
 from benching.stage import QUEUE, Stage
@@ -21,20 +20,23 @@ from notify.testing.local.ports import choose
 
 OURS: Final = "`notify api`"
 BARE: Final = "FastAPI handler that only validates"
+_PATH: Final = "/v1/notifications"
 
 
 def run(stage: Stage) -> Findings:
-    ports, environ = choose(["ours", "bare"]), stage.ours(concurrency=1).environ
-    environ |= {"NOTIFY_API_LISTEN": f"127.0.0.1:{ports['ours']}", "NOTIFY_REDIS_PREFIX": "api"}
-    _, key = create_key(Path(environ["NOTIFY_CONFIG"]), name="shop", scopes=["send"])
-    handler = "benching.peers.handler:app", f"--port={ports['bare']}", "--no-access-log"
-    commands = python("notify", "api"), python("uvicorn", *handler)
-    with ending(Child(each, environ, stage.new_file("api.log")) for each in commands) as children:
-        ours, bare = children
+    ports = choose(["ours", "bare"])
+    notify, key = _with_key(stage, ports["ours"])
+    handler = python(
+        "uvicorn", "benching.peers.handler:app", f"--port={ports['bare']}", "--no-access-log"
+    )
+    with (
+        ending([notify.start("api")]) as (ours,),
+        ending([Child(handler, notify.environ, stage.new_file("api.log"))]) as (bare,),
+    ):
         ours.until_said(READY)
         bare.until_said("Uvicorn running")
         targets = {
-            OURS: (ours, ports["ours"], "/v1/notifications"),
+            OURS: (ours, ports["ours"], _PATH),
             BARE: (bare, ports["bare"], "/validate"),
         }
         contestants = [
@@ -43,6 +45,26 @@ def run(stage: Stage) -> Findings:
         ]
         runs = alternate(contestants, stage.sizes.rounds)
     return Findings(runs=runs, aims=(Aim(of=OURS, to=BARE, least=0.45),))
+
+
+def own(stage: Stage) -> list[Contestant]:
+    port = choose(["ours"])["ours"]
+    notify, key = _with_key(stage, port)
+
+    def measure(number: int) -> Run:
+        with ending([notify.start("api")]) as (server,):
+            server.until_said(READY)
+            return _measure(stage, key, server, port, _PATH, number)
+
+    return [Contestant(name=OURS, run=measure)]
+
+
+def _with_key(stage: Stage, port: int) -> tuple[Ours, str]:
+    """Returns a configuration whose API listens on the port, and a key that may send."""
+    ours = stage.ours(concurrency=1)
+    ours.environ |= {"NOTIFY_API_LISTEN": f"127.0.0.1:{port}", "NOTIFY_REDIS_PREFIX": "api"}
+    _, key = create_key(ours.config, name="shop", scopes=["send"])
+    return ours, key
 
 
 def _measure(stage: Stage, key: str, server: Child, port: int, path: str, number: int) -> Run:

@@ -93,6 +93,10 @@ def _sender(name: str, measure: Callable[[], Run]) -> Contestant:
     return Contestant(name=name, run=run)
 
 
+def own(stage: Stage) -> list[Contestant]:
+    return [_sender(OURS, partial(Deliveries(stage).ours, stage.sizes.concurrencies[-1]))]
+
+
 def run(stage: Stage) -> Findings:
     who, sizes = Deliveries(stage), stage.sizes
     ours = _best(OURS, who.ours, sizes.concurrencies)

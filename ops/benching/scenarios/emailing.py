@@ -118,6 +118,11 @@ class Mails:
         return Run(figures=(rate,), facts=facts)
 
 
+def own(stage: Stage) -> list[Contestant]:
+    """Each commit's letters have their own size, which ``Mails`` checks."""
+    return [Contestant(name=OURS, run=Mails(stage).ours, compared=False)]
+
+
 def run(stage: Stage) -> Findings:
     mails = Mails(stage)
     contestants = [

@@ -50,13 +50,21 @@ _MORE_ROUNDS: Final = 3
 
 def run(stage: Stage) -> Findings:
     ours = _with_people(stage)
-    contestants = [
-        Contestant(name=name, run=partial(_throughput, stage, ours, make), compared=False)
-        for name, make in ((PLAIN, text), (ONE_STEP, _run))
-    ]
+    contestants = _contestants(stage, ours)
     runs = alternate(contestants, _MORE_ROUNDS * stage.sizes.rounds) | _latencies(stage, ours)
     note = f"Quiet hours hold {stage.sizes.waiting_runs:,} runs while many are waiting."
     return Findings(runs=runs, aims=AIMS, notes=(note,))
+
+
+def own(stage: Stage) -> list[Contestant]:
+    return _contestants(stage, _with_people(stage))
+
+
+def _contestants(stage: Stage, ours: Ours) -> list[Contestant]:
+    return [
+        Contestant(name=name, run=partial(_throughput, stage, ours, make), compared=False)
+        for name, make in ((PLAIN, text), (ONE_STEP, _run))
+    ]
 
 
 def _run(id: str, priority: str = "normal", person: str = _AWAKE) -> Notification:

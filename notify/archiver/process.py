@@ -5,6 +5,7 @@ import threading
 from contextlib import nullcontext
 from typing import Final
 
+from notify.archiver.addresses import indexing
 from notify.archiver.archiver import CONNECTING, RECEIPTS_QUEUE, Archiver
 from notify.archiver.callbacks import CallbackRelay
 from notify.archiver.consent import consent_jobs
@@ -54,6 +55,7 @@ def run_archiver(settings: Settings) -> None:
         jobs: dict[str, Job] = {
             **consent_jobs(stores.consent_sync, stores.database, stop),
             **inbox_jobs(stores, metrics, stop),
+            "index of addresses": indexing(stores.people.index, stop),
             "records": moving(stores.stream, store, stop, metrics.records_moved.inc),
             "receipts": lambda on_alive: Archiver(
                 settings.broker, receipts, stop=stop, queue=RECEIPTS_QUEUE, on_alive=on_alive

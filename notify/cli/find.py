@@ -44,7 +44,8 @@ def find(
 
     Give a phone number in any format, an address, a URL, an id with or without its application's
     prefix, a provider's id, or a label as NAME=VALUE. person:ID lists a person's runs, each with
-    its messages. Recipients are masked. The exit code is 1 if nothing is found.
+    its messages. An address or device also finds the stored people who have it, and their runs.
+    Recipients are masked. The exit code is 1 if nothing is found.
     """
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:
@@ -63,11 +64,14 @@ def find(
             if (each.generation, each.receipt.state.value) == (record.generation, record.state)
         )
         rows.append(finding.record_facts(record) | next(deciding, dict.fromkeys(_RECEIPT)))
+    people = [{"id": each.id, "key": each.key} for each in found.people]
     if as_json:
         kept = settings.archive.keep_sent
         facts = {"notifications": rows, "next": page.next, "keep_sent_seconds": kept}
-        print_json(facts | {"unrecorded": unrecorded})
+        print_json(facts | {"unrecorded": unrecorded, "people": people})
     else:
+        for each in people:
+            echo(f"A stored person has this address: notify person show {each['id']}")
         if rows or unrecorded:
             held = _HELD if any("held_until" in each for each in unrecorded) else ()
             run = ("run",) if any(each["run"] for each in rows) else ()
@@ -78,9 +82,11 @@ def find(
             if held:
                 echo("The recipient's throttle holds those with a time under held_until.")
             echo("Times are UTC. notify status ID shows the history of one.")
+        elif people:
+            echo("No notification or run is recorded for them.")
         else:
             echo("Nothing was found. Before its first attempt, a notification is found by id only.")
         if page.next:
             echo(f"There are more: repeat with --cursor {page.next}")
         echo(finding.how_long_kept(settings))
-    command.exit(0 if rows or unrecorded else FAILED)
+    command.exit(0 if rows or unrecorded or people else FAILED)

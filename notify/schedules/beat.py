@@ -42,6 +42,7 @@ from notify.errors import (
     Unconfirmed,
 )
 from notify.ledger.connection import open_redis, translated
+from notify.ledger.sweeps import Sweeper
 from notify.schedules.ending import end_failed, without_cancelled
 from notify.schedules.files import count_lost
 from notify.schedules.firing import RETRY_AFTER, Firing, publish
@@ -61,6 +62,9 @@ log = logging.getLogger(__name__)
 # the lock's time.
 _INTERVAL: Final = 1.0
 _LOCK_SECONDS: Final = 12
+_SWEEP_EVERY: Final = 600.0
+# The index of recipients gets so many seconds of an idle tick.
+_SWEEP_SLICE: Final = 0.02
 _COUNT_EVERY: Final = 10.0
 _TOLERATED_SKEW: Final = 1.0
 _SECTIONS: Final = ("broker", "channels", "log", "metrics", "redis")
@@ -142,6 +146,7 @@ class Scheduler(SelfLockingScheduler):
         self._client = CountedClient(settings, self._metrics)
         self._client_settings = settings
         self._batches = _BatchProcesses(settings)
+        self._sweeper = Sweeper(self._schedules.by_recipient.sweep, _SWEEP_EVERY)
         self._problem = ""
         self._count_at = 0.0
         self._stored = 0
@@ -318,6 +323,9 @@ class Scheduler(SelfLockingScheduler):
 
     def _idle(self, following: float | None) -> float:
         """Tidies up, and updates the gauges and systemd's status; returns the seconds to wait."""
+        until = time.monotonic() + _SWEEP_SLICE
+        while self._sweeper.step() and time.monotonic() < until:
+            pass
         if time.monotonic() >= self._count_at:
             self._count_at = time.monotonic() + _COUNT_EVERY
             self._schedules.purge_cancelled(datetime.now(UTC))

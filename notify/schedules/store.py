@@ -4,6 +4,7 @@ Below the prefix (``notify:beat:``) there are:
 
     NAME         RedBeat's hash: "definition", with the schedule as one JSON text, and "meta"
     :schedule    RedBeat's sorted set: entries by the second they are due; inactive ones below 0
+    :recipients  the entries by recipient; see ``recipient_index``
     :lock        held by the leading beat
     :copies      the stamps of the copies that ``notify schedule export`` wrote, by host and path
 
@@ -44,6 +45,7 @@ from notify.ledger.connection import Command, Replication, Script, SharedRedis, 
 from notify.ledger.durability import wait_for_fsync
 from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.schedules import once
+from notify.schedules.recipient_index import INDEX_FUNCTIONS, RecipientIndex, recipient_keys
 from notify.schedules.recurrence import RULES
 from notify.schedules.schedule import (
     AUDIENCE,
@@ -67,21 +69,29 @@ _BATCH_POLL: Final = timedelta(seconds=2)
 _HISTORY: Final = 20
 _Item = TypeVar("_Item")
 
-# KEYS: the sorted set, then the entries. ARGV, five for each entry: the expected meta ("" for none)
+# KEYS: the sorted set, then the entries. ARGV, six for each entry: the expected meta ("" for none)
 # and definition ("" for any, if there is a meta); the new definition and meta ("" keeps them); the
-# new score ("" removes the entry). Returns 1 for each entry that was written, otherwise 0.
-_WRITE: Final = Script("""
+# new score ("" removes the entry); the new definition's recipients. Returns 1 for each entry that
+# was written, otherwise 0.
+_WRITE: Final = Script(
+    INDEX_FUNCTIONS
+    + """
+if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('ZADD', index, 0, FILLED) end
 local done = {}
 for n = 2, #KEYS do
-  local was, of, definition, meta, score = unpack(ARGV, 5 * n - 9, 5 * n - 5)
+  local was, of, definition, meta, score, recipients = unpack(ARGV, 6 * n - 11, 6 * n - 6)
   local found = redis.pcall('HMGET', KEYS[n], 'meta', 'definition')
   if (found[1] or '') ~= was or ((of ~= '' or was == '') and (found[2] or '') ~= of) then
     done[n - 1] = 0
   else
-    if definition ~= '' then redis.call('HSET', KEYS[n], 'definition', definition) end
+    if definition ~= '' then
+      redis.call('HSET', KEYS[n], 'definition', definition)
+      reindex(KEYS[n], definition, recipients)
+    end
     if meta ~= '' then redis.call('HSET', KEYS[n], 'meta', meta) end
     if score ~= '' then redis.call('ZADD', KEYS[1], score, KEYS[n])
     else
+      unindex(KEYS[n])
       redis.call('DEL', KEYS[n])
       redis.call('ZREM', KEYS[1], KEYS[n])
     end
@@ -89,10 +99,12 @@ for n = 2, #KEYS do
   end
 end
 return done
-""")
+"""
+)
 # KEYS: the sorted set, the entry, and the two keys of the note that the HTTP API may have made of
 # it. Returns 0 if there was no trace of the entry.
-_REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}
+_REMOVE: Final = Script(f"""{NOTE_FUNCTIONS}{INDEX_FUNCTIONS}
+unindex(KEYS[2])
 local removed = redis.call('DEL', KEYS[2]) + redis.call('ZREM', KEYS[1], KEYS[2])
 if removed > 0 then delete_note(KEYS[3], KEYS[4]) end
 return removed
@@ -243,6 +255,7 @@ class Schedules:
             self._shared, prefix=settings.redis.prefix, replicas=settings.redis.replicas
         )
         self.due_key = f"{self.prefix}:schedule"
+        self.by_recipient = RecipientIndex(self._shared, self.prefix, self.read)
 
     def close(self) -> None:
         self.redis.close()
@@ -433,6 +446,7 @@ class Schedules:
                 arguments += [each.meta, "" if moved else each.definition]
                 arguments += [definition if edited else "", meta]
                 arguments.append("" if each.score is None else repr(each.score))
+                arguments.append(" ".join(recipient_keys(each.schedule)) if edited else "")
             keys = [self.due_key, *(self.prefix + each.name for each in chunk)]
             written: Command[list[int]] = _WRITE.command(keys, arguments)
             if replicated:

@@ -230,5 +230,10 @@ def test_the_console_leads_from_an_address_to_the_run_and_the_person(site, brows
         path = page.url
         search(f"person:{who.id}")
         expect(page).to_have_url(path)
+        search(device)
+        check_page(page, "find-person")
+        expect(page.get_by_role("row", name=who.run).first).to_be_visible()
+        page.get_by_role("link", name="addresses, preferences and runs").click()
+        expect(page).to_have_url(path)
         search("person:nobody")
         expect(page.locator("main")).to_contain_text("No person is stored under this id")

@@ -19,6 +19,7 @@ from notify.core.replies import Reply
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.digests import DigestStore
 from notify.ledger.key_uses import KeyUses
@@ -36,7 +37,7 @@ ACCOUNT = ProviderAccount(channel="email", provider="relay")
 URL = "https://shop.example/hook"
 OWNER = "owner"
 """The id or name under which the existing keys were written."""
-SHARED = {"marker", "probe", "cancelled", "beat::schedule"}
+SHARED = {"marker", "probe", "cancelled", "beat::schedule", "beat::recipients"}
 """Keys to which every caller adds."""
 
 
@@ -52,6 +53,7 @@ def stores(driver, redis_url):
             admissions=Admissions(redis, prefix=prefix),
             limits=Limits(redis, prefix=prefix),
             suppressions=SuppressionList(redis, prefix=prefix),
+            people=PersonStore(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
             digests=DigestStore(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
@@ -103,6 +105,7 @@ def fill_every_family(stores, driver):
     item = Notification(id=OWNER, channel="person", recipient=OWNER, template="comments")
     stores.digests.join(item, OWNER, new_id=OWNER, due=now, max_items=1, retention=600)
     schedule(stores, OWNER)
+    stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
 

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Final
 
@@ -60,6 +60,8 @@ class RecordFilter:
     id: str | None = None
     recipient: str | None = None
     recipient_key: str | None = None
+    with_runs_of: Sequence[str] = ()
+    """A lookup also lists the runs of the people with these hashes."""
     provider: str | None = None
     provider_id: str | None = None
     state: State | Collection[State] | None = None
@@ -99,7 +101,8 @@ def find_records(connection: Connection, wanted: RecordFilter) -> RecordPage:
         return _changes(connection, wanted)
     horizon = None
     if _is_lookup(wanted):
-        parts = [_select_lookup(wanted)]
+        runs = (replace(wanted, recipient=None, recipient_key=key) for key in wanted.with_runs_of)
+        parts = [*map(_select_lookup, (wanted, *runs))]
     else:
         parts, horizon = select_positions(
             connection, _listing(wanted), limit=wanted.limit + 1, bounded=wanted.bounded

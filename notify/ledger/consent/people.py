@@ -25,6 +25,7 @@ from notify.core.person import (
 )
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent import person_scripts as scripts
+from notify.ledger.consent.addresses import AddressIndex, address_hashes
 from notify.ledger.consent.changes import log_key
 from notify.recipients import hash_recipient
 
@@ -76,6 +77,7 @@ class PersonStore:
         self._replication = Replication(redis, replicas)
         self._prefix = prefix
         self._clock = clock
+        self.index = AddressIndex(redis, prefix=prefix)
 
     # Reading. Devices that were not renewed in time are left out; suppressed ones are not.
 
@@ -111,6 +113,15 @@ class PersonStore:
         command = self._get_command(key, None, whole=True)
         self._redis.execute(command)
         return command.reply
+
+    def having(self, channel: str, key: str) -> Iterator[Person]:
+        """Yields the people who have the address or device with this hash, as ``get_whole``."""
+        for page in filter(None, self.index.candidates(channel, key)):
+            commands = [self._get_command(each, None, whole=True) for each in page]
+            self._redis.execute(*commands)
+            for person in (command.reply for command in commands):
+                if key in (hash_recipient(channel, each) for each in person.recipients(channel)):
+                    yield person
 
     def scan(self, *, whole: bool = False) -> Iterator[Person]:
         """Yields everybody who has a hash, in no order. While keys are being deleted from Redis, a
@@ -159,7 +170,8 @@ class PersonStore:
 
     def erase(self, key: str, *, by: str) -> None:
         """Deletes everything but the time of the erasure and the opt-outs."""
-        self._replication.confirm(self._prefix, self._command(scripts.ERASE, key, by))
+        erased = self._command(scripts.ERASE, key, by, *ADDRESS_CHANNELS)
+        self._replication.confirm(self._prefix, erased)
 
     def _get_command(self, key: str, id: str | None, *, whole: bool = False) -> Command[Person]:
         now = datetime.fromtimestamp((self._clock or time.time)(), UTC)
@@ -241,6 +253,7 @@ def _encode(update: PersonUpdate) -> str:
     ]
     parts = {
         "fields": fields | ({"id": update.id} if update.id else {}),
+        "addresses": address_hashes(fields),
         "preferences": [*known, *chosen],
         "register": devices,
         "unregister": [*map(_device_field, update.unregister)],

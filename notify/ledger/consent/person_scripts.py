@@ -19,10 +19,12 @@ the prefix, the person's hash and the author.
 from typing import Final
 
 from notify.ledger.connection import Script
+from notify.ledger.consent.addresses import INDEX_FUNCTIONS
 from notify.ledger.consent.changes import CHANGE_FUNCTIONS
 
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
+    + INDEX_FUNCTIONS
     + """
 local hash, log, prefix, person, by = KEYS[1], KEYS[2], ARGV[2], ARGV[3], ARGV[4]
 local function exact(number) return string.format('%.0f', number) end
@@ -113,6 +115,9 @@ for n, device in ipairs(devices) do
   if n > max_devices or device.at + lifetime <= now then unregister(device.name) end
 end
 
+for channel, address in pairs(update.addresses or {}) do
+  index_address(prefix, person, channel, address)
+end
 return change(log, hash, action, by, set, unset) and 1 or 0
 """
 )
@@ -124,7 +129,7 @@ change(log, hash, 'erasing', by, {erased = exact(math.max(now, tonumber(stored.e
 """
 )
 
-# An opt-out loses its author, who may be the person.
+# Further arguments: the channels of addresses. An opt-out loses its author, who may be the person.
 ERASE: Final = Script(
     _PRELUDE
     + """
@@ -133,6 +138,7 @@ for name, value in pairs(stored) do
   if string.sub(name, 1, 2) == 'p:' then opt_outs[name] = string.match(value, '^0 %d+ ') end
   if is_device(name) and owner_of(name) == person then forget(log, device_hash(name), by) end
 end
+for n = 5, #ARGV do index_address(prefix, person, ARGV[n], '') end
 forget(log, hash, by, opt_outs, {'erased'})
 """
 )

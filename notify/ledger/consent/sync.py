@@ -6,13 +6,15 @@ between: through another archiver's step, or through a loss. ``consent_watch`` d
 
 import json
 import secrets
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from notify.core.consent import DEVICES, PEOPLE, SUPPRESSIONS, Change, SubjectState
+from notify.core.channels import ADDRESS_CHANNELS
+from notify.core.consent import DEVICES, PEOPLE, SUPPRESSIONS, Change, Mode, SubjectState
 from notify.ledger.connection import Command, Script, SharedRedis, translated
+from notify.ledger.consent.addresses import AddressIndex
 from notify.ledger.consent.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 
 PAGE: Final = 1000
@@ -38,6 +40,7 @@ class ConsentSync:
         self._redis = redis
         self._prefix = prefix
         self._keys = log_key(prefix), state_key(prefix)
+        self._addresses = AddressIndex(redis, prefix=prefix)
 
     def read(self, limit: int = PAGE) -> LogPage:
         state, entries = self._redis.run(_READ, self._keys, [limit])
@@ -76,7 +79,20 @@ class ConsentSync:
             json.dumps([each.entry for each in page.changes]),
             _encode(restored),
         )
-        return bool(self._redis.run(_SETTLE, self._keys, arguments))
+        self.index(page.changes)
+        settled = bool(self._redis.run(_SETTLE, self._keys, arguments))
+        self._addresses.repair(_people_among(each.subject for each in restored))
+        return settled
+
+    def index(self, changes: Iterable[Change]) -> None:
+        """Indexes the addresses in these changes, which an earlier release may have made."""
+        self._addresses.repair(
+            _people_among(
+                each.subject
+                for each in changes
+                if each.mode is not Mode.CHANGE or {*each.set, *each.unset} & {*ADDRESS_CHANNELS}
+            )
+        )
 
     # Copying what Redis has and the archive lacks.
 
@@ -120,6 +136,10 @@ class ConsentSync:
         """
         arguments = position, _encode(archived)
         return bool(self._redis.run(_COPY, self._keys, arguments))
+
+
+def _people_among(subjects: Iterable[str]) -> set[str]:
+    return {each.removeprefix(PEOPLE) for each in subjects if each.startswith(PEOPLE)}
 
 
 def _encode(states: Sequence[SubjectState]) -> str:

@@ -2,15 +2,17 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
+from itertools import chain, islice
 from typing import Any, Final
 
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
+from notify.core.channels import ADDRESS_CHANNELS, recipient_kind
 from notify.core.notification import ID_PATTERN
-from notify.core.person import person_key
+from notify.core.person import Person, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
@@ -19,11 +21,12 @@ from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
-from notify.recipients import channel_of, normalise_phone, read_recipient
+from notify.recipients import channel_of, hash_recipient, normalise_phone, read_recipient
 from notify.schedules.store import Schedules
 from notify.stores import Stores
 
 _LABEL: Final = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*)=(.*)")
+_MAX_PEOPLE: Final = 20
 _MAX_MESSAGES: Final = 50_000
 # A run has the time of its publisher, and a message that of the router.
 _CLOCK_DIFFERENCE: Final = timedelta(minutes=5)
@@ -39,7 +42,9 @@ class Found:
     """The notifications that have the text as their id, with or without an application's prefix."""
     unrecorded: Sequence[Story] = ()
     """Those of them that have no record yet, such as scheduled and queued ones, and those that the
-    throttle holds for the recipient that the text means."""
+    throttle holds or that are scheduled for the recipient that the text means."""
+    people: Sequence[Person] = ()
+    """The stored people who have the text as an address or device; the first few, if many do."""
     without_redis: bool = False
     """Whether Redis was down, so that only recorded notifications could be found."""
 
@@ -53,7 +58,10 @@ def search(
     state: str | None = None,
     cursor: str | None = None,
 ) -> Found:
-    """Like ``find``, but its first page also has the id under every application, in any state."""
+    """Like ``find``, but its first page also has the id under every application, in any state.
+
+    An address also finds the stored people who have it, and their runs.
+    """
     text, without_redis = text.strip(), False
     ids: list[str] = []
     stories: list[Story] = []
@@ -63,9 +71,13 @@ def search(
             ids = [story.id for story in stories if story.state]
         except LedgerUnavailable:
             ids, without_redis = archived_with_prefix(text, stores), True
-    if cursor is None and text and not without_redis:
+    people: list[Person] = []
+    if text and not without_redis:
         try:
-            stories += _held_for(text, stores, schedules, limit)
+            people = [*islice(_people_at(text, stores), _MAX_PEOPLE)]
+            if cursor is None:
+                stories += _held_for(text, stores, schedules, limit)
+                stories += _scheduled_for(text, people, stores, schedules, limit)
         except LedgerUnavailable:
             without_redis = True
 
@@ -73,7 +85,8 @@ def search(
     prefixed = [record for record in latest if state in (None, record.state)][:limit]
     narrowed = {"state": state, "limit": max(1, limit - len(prefixed)), "cursor": cursor}
     try:
-        page = find(text, stores.records, stores.settings, **narrowed)
+        keys = [each.key for each in people]
+        page = find(text, stores.records, stores.settings, people=keys, **narrowed)
     except InvalidInput:
         if not ids:
             raise
@@ -83,6 +96,7 @@ def search(
     return Found(
         page=replace(page, records=records),
         ids=ids,
+        people=people,
         unrecorded=[
             each
             for each in stories
@@ -90,6 +104,37 @@ def search(
         ],
         without_redis=without_redis,
     )
+
+
+def _hashes_meant(text: str, settings: Settings) -> list[tuple[str, str]]:
+    """Returns the channel and hash of each address that the text can stand for."""
+    return [
+        (channel, hash_recipient(channel, each))
+        for each in recipients_meant(text, settings)[0]
+        for channel in (*ADDRESS_CHANNELS, "push")
+        if recipient_kind(channel) is recipient_kind(channel_of(each))
+    ]
+
+
+def _people_at(text: str, stores: Stores) -> Iterator[Person]:
+    seen = set()
+    for channel, key in _hashes_meant(text, stores.settings):
+        for person in stores.people.having(channel, key):
+            if person.key not in seen:
+                seen.add(person.key)
+                yield person
+
+
+def _scheduled_for(
+    text: str, people: Sequence[Person], stores: Stores, schedules: Schedules, limit: int
+) -> list[Story]:
+    """Returns what waits for its ``send_at``, to this recipient or to one of these people."""
+    named = person_meant(text)
+    keys = [named] if named else [key for _, key in _hashes_meant(text, stores.settings)]
+    keys += [each.key for each in people]
+    entries = chain.from_iterable(schedules.by_recipient.entries(key, limit) for key in keys)
+    once = (e.name for e in entries if e.schedule and e.schedule.origin == "once")
+    return [look_up(id, stores, schedules) for id in islice(once, limit)]
 
 
 def _held_for(text: str, stores: Stores, schedules: Schedules, limit: int) -> list[Story]:
@@ -102,12 +147,20 @@ def _held_for(text: str, stores: Stores, schedules: Schedules, limit: int) -> li
     return [story for id in ids if (story := look_up(id, stores, schedules)).hold]
 
 
-def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -> RecordPage:
+def find(
+    text: str,
+    records: RecordStore,
+    settings: Settings,
+    *,
+    people: Sequence[str] = (),
+    **narrowed: Any,
+) -> RecordPage:
     """Returns a page of the notifications that the text means, newest first.
 
     The text is an id, a phone number in any spelling, an address, a URL, a label as NAME=VALUE, or
     a provider's id; if it can be several of these, the first that finds something counts.
-    ``person:ID`` finds a page of that person's runs, each followed by its messages.
+    ``person:ID`` finds a page of that person's runs, each followed by its messages. An address
+    also finds the runs of ``people``, which are hashes.
     ``narrowed`` are more fields of ``RecordFilter``, such as ``limit`` and ``cursor``. Raises
     ``StoreUnavailable``, and ``InvalidInput`` for an empty text or an impossible phone number.
     """
@@ -120,7 +173,7 @@ def find(text: str, records: RecordStore, settings: Settings, **narrowed: Any) -
 
     readings = [replace(base, id=text)] if ID_PATTERN.fullmatch(text) else []
     recipients, problem = recipients_meant(text, settings)
-    readings += [replace(base, recipient=each) for each in recipients]
+    readings += [replace(base, recipient=each, with_runs_of=people) for each in recipients]
     if label := _LABEL.fullmatch(text):
         readings.append(replace(base, labels={label[1]: label[2]}))
     # A dead letter may have a recipient that is not valid.

@@ -70,7 +70,8 @@ def results(
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)
     except InvalidInput as error:
         errors["text"] = str(error).replace("recipient:", "This")
-    if len(found.ids) == 1 and all(each.id in found.ids for each in found.page.records):
+    only_the_id = all(each.id in found.ids for each in found.page.records) and not found.people
+    if len(found.ids) == 1 and only_the_id:
         return redirect(url("/notifications", *found.ids))
     try:
         meant = [(channel_of(each), each) for each in recipients_meant(text, settings)[0]]
@@ -85,6 +86,7 @@ def results(
         text=text,
         page=found.page,
         unrecorded=found.unrecorded,
+        people=found.people,
         suppressions=None if found.without_redis else suppressions,
         kept=how_long_kept(settings),
     )

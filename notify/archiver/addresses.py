@@ -1,0 +1,19 @@
+"""The archiver's job that fills and repairs the index of people by address."""
+
+import threading
+from typing import Final
+
+from notify.archiver.jobs import Job, repeating
+from notify.ledger.consent.addresses import AddressIndex
+from notify.ledger.sweeps import Sweeper
+
+# The change log shows what an earlier release writes at once, so this scan of all keys can be rare.
+_EVERY: Final = 6 * 3600.0
+_PAGE_PAUSE: Final = 0.02
+_CHECK_EVERY: Final = 10.0
+
+
+def indexing(index: AddressIndex, stop: threading.Event) -> Job:
+    """Return the job, which sweeps at its start and then at intervals."""
+    sweeper = Sweeper(index.sweep, _EVERY)
+    return repeating(lambda: sweeper.step() and not stop.wait(_PAGE_PAUSE), _CHECK_EVERY, stop)

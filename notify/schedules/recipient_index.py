@@ -1,0 +1,166 @@
+"""The index from a recipient to the schedules that send to them, or send them a copy.
+
+``PREFIX:beat::recipients`` is a sorted set of "HASH:NAME", read by prefix. Its member "filled" says
+that it has covered all schedules once. An entry's hash has two fields for it: ``recipients``, the
+hashes under which it is listed, and ``indexed``, a hash of the definition that they came from. An
+earlier release writes neither, which is how the beat's sweep finds its work.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from typing import Any, Final, Generic, Protocol, TypeVar
+
+from notify.core.email_fields import COPY_FIELDS, Mailbox
+from notify.ledger.connection import Script, SharedRedis, translated
+from notify.recipients import hash_recipient
+from notify.schedules.schedule import Schedule
+
+_PAGE: Final = 200
+_FILLED: Final = "filled"
+
+# For scripts whose KEYS[1] is the sorted set of due entries. An entry may have the wrong type.
+INDEX_FUNCTIONS: Final = f"""
+local FILLED, prefix = '{_FILLED}', string.sub(KEYS[1], 1, -#':schedule' - 1)
+local index = prefix .. ':recipients'
+local function each_member(entry, action)
+  local listed = redis.pcall('HGET', entry, 'recipients')
+  for hash in string.gmatch(type(listed) == 'string' and listed or '', '%x+') do
+    action(hash .. ':' .. string.sub(entry, #prefix + 1))
+  end
+end
+local function unindex(entry)
+  each_member(entry, function(member) redis.call('ZREM', index, member) end)
+end
+local function add_members(entry)
+  each_member(entry, function(member) redis.call('ZADD', index, 0, member) end)
+end
+local function reindex(entry, definition, recipients)
+  unindex(entry)
+  redis.call('HSET', entry, 'recipients', recipients, 'indexed', redis.sha1hex(definition))
+  add_members(entry)
+end
+"""
+
+# Returns those of the entries in KEYS whose definition is not the indexed one.
+_OUTDATED: Final = Script(
+    INDEX_FUNCTIONS
+    + """
+local names = {}
+for n = 2, #KEYS do
+  local found = redis.pcall('HMGET', KEYS[n], 'definition', 'indexed')
+  if found[1] and redis.sha1hex(found[1]) ~= found[2] then
+    names[#names + 1] = string.sub(KEYS[n], #prefix + 1)
+  else
+    add_members(KEYS[n])
+  end
+end
+return names
+"""
+)
+# ARGV, two for each entry: the definition that was read, and its recipients.
+_REPAIR: Final = Script(
+    INDEX_FUNCTIONS
+    + """
+for n = 2, #KEYS do
+  local definition, recipients = unpack(ARGV, 2 * n - 3, 2 * n - 2)
+  if redis.pcall('HGET', KEYS[n], 'definition') == definition then
+    reindex(KEYS[n], definition, recipients)
+  end
+end
+"""
+)
+# Removes those of the members in ARGV that no entry lists, and returns the names in the others.
+_PRUNE: Final = Script(
+    INDEX_FUNCTIONS
+    + """
+local names = {}
+for _, member in ipairs(ARGV) do
+  local name, listed = string.match(member, ':(.*)'), member == FILLED
+  if name then each_member(prefix .. name, function(own) listed = listed or own == member end) end
+  if listed then names[#names + 1] = name else redis.call('ZREM', index, member) end
+end
+return names
+"""
+)
+
+
+class _Stored(Protocol):
+    """What the index needs of the store's ``Entry``."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def definition(self) -> str: ...
+    @property
+    def schedule(self) -> Schedule | None: ...
+
+
+_Entry = TypeVar("_Entry", bound=_Stored)
+
+
+def recipient_keys(schedule: Schedule | None) -> list[str]:
+    """The hashes of a schedule's recipient and copies. Rows of files are not among them."""
+    if schedule is None:
+        return []
+    keys = []
+    for copy in (each for name in COPY_FIELDS for each in getattr(schedule, name)):
+        with suppress(ValueError):  # A stored schedule's copies are checked only when it fires.
+            keys.append(hash_recipient("email", Mailbox.parse(copy).address))
+    if schedule.recipient is not None:
+        keys.append(hash_recipient(schedule.channel or "", schedule.recipient))
+    return keys
+
+
+class RecipientIndex(Generic[_Entry]):
+    """``read`` returns the entries with the given names. Methods raise ``LedgerUnavailable``."""
+
+    def __init__(
+        self, redis: SharedRedis, prefix: str, read: Callable[[Sequence[str]], list[_Entry]]
+    ) -> None:
+        self._redis = redis
+        self._client: Any = redis.client
+        self._prefix = prefix
+        self._read = read
+        self._due_key, self._key = f"{prefix}:schedule", f"{prefix}:recipients"
+
+    def entries(self, key: str, limit: int | None = None) -> list[_Entry]:
+        """Returns the entries, in any state, that send to the recipient with this hash.
+
+        If no beat has filled the index yet, the first call does.
+        """
+        with translated(self._client):
+            if self._client.zscore(self._key, _FILLED) is None:
+                self.repair_all()
+            members = self._client.zrangebylex(self._key, f"({key}:", f"({key};", 0, limit or -1)
+        pages = (members[start : start + _PAGE] for start in range(0, len(members), _PAGE))
+        found = (each for page in pages for each in self._read(self._prune(page)))
+        return [each for each in found if key in recipient_keys(each.schedule)]
+
+    def sweep(self) -> Iterator[None]:
+        """Repairs the whole index, and yields after each page."""
+        for page in self._pages(self._due_key):
+            if entries := self._read(self._redis.run(_OUTDATED, (self._due_key, *page), ())):
+                keys = self._due_key, *(self._prefix + each.name for each in entries)
+                pairs = ((e.definition, " ".join(recipient_keys(e.schedule))) for e in entries)
+                self._redis.run(_REPAIR, keys, [text for pair in pairs for text in pair])
+            yield
+        with translated(self._client):
+            self._client.zadd(self._key, {_FILLED: 0})
+        for page in self._pages(self._key):
+            self._prune(page)
+            yield
+
+    def repair_all(self) -> None:
+        """Makes a whole ``sweep``."""
+        for _ in self.sweep():
+            pass
+
+    def _prune(self, members: Sequence[str]) -> list[str]:
+        return [*self._redis.run(_PRUNE, (self._due_key,), members)]
+
+    def _pages(self, key: str) -> Iterator[list[str]]:
+        cursor = None
+        while cursor != 0:
+            with translated(self._client):
+                cursor, page = self._client.zscan(key, cursor or 0, count=_PAGE)
+            yield [member for member, _ in page]

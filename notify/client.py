@@ -3,16 +3,17 @@
 It needs RabbitMQ and no other server.
 """
 
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from notify.broker import Outgoing, Publisher
 from notify.broker.topology import DEAD, EXCHANGE, direct_to_queue
 from notify.config import Settings
 from notify.core import deadletter
-from notify.core.message import Envelope, Message, check_id, encode
+from notify.core.message import MAX_TEMPLATE_FILES, Envelope, Message, check_id, encode
 from notify.core.notification import Notification
 from notify.core.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification, NotifyError
@@ -20,6 +21,8 @@ from notify.intake import SendRequest, build, prepare
 from notify.intake.request import TIMING
 from notify.recipients import load_numbering_plans
 from notify.templates import Templates
+
+_SEND_FILES_EVERY: Final = 60.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -43,6 +46,7 @@ class Client:
         self._settings = settings
         self._publisher = publisher or Publisher(settings.broker)
         self._templates = Templates(settings.templates)
+        self._files_sent: dict[tuple[str, str | None], float] = {}
         # Not in the first send: a fork during an import in another thread can hang the child.
         load_numbering_plans()
 
@@ -59,6 +63,7 @@ class Client:
             item = self._outgoing(notification)
             self._publisher.publish(item.exchange, item.message, timeout=timeout)
         except NotifyError as error:
+            self._files_sent.clear()  # they may have been in this message
             error.id = notification.id
             raise
         return notification.id
@@ -118,6 +123,8 @@ class Client:
 
         for result in self._publisher.publish_many(messages(), window=window):
             error = result.error
+            if error is not None:
+                self._files_sent.clear()
             yield Sent(id=result.key, error=None if error is None else error.with_id(result.key))
             yield from invalid
             invalid.clear()
@@ -141,7 +148,20 @@ class Client:
     def _message(self, notification: Notification) -> Message:
         now = datetime.now(UTC)
         notification = prepare(notification, self._settings, now)
-        return encode(Envelope(notification=notification, first_queued=now), now=now)
+        files = self._files_due(notification) if notification.template_files else ""
+        envelope = Envelope(notification=notification, first_queued=now, template_files=files)
+        return encode(envelope, now=now)
+
+    def _files_due(self, run: Notification) -> str:
+        """Returns the workflow's files if this run should take them to its queue's workers.
+
+        With them, a worker can render a run whose template was changed before it ever read it.
+        """
+        key, now = (run.priority, run.template_version), time.monotonic()
+        if now < self._files_sent.get(key, 0) or len(run.template_files) > MAX_TEMPLATE_FILES:
+            return ""
+        self._files_sent[key] = now + _SEND_FILES_EVERY
+        return run.template_files
 
 
 class InternalClient(Client):

@@ -66,6 +66,10 @@ class InvalidNotification(UsageError):
         self.problem = problem
 
 
+class ContentTooLarge(InvalidNotification):
+    """The content is too large for its channel."""
+
+
 class InvalidInput(UsageError):
     """A file, row or option is invalid."""
 

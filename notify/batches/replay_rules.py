@@ -16,6 +16,7 @@ from notify.config import Settings
 from notify.config.providers import candidates
 from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import CHANNEL_SPECS
+from notify.core.conditions import for_any_recipient
 from notify.core.message import check_id
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.outcomes import Reason
@@ -27,7 +28,7 @@ from notify.errors import InvalidNotification, UsageError
 from notify.intake import prepare
 from notify.ledger import RecordSummary
 from notify.ledger.consent.suppressions import Suppression
-from notify.recipients import mask, read_recipient
+from notify.recipients import hash_recipient, mask, read_recipient
 
 OWN: Final = "own"
 """In place of a priority: each letter keeps the one that it had."""
@@ -112,6 +113,12 @@ class ReplayEdits:
             changes["recipient"] = read_recipient(
                 notification.channel, changes["recipient"], settings.texts.default_region
             )
+            before, after = (
+                hash_recipient(notification.channel, each)
+                for each in (notification.recipient, changes["recipient"])
+            )
+            if after != before:
+                changes["labels"] = for_any_recipient(notification.labels)
         if "body" in changes and _posts_data(notification):
             try:
                 changes["data"] = read_json(changes.pop("body"))

@@ -35,7 +35,7 @@ _REACHED: Final = {
 }
 _TOO_LATE: Final = {
     "sent": "sent",
-    "routed": "runs that have finished; their unsent messages are stopped",
+    "routed": "runs that have finished; their unsent messages and open digest items are stopped",
     "skipped": "skipped",
     "sending": "being sent right now; not retried if that fails",
     "unknown": "may have arrived: the provider did not answer",

@@ -64,6 +64,22 @@ class Category(Strict):
         return all(on for name, on in self.default.items() if name == channel)
 
 
+def allows(
+    category: Category | None, channel: str, choice: bool | None, *, optional: bool = False
+) -> bool:
+    """Like ``Category.allows``. A category that was removed needs the person's own "on".
+
+    With ``optional``, the person's "off" counts in a required category too.
+    """
+    if category is None:
+        return choice is True
+    return category.allows(channel, choice) and not (optional and choice is False)
+
+
+def unknown_category_text(name: str) -> str:
+    return f"the category {name} is not in {CATEGORIES_FILE}"
+
+
 def check_preferences(
     categories: Mapping[str, Category], preferences: Mapping[str, Mapping[str, bool | None]]
 ) -> None:

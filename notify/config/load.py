@@ -100,6 +100,12 @@ def load_api_keys(directory: Path) -> tuple[dict[str, ApiKey] | None, list[str]]
     return keys, loader.problems[directory / KEYS_FILE]
 
 
+def load_categories(directory: Path) -> tuple[dict[str, Category], list[str]]:
+    """Reads only ``categories.toml``, and returns its valid tables and its problems."""
+    loader = _Loader(directory, os.environ)
+    return dict(loader.read_categories()), loader.problems[directory / CATEGORIES_FILE]
+
+
 def settings_directory(
     directory: Path | str | None = None, environ: Mapping[str, str] | None = None
 ) -> Path:
@@ -151,7 +157,7 @@ class _Loader:
         if callbacks and (webhook := channels.get("webhook")):
             providers = (*webhook.providers, *(v.provider(k) for k, v in callbacks.items()))
             channels["webhook"] = webhook.model_copy(update={"providers": providers})
-        categories = dict(self._read_categories())
+        categories = dict(self.read_categories())
         api_keys = self.read_api_keys() or {}
         self._check_callbacks_of(api_keys, callbacks)
         if settings is None or main in self.problems or folder in self.problems:
@@ -207,7 +213,7 @@ class _Loader:
             elif callback := self._validate(CallbackSettings, values, path, name):
                 yield name, callback
 
-    def _read_categories(self) -> Iterator[tuple[str, Category]]:
+    def read_categories(self) -> Iterator[tuple[str, Category]]:
         """Yields the valid tables of ``categories.toml``, which need not exist."""
         path = self.root / CATEGORIES_FILE
         if not os.path.lexists(path):

@@ -18,6 +18,7 @@ from typing import Any, Final, NoReturn, Self
 
 from notify.core import message
 from notify.core.channels import CHANNELS
+from notify.core.conditions import without_conditions
 from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
 from notify.core.notification import ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
@@ -88,7 +89,7 @@ def from_envelope(
         detail=_one_line(detail),
         notification=notification.to_dict(),
         attempts=tuple(dict(attempt) for attempt in attempts),
-        labels=dict(notification.labels),
+        labels=dict(without_conditions(notification.labels)),
         first_queued=_as_utc(envelope.first_queued),
         dead_at=_as_utc(now),
         trace=envelope.trace,

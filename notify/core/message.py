@@ -18,7 +18,7 @@ import time
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
 from notify.core.heartbeats import HEARTBEAT, is_heartbeat
@@ -41,6 +41,11 @@ PROVIDER: Final = "notify-provider"
 RATE_LIMITED: Final = "notify-rate-limited"
 REFUSALS: Final = "notify-refusals"
 REQUEST_HASH: Final = "notify-request-hash"
+HELD: Final = "notify-held"
+TEMPLATE_FILES: Final = "notify-template-files"
+
+MAX_TEMPLATE_FILES: Final = 96 * 1024
+"""All headers must fit into one AMQP frame of 128 KiB."""
 
 
 _HEADER_PREFIX: Final = "notify-"
@@ -77,6 +82,15 @@ class Envelope:
     made early. Older workers drop this and ``refusals``, and count every attempt."""
     refusals: int = 0
     """How many of the latest attempts in a row ended with a rate limit."""
+    held: int = 0
+    """For how many seconds quiet hours have held it, which do not count as time for retries."""
+    template_files: str = field(default="", repr=False)
+    """The packed files of a run's workflow, which a publisher adds to some of its runs."""
+
+    @property
+    def retrying_since(self) -> datetime:
+        """The time from which ``retry.give_up_after`` is measured."""
+        return self.first_queued + timedelta(seconds=self.held) if self.held else self.first_queued
 
     @property
     def routing_key(self) -> str:
@@ -186,6 +200,10 @@ def _envelope_headers(envelope: Envelope) -> dict[str, Any]:
         headers[HEARTBEAT] = True
     if envelope.rate_limited:
         headers |= {RATE_LIMITED: envelope.rate_limited, REFUSALS: envelope.refusals}
+    if envelope.held:
+        headers[HELD] = envelope.held
+    if envelope.template_files:
+        headers[TEMPLATE_FILES] = envelope.template_files
     return headers
 
 
@@ -225,6 +243,7 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
     except InvalidNotification as error:
         raise MessageError(str(error)) from error
     trace, request_hash = headers.get(TRACE), headers.get(REQUEST_HASH)
+    files = headers.get(TEMPLATE_FILES)
     if isinstance(request_hash, str) and _REQUEST_HASH.fullmatch(request_hash):
         value = value.for_request(request_hash)
     return Envelope(
@@ -238,6 +257,8 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
         heartbeat=is_heartbeat(headers, value.id, value.channel, value.recipient),
         rate_limited=header_count(headers, RATE_LIMITED),
         refusals=header_count(headers, REFUSALS),
+        held=header_count(headers, HELD),
+        template_files=files if isinstance(files, str) else "",
     )
 
 
@@ -274,7 +295,7 @@ def publishers_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
     return {
         name: value
         for name, value in headers.items()
-        if name in (ID, REQUEST_HASH) or not str(name).startswith(_HEADER_PREFIX)
+        if name in (ID, REQUEST_HASH, TEMPLATE_FILES) or not str(name).startswith(_HEADER_PREFIX)
     }
 
 

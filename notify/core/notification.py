@@ -22,8 +22,8 @@ from notify.core.person import check_to
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.push import PUSH_FIELDS, PushContent, link_problem
 from notify.core.recipient_syntax import unsubscribe_problem
-from notify.core.runs import MESSAGE_LABELS, PERSON
-from notify.errors import InvalidNotification
+from notify.core.runs import CONDITIONS_LABEL, MESSAGE_LABELS, PERSON
+from notify.errors import ContentTooLarge, InvalidNotification
 
 VERSION: Final = 1
 PRIORITIES: Final = ("urgent", "normal", "bulk")
@@ -48,6 +48,7 @@ DELIVERY_FIELDS: Final = frozenset(
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 MAX_LABELS: Final = 20
+_UNCOUNTED_LABELS: Final = (*MESSAGE_LABELS, CONDITIONS_LABEL)
 _MAX_LABEL_VALUE: Final = 256
 # Less than ``MAX_JSON_DEPTH``, because the enclosing message adds a few levels.
 _MAX_DATA_DEPTH: Final = 300
@@ -120,6 +121,7 @@ class Notification:
     created_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     _content_hash: str = field(default="", init=False, repr=False, compare=False)
     _request_hash: str = field(default="", init=False, repr=False, compare=False)
+    _template_files: str = field(default="", init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
     _email_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
 
@@ -249,12 +251,27 @@ class Notification:
         object.__setattr__(self, "_request_hash", request_hash)
         return self
 
+    @property
+    def template_files(self) -> str:
+        """The packed files of the workflow that a run was checked against, if they are known.
+
+        They are not part of the JSON form. ``Client`` passes them on to the workers.
+        """
+        return self._template_files
+
+    def with_template_files(self, packed: str) -> Self:
+        """Sets ``template_files`` on a newly built run, and returns the run."""
+        object.__setattr__(self, "_template_files", packed)
+        return self
+
     def expired(self, now: datetime) -> bool:
         return self.expires_at is not None and now >= self.expires_at
 
     def evolve(self, **changes: Any) -> Self:
         """Returns a copy with some fields changed, validated like a new notification."""
         changed = replace(self, **changes)
+        if self._template_files and changed.template_version == self.template_version:
+            changed.with_template_files(self._template_files)
         if self._request_hash and DELIVERY_FIELDS.issuperset(changes):
             return changed.for_request(self._request_hash)
         return changed
@@ -362,7 +379,7 @@ def check_size(notification: Notification, limit: int) -> None:
         return
     size = notification.size - sum(each.encoded_size for each in notification.attachments)
     if size > limit:
-        raise InvalidNotification(
+        raise ContentTooLarge(
             "notification", f"has {size} bytes, {notification.channel} takes at most {limit}"
         )
 
@@ -438,7 +455,7 @@ def _check_data(data: Any) -> int:
 
 def _check_labels(labels: Any) -> None:
     # A message has the labels of its run, to which a batch or a replay may have added some.
-    if not isinstance(labels, Mapping) or len(labels.keys() - MESSAGE_LABELS) > MAX_LABELS:
+    if not isinstance(labels, Mapping) or len(labels.keys() - _UNCOUNTED_LABELS) > MAX_LABELS:
         raise InvalidNotification("labels", f"must be at most {MAX_LABELS} names with texts")
     for name, value in labels.items():
         if not isinstance(name, str) or not _LABEL.fullmatch(name):

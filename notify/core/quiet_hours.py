@@ -47,6 +47,13 @@ def quiet_period(
     )
 
 
+def held_text(until: datetime, tz: tzinfo, now: datetime) -> str:
+    """Explains a wait for quiet hours. It names the day if that is more than a day ahead."""
+    end = until.astimezone(tz)
+    day = f" on {end.day} {end:%B}" if until - now > timedelta(days=1) else ""
+    return f"held for quiet hours until {end:%H:%M} {tz}{day}"
+
+
 @lru_cache(maxsize=1024)
 def _quiet_minutes(spans: tuple[str, ...]) -> bytes:
     """One byte for each minute of the week, from Monday on: 1 if it is quiet."""

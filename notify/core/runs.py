@@ -20,6 +20,8 @@ CATEGORY_LABEL: Final = "notify.category"
 UNTIL_LABEL: Final = "notify.until"
 """What the router waits for. Only the messages of a step that has a next step have this label."""
 MESSAGE_LABELS: Final = (RUN_LABEL, PERSON_LABEL, CATEGORY_LABEL, UNTIL_LABEL)
+CONDITIONS_LABEL: Final = "notify.conditions"
+"""What a message's worker checks with its claim; see ``conditions``."""
 DIGEST_LABEL: Final = "notify.digest"
 """Marks a run that is a digest of other runs."""
 APPLICATION_LABEL: Final = "notify.application"
@@ -42,7 +44,7 @@ class EventKind(StrEnum):
     MESSAGE = "message"
     """A message was published. ``code`` is its id, and ``detail`` its channel."""
     HELD = "held"
-    """The run waits for the end of quiet hours, which is in ``code``."""
+    """The run, or a message, waits for the end of quiet hours, which is in ``code``."""
     PASSED = "passed"
     """The channel in ``code`` could not be used."""
     FALLBACK = "fallback"
@@ -51,12 +53,19 @@ class EventKind(StrEnum):
     """A step reached the person. ``code`` has the ids of its messages."""
     DIGEST = "digest"
     """``code`` is the id of a digest."""
+    WITHDRAWN = "withdrawn"
+    """A cancellation has taken the item out of the digest whose id is in ``code``."""
     NOTE = "note"
 
 
 def message_id(run_id: str, channel: str, recipient_key: str = "") -> str:
     """The id of a run's message. A person has several devices, so a push needs the device's key."""
     return f"{run_id}:push-{recipient_key[:8]}" if channel == "push" else f"{run_id}:{channel}"
+
+
+def message_channel(id: str) -> str:
+    """The channel in the id of a run's message."""
+    return id.rpartition(":")[2].partition("-")[0]
 
 
 def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
@@ -68,6 +77,12 @@ def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
 
 def joined_a_digest(history: Iterable[Mapping[str, Any]]) -> bool:
     """Whether a run's history shows that it has become an item of a digest."""
-    return any(
-        (each.get("outcome"), each.get("reason")) == (EVENT, EventKind.DIGEST) for each in history
-    )
+    return _has_event(history, EventKind.DIGEST)
+
+
+def left_its_digest(history: Iterable[Mapping[str, Any]]) -> bool:
+    return _has_event(history, EventKind.WITHDRAWN)
+
+
+def _has_event(history: Iterable[Mapping[str, Any]], kind: EventKind) -> bool:
+    return any((each.get("outcome"), each.get("reason")) == (EVENT, kind) for each in history)

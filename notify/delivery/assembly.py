@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from notify.config import Settings
 from notify.core.inbox import INBOX_CHANNEL
@@ -22,6 +22,9 @@ from notify.delivery.providers import Providers
 from notify.providers import Provider, build_provider
 from notify.stores import Stores
 from notify.telemetry.metrics import WorkerMetrics
+
+if TYPE_CHECKING:
+    from notify.workflows.router import Router
 
 
 @dataclass(slots=True)
@@ -52,6 +55,7 @@ class PipelineFactory:
         self._pipelines: list[BasePipeline] = []
         self._health: dict[str, ProviderHealth] = {}
         self._providers: dict[str, dict[str, Provider]] = {}
+        self._router: Router | None = None
         self._closed = threading.Event()
         start_watching(self._stores, self._closed)
 
@@ -85,7 +89,7 @@ class PipelineFactory:
             ledger=self.ledger,
             providers=providers,
             suppressions=self._suppression_list,
-            preferences=PreferenceCheck(self._stores.people, settings.categories),
+            preferences=PreferenceCheck(self._stores.people, self._stores.categories),
             publisher=self.publisher,
             retry_delays=settings.broker.retry_delays,
             pause=self._pause,
@@ -109,7 +113,10 @@ class PipelineFactory:
         from notify.delivery.runs import RunPipeline
         from notify.workflows.router import Router
 
-        return partial(RunPipeline, router=Router(self._settings, self._stores))
+        if self._router is None:
+            self._router = Router(self._settings, self._stores, metrics=self.metrics)
+            self._router.start_keeping_versions()
+        return partial(RunPipeline, router=self._router)
 
     def close(self) -> None:
         self._closed.set()

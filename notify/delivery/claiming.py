@@ -9,6 +9,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from notify.broker import Publisher
@@ -23,13 +24,14 @@ from notify.core.outcomes import (
     Reason,
     delay_for,
 )
+from notify.core.person import Person
 from notify.delivery.outbox import Outbox
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import NoProvider, Providers
 from notify.delivery.receivers import ReceiverBusy, Suppressed
 from notify.delivery.reservation import Reservation
 from notify.errors import InvalidNotification, LedgerUnavailable, PublishError, Unavailable
-from notify.ledger import Command
+from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.consent.suppressions import Suppression, SuppressionList
 from notify.ledger.ledger import (
     AwaitingConsent,
@@ -87,6 +89,8 @@ class Turn(NamedTuple):
     envelope: Envelope
     claim: Claimed
     reserved: Reservation | PermanentFailure
+    person: Person | None = None
+    """The person of a run's message, as they were at the claim."""
 
 
 class BasePipeline(ABC):
@@ -156,17 +160,18 @@ class BasePipeline(ABC):
         """
         if problem := self._problem(envelope.notification):
             return self.archive(envelope, Reason.INVALID, problem)
+        person = self._preferences.lookup(envelope.notification)
         try:
             reserved = self._reserve(envelope, on_trial)  # routing, limits, breaker; may wait
             if isinstance(reserved, Postponed):
                 return self.postpone(envelope, reserved)
-            claim, reserved = self._claim(envelope, reserved, redelivered, lookups)
+            claim, reserved = self._claim(envelope, reserved, redelivered, lookups, person)
         except LedgerUnavailable as error:
             raise PauseQueue(str(error)) from error
         if not isinstance(claim, Claimed):
             self.release(reserved)
             return self._without_sending(envelope, claim)
-        return Turn(_as_claimed(envelope, claim), claim, reserved)
+        return Turn(_as_claimed(envelope, claim), claim, reserved, person.reply if person else None)
 
     def archive(self, envelope: Envelope, reason: Reason, detail: str) -> str:
         """Publishes the message as a dead letter, without an attempt."""
@@ -225,7 +230,7 @@ class BasePipeline(ABC):
                 except CannotSend as failure:
                     return failure
                 except ReceiverBusy as busy:
-                    age = (self.now() - envelope.first_queued).total_seconds()
+                    age = (self.now() - envelope.retrying_since).total_seconds()
                     if age + busy.seconds > self.policies[notification.priority].give_up_after:
                         return PermanentFailure(Reason.RETRIES_EXHAUSTED, f"last: {busy}")
                     return Postponed(busy.seconds, str(busy))
@@ -260,6 +265,7 @@ class BasePipeline(ABC):
         reserved: Reservation | PermanentFailure,
         redelivered: bool,
         lookups: Sequence[Command[Any]],
+        person: Command[Person] | None,
     ) -> tuple[Claim, Reservation | PermanentFailure]:
         """Claims the right to send. A reason not to send replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
@@ -268,7 +274,7 @@ class BasePipeline(ABC):
             notification.channel, notification.recipient, notification
         )
         commands: list[Command[Any]] = [lookup, *lookups]
-        if person := self._preferences.lookup(notification):
+        if person:
             commands.append(person)
         try:
             claim = self.ledger.claim(
@@ -326,6 +332,28 @@ class BasePipeline(ABC):
 
     # What both kinds of attempt need.
 
+    def record_step(
+        self,
+        envelope: Envelope,
+        claim: Claimed,
+        step: NextStep,
+        events: Sequence[AttemptRecord],
+        failed: AttemptRecord | None,
+    ) -> str:
+        """Records a wait or a dead letter that follows no send, and publishes it."""
+        id = envelope.notification.id
+        write = partial(self.ledger.record_next_step, id, claim, attempt=failed, events=events)
+        if not self.until_durable(
+            lambda: write(step=step, retention=self.terms.retention, envelope=envelope)
+        ):
+            raise Requeue("the lease ended before the outcome was written")
+        if step.do == "delay":
+            self.log_step("waiting", envelope, outcome=step.state, retry_in=step.seconds)
+        else:
+            self.log_step("dead", envelope, outcome=step.state, dead_reason=step.reason)
+        self.outbox.publish(envelope, step)
+        return step.state
+
     def report_suppression(
         self, notification: Notification, suppression: Suppression | None
     ) -> None:
@@ -378,5 +406,5 @@ def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:
         return envelope
     changes = {"generation": claim.generation, "attempt": claim.attempt}
     if envelope.generation != claim.generation:
-        changes |= {"rate_limited": 0, "refusals": 0}
+        changes |= {"rate_limited": 0, "refusals": 0, "held": 0}
     return envelope.evolve(**changes)

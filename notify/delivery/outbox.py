@@ -57,6 +57,7 @@ class Outbox:
                 # A step that the ledger wrote after a worker's death lacks this count.
                 rate_limited=max(envelope.rate_limited, step.rate_limited),
                 refusals=step.refusals,
+                held=max(envelope.held, step.held),
             )
             self.delay(following, step.seconds)
         else:

@@ -32,12 +32,15 @@ from notify.core.outcomes import (
     UnknownOutcome,
     decide,
     delay_for,
+    delay_within,
     overall_outcome,
 )
+from notify.core.person import Person
 from notify.core.record import State
-from notify.core.runs import UNTIL_LABEL
+from notify.core.runs import EVENT, UNTIL_LABEL, EventKind
 from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, Requeue, Turn
 from notify.delivery.copies import Copies
+from notify.delivery.preferences import failure_after_leaving, has_left, quiet_hold
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, Command, NextStep
@@ -71,7 +74,11 @@ class Pipeline(BasePipeline):
         turn = self.take_turn(envelope, lookups, redelivered=redelivered, on_trial=on_trial)
         if not isinstance(turn, Turn):  # invalid, postponed, duplicate, conflict, unpublished
             return turn
-        envelope, claim, reserved = turn
+        if turn.person and isinstance(turn.reserved, Reservation):
+            turn = self._check_person(turn, turn.person)
+            if not isinstance(turn, Turn):  # it waits for the end of quiet hours
+                return turn
+        envelope, claim, reserved, _ = turn
 
         attempts = [self._send(envelope, reserved, copies)]
         while another := self._another_provider(envelope, attempts):
@@ -93,6 +100,51 @@ class Pipeline(BasePipeline):
             for _ in range(round(CONSENT_HOLD / _CONSENT_POLL)):
                 if self.pause(_CONSENT_POLL) or not self.ledger.consent.waiting:
                     return
+
+    # A run's message may have lost its address, or met quiet hours, while it waited.
+
+    def _check_person(self, turn: Turn, person: Person) -> Turn | str:
+        """Returns the turn with which to go on, or the kind of outcome if the message waits."""
+        message, now = turn.envelope.notification, self.now()
+        if has_left(message, person):
+            if self.ledger.consent.waiting:  # Redis may have lost the address, for now
+                return self._wait(turn, CONSENT_HOLD, ())
+            self.release(turn.reserved)
+            failure = self.until_durable(partial(failure_after_leaving, message, self.ledger))
+            return turn._replace(reserved=failure)
+        hold = quiet_hold(message, person, now)
+        if hold is None:
+            return turn
+        code = hold.until.isoformat()
+        history = self.until_durable(partial(self.ledger.attempts, message.id))
+        generation = turn.claim.generation
+        is_noted = any((e.get("generation"), e.get("code")) == (generation, code) for e in history)
+        event = AttemptRecord(
+            generation=generation,
+            attempt=turn.claim.attempt,
+            at=now.isoformat(timespec="milliseconds"),
+            provider="",
+            outcome=EVENT,
+            reason=EventKind.HELD,
+            detail=hold.detail,
+            code=code,
+        )
+        until = min(hold.until, message.expires_at or hold.until)
+        return self._wait(turn, (until - now).total_seconds(), () if is_noted else [event])
+
+    def _wait(self, turn: Turn, seconds: float, events: Sequence[AttemptRecord]) -> str:
+        """Delays the message. That uses up neither a retry nor time for retries."""
+        envelope, delay = turn.envelope, delay_within(seconds, self.retry_delays)
+        self.release(turn.reserved)
+        step = NextStep(
+            do="delay",
+            seconds=delay,
+            provider=envelope.provider,
+            rate_limited=envelope.rate_limited + 1,
+            refusals=envelope.refusals,
+            held=envelope.held + delay,
+        )
+        return self.record_step(envelope, turn.claim, step, events, None)
 
     # Send the notification, and fail over to another provider if that is safe.
 
@@ -166,7 +218,7 @@ class Pipeline(BasePipeline):
             outcome,
             attempt=max(1, envelope.attempt - envelope.rate_limited),
             refusals=envelope.refusals,
-            first_queued=envelope.first_queued,
+            first_queued=envelope.retrying_since,
             expires_at=envelope.notification.expires_at,
             policy=policy,
             now=self.now(),
@@ -228,7 +280,7 @@ class Pipeline(BasePipeline):
         metrics, queue, outcome = self.metrics, envelope.queue, attempt.outcome
         if isinstance(outcome, Receipt):
             name, kind, reason = "delivered", "sent", ""
-            waited = (self.now() - envelope.first_queued).total_seconds()
+            waited = (self.now() - envelope.retrying_since).total_seconds()
             metrics.delivery_seconds.labels(*queue).observe(max(0.0, waited))
         elif isinstance(outcome, Skipped):
             name, kind, reason = "closed", outcome.kind, outcome.reason

@@ -1,42 +1,96 @@
-"""Checks, with its claim, that a run's message is still wanted.
+"""Checks, with its claim, that a run's message is still right for its person.
 
-The router has read the person before it published the message. They may have opted out or been
-erased while the message was queued or waiting for a retry.
+The router has read the person before it published the message. While the message was queued or
+waiting for a retry, they may have opted out, been erased, lost the address, or gone to bed.
 """
 
-from collections.abc import Mapping
-from typing import Final
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
 
-from notify.config.categories import Category
+from notify.config.categories import allows, unknown_category_text
+from notify.config.zonenames import zone
+from notify.core.conditions import Conditions
 from notify.core.notification import Notification
-from notify.core.outcomes import Reason, Skipped
+from notify.core.outcomes import PermanentFailure, Reason, Skipped
 from notify.core.person import Person
 from notify.core.preferences import ERASED_TEXT, opted_out_text
-from notify.core.runs import CATEGORY_LABEL, PERSON_LABEL
-from notify.ledger import Command
+from notify.core.quiet_hours import held_text, quiet_period
+from notify.core.runs import CATEGORY_LABEL, PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, message_channel
+from notify.ledger import Command, Ledger
 from notify.ledger.consent.people import PersonStore
+from notify.recipients import hash_recipient
+from notify.stores.categories import Categories
 
-_UNKNOWN: Final = Category.model_validate({"title": "unknown"})
+_GONE: Final = "the address no longer belongs to the person"
+
+
+class QuietHold(NamedTuple):
+    """The message waits ``until`` quiet hours end. ``detail`` is a sentence for its history."""
+
+    until: datetime
+    detail: str
 
 
 class PreferenceCheck:
-    def __init__(self, people: PersonStore, categories: Mapping[str, Category]) -> None:
+    def __init__(self, people: PersonStore, categories: Categories) -> None:
         self._people = people
         self._categories = categories
 
     def lookup(self, message: Notification) -> Command[Person] | None:
         """Returns the command for the claim's round trip, or None if no run made the message."""
         key = message.labels.get(PERSON_LABEL)
-        return self._people.get_by_key_command(key) if key else None
+        if not key:
+            return None
+        self._categories.refresh(message.labels.get(CATEGORY_LABEL))
+        return self._people.get_by_key_command(key)
 
-    def objection(self, message: Notification, person: Person) -> Skipped | None:
+    def objection(self, message: Notification, person: Person) -> PermanentFailure | None:
         """Returns why the message must not be sent, or None."""
         if person.erased_since(message.created_at):
             return Skipped(Reason.ERASED, ERASED_TEXT)
         name = message.labels.get(CATEGORY_LABEL, "")
-        chosen = person.preference(name, message.channel)
-        # This worker may have been started before the category was added.
-        category = self._categories.get(name, _UNKNOWN)
-        if category.allows(message.channel, chosen.enabled if chosen else None):
+        chosen, category = person.preference(name, message.channel), self._categories.get(name)
+        optional = Conditions.of(message.labels).optional
+        if allows(category, message.channel, chosen.enabled if chosen else None, optional=optional):
             return None
+        if category is None:
+            return PermanentFailure(Reason.INVALID, unknown_category_text(name))
         return Skipped(Reason.OPTED_OUT, opted_out_text(name, chosen.at if chosen else None))
+
+
+def has_left(message: Notification, person: Person) -> bool:
+    """Whether the message goes to a stored address or device that is no longer the person's."""
+    channel, current = message.channel, person.recipients(message.channel)
+    if message.recipient in current or not Conditions.of(message.labels).stored:
+        return False
+    key = hash_recipient(channel, message.recipient)
+    return all(hash_recipient(channel, each) != key for each in current)
+
+
+def failure_after_leaving(message: Notification, ledger: Ledger) -> PermanentFailure:
+    """The outcome of a message that ``has_left``. Raises ``LedgerUnavailable``.
+
+    It needs no dead letter if its run goes on, or if another message of its step was sent.
+    """
+    if UNTIL_LABEL in message.labels:
+        return Skipped(Reason.UNREACHABLE, _GONE)
+    run, channels = message.labels.get(RUN_LABEL, ""), Conditions.of(message.labels).stored
+    # The run's steps are deleted when it ends, and from then on its record names the messages.
+    ids = [*ledger.runs.get(run).messages, *ledger.run_messages(run)]
+    siblings = ledger.records([each for each in ids if message_channel(each) in channels])
+    reached = any(each.state == "sent" for each in siblings.values())
+    return (Skipped if reached else PermanentFailure)(Reason.UNREACHABLE, _GONE)
+
+
+def quiet_hold(message: Notification, person: Person, now: datetime) -> QuietHold | None:
+    """Returns how long the message has to wait for quiet hours, or None if it need not."""
+    conditions = Conditions.of(message.labels)
+    spans = conditions.quiet if conditions.own_quiet else person.quiet or conditions.quiet
+    if conditions.waits and spans:
+        name = conditions.zone or person.zone
+        with suppress(ValueError):  # any publisher can write the label
+            tz = zone(name) if name else UTC
+            if period := quiet_period(spans, tz, now):
+                return QuietHold(period[1], held_text(period[1], tz, now))
+    return None

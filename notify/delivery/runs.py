@@ -25,8 +25,9 @@ from notify.core.outcomes import (
 from notify.core.preferences import ERASED_TEXT
 from notify.core.record import State
 from notify.core.runs import ROUTER, EventKind, message_ids
-from notify.delivery.claiming import EXPIRED, BasePipeline, Requeue, Turn
+from notify.delivery.claiming import EXPIRED, BasePipeline, PauseQueue, Requeue, Turn
 from notify.delivery.pipeline import Attempt, history_entry
+from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, Claimed, NextStep
 from notify.workflows.router import Router, RunOutcome
 
@@ -47,12 +48,14 @@ class RunPipeline(BasePipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> str:
+        if envelope.template_files:
+            envelope = self._keep_template(envelope)
         is_new = envelope.attempt == envelope.generation == 1
         reads = self.router.reads(envelope.notification, is_new=is_new)
         turn = self.take_turn(envelope, reads.commands, redelivered=redelivered, on_trial=on_trial)
         if not isinstance(turn, Turn):
             return turn
-        envelope, claim, reserved = turn
+        envelope, claim, reserved, _ = turn
         self.release(reserved)
         if is_new and not claim.attempt == claim.generation == 1:  # a late copy has taken over
             reads = self.until_durable(partial(self.router.read, envelope.notification))
@@ -80,13 +83,21 @@ class RunPipeline(BasePipeline):
             messages += [each.code for each in events if each.reason == EventKind.MESSAGE]
             history = [*events, failed] if failed else events
             return self._close(envelope, claim, outcome, history, messages)
-        return self._continue(envelope, claim, self._next(envelope, outcome), events, failed)
+        return self.record_step(envelope, claim, self._next(envelope, outcome), events, failed)
+
+    def _keep_template(self, envelope: Envelope) -> Envelope:
+        """Stores the workflow's files, which other runs may need even if this one is a copy."""
+        version = envelope.notification.template_version or ""
+        try:
+            self.router.workflows.keep(version, envelope.template_files)
+        except LedgerUnavailable as error:
+            raise PauseQueue(str(error)) from error
+        return envelope.evolve(template_files="")
 
     def _ends_run(self, envelope: Envelope, failure: PermanentFailure) -> bool:
         """Whether a failure that was found with the claim ends the run without an evaluation."""
-        if failure.reason == Reason.CANCELLED:  # too late for an item that has joined a digest
-            has_joined = partial(self.router.digests.has_joined, envelope.notification)
-            return not self.until_durable(has_joined)
+        if failure.reason == Reason.CANCELLED:  # too late for an item whose digest has closed
+            return self.until_durable(partial(self.router.digests.leave, envelope.notification))
         # The router judges an expired run, because its current step may have reached the person.
         return failure is not EXPIRED
 
@@ -128,25 +139,3 @@ class RunPipeline(BasePipeline):
             # Alerts compare a channel's dead letters and heartbeats with what it has "delivered".
             self.log_step("delivered", envelope, outcome=state)
         return state
-
-    def _continue(
-        self,
-        envelope: Envelope,
-        claim: Claimed,
-        step: NextStep,
-        events: Sequence[AttemptRecord],
-        failed: AttemptRecord | None,
-    ) -> str:
-        """Records a wait or a dead letter, and publishes it."""
-        id = envelope.notification.id
-        write = partial(self.ledger.record_next_step, id, claim, attempt=failed, events=events)
-        if not self.until_durable(
-            lambda: write(step=step, retention=self.terms.retention, envelope=envelope)
-        ):
-            raise Requeue("the lease ended before the outcome was written")
-        if step.do == "delay":
-            self.log_step("waiting", envelope, outcome=step.state, retry_in=step.seconds)
-        else:
-            self.log_step("dead", envelope, outcome=step.state, dead_reason=step.reason)
-        self.outbox.publish(envelope, step)
-        return step.state

@@ -47,6 +47,8 @@ def build(
             raise InvalidNotification("variables", "need a template")
         return Notification(**values)
     notification = Notification(**values | _render(request, templates, language))
+    if channel == PERSON and templates is not None:
+        notification.with_template_files(templates.get(notification.template or "").packed)
     return notification.for_request(request.hash(notification.recipient))
 
 

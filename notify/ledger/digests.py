@@ -2,145 +2,26 @@
 
 Joining and closing are one script each, so an item is either in a digest before it closes, or opens
 the next one. Both report how old their write is, because Redis may still lose a recent one: see
-``workflows/digests.py``.
-
-Below the prefix, these keys expire together:
-
-    digest:ID            a hash that describes the digest
-    digest-items:ID      the newest items' ids and variables, sorted by their creation time
-    digest-open:GROUP    the id of the digest that takes a group's new items
-    digest-of:ITEM       the id of the digest that an item has joined, and when
-    digests-for:PERSON   the ids of a person's digests, sorted by their expiry
+``workflows/digests.py``. ``digest_scripts`` describes the keys.
 """
 
 import json
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, fields
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, Self
 
+from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import person_key
-from notify.ledger.connection import Command, Replication, Script, SharedRedis
+from notify.ledger import digest_scripts as scripts
+from notify.ledger.connection import Command, Replication, SharedRedis
 from notify.ledger.consent.people import hash_key
+from notify.recipients import mask
 
+_PAGE: Final = 500
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
-
-# ARGV[1] is the prefix of the keys. Times are epoch microseconds, by the Redis server's clock.
-_PRELUDE: Final = """
-local function key(kind, name) return ARGV[1] .. ':' .. kind .. ':' .. name end
-local function exact(number) return string.format('%.0f', number) end
-local time = redis.call('TIME')
-local now = time[1] * 1000000 + time[2]
-
--- Returns the reply that ``_read_digest`` parses, or false if there is no such digest.
-local function describe(id)
-  local fields = redis.call('HGETALL', key('digest', id))
-  return #fields > 0 and {id, exact(now), unpack(fields)}
-end
--- Returns the time at which an item joined its digest, and that digest; or false.
-local function membership(item)
-  local id, at = string.match(redis.call('GET', key('digest-of', item)) or '', '^(.+) (%d+)$')
-  local digest = id and describe(id)
-  return digest and {at, digest} or false
-end
--- Keeps a digest, and its entry in the person's index, until a time in milliseconds.
-local function keep(id, person, expiry)
-  local index = key('digests-for', person)
-  redis.call('HSET', key('digest', id), 'expiry', expiry)
-  redis.call('PEXPIREAT', key('digest', id), expiry)
-  redis.call('PEXPIREAT', key('digest-items', id), expiry)
-  redis.call('ZREMRANGEBYSCORE', index, '-inf', exact(now / 1000))
-  redis.call('ZADD', index, expiry, id)
-  local last = redis.call('ZRANGE', index, -1, -1, 'WITHSCORES')[2]
-  redis.call('PEXPIREAT', index, exact(last))
-end
-local function stop_taking_items(id, group)
-  if redis.call('GET', key('digest-open', group)) == id then
-    redis.call('DEL', key('digest-open', group))
-  end
-end
-"""
-
-_GET: Final = Script(_PRELUDE + "return describe(ARGV[2])")
-_MEMBERSHIP: Final = Script(_PRELUDE + "return membership(ARGV[2])")
-_OPEN_DIGEST: Final = Script(
-    _PRELUDE
-    + """
-local id = redis.call('GET', key('digest-open', ARGV[2]))
-return id and describe(id)
-"""
-)
-
-# KEYS: the person's hash
-_JOIN: Final = Script(
-    _PRELUDE
-    + """
-local item, created, variables, group, person, workflow, priority, new_id, due, max_items,
-  retention, avoid = unpack(ARGV, 2)
-local joined = membership(item)
-if joined then return joined end
--- The person may have been erased since the caller read them.
-if tonumber(created) <= tonumber(redis.call('HGET', KEYS[1], 'erased') or '-inf') then
-  return false
-end
-
-local id = redis.call('GET', key('digest-open', group))
-local expiry = id and id ~= avoid and redis.call('HGET', key('digest', id), 'expiry')
-if not expiry then
-  id, expiry = new_id, exact(math.max(now, tonumber(due)) / 1000 + retention)
-  redis.call('HSET', key('digest', id), 'group', group, 'person', person, 'workflow', workflow,
-    'priority', priority, 'opened', exact(now), 'due', due)
-  redis.call('SET', key('digest-open', group), id, 'PXAT', expiry)
-end
--- An item that joins late still gets the whole retention.
-expiry = exact(math.max(tonumber(expiry), now / 1000 + retention))
-redis.call('HINCRBY', key('digest', id), 'count', 1)
-redis.call('ZADD', key('digest-items', id), created, item .. ' ' .. variables)
-redis.call('ZREMRANGEBYRANK', key('digest-items', id), 0, -max_items - 1)
-redis.call('SET', key('digest-of', item), id .. ' ' .. exact(now), 'PXAT', expiry)
-keep(id, person, expiry)
-return membership(item)
-"""
-)
-
-_MARK_PUBLISHED: Final = Script(
-    _PRELUDE
-    + """
-local digest = key('digest', ARGV[2])
-if redis.call('EXISTS', digest) == 1 then redis.call('HSET', digest, 'published', 1) end
-"""
-)
-
-_CLOSE: Final = Script(
-    _PRELUDE
-    + """
-local id, retention = ARGV[2], ARGV[3]
-local group, person, expiry = unpack(redis.call('HMGET', key('digest', id),
-  'group', 'person', 'expiry'))
-if group and redis.call('HSETNX', key('digest', id), 'closed', exact(now)) == 1 then
-  stop_taking_items(id, group)
-  keep(id, person, exact(math.max(tonumber(expiry), now / 1000 + retention)))
-end
-return describe(id)
-"""
-)
-
-_ERASE: Final = Script(
-    _PRELUDE
-    + """
-local index, erased = key('digests-for', ARGV[2]), 0
-for _, id in ipairs(redis.call('ZRANGE', index, 0, -1)) do
-  local group = redis.call('HGET', key('digest', id), 'group')
-  if group then stop_taking_items(id, group) end
-  erased = erased + redis.call('DEL', key('digest', id))
-  redis.call('DEL', key('digest-items', id))
-end
-redis.call('DEL', index)
-return erased
-"""
-)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -161,6 +42,56 @@ class Digest:
     published: bool
     """Whether RabbitMQ is known to have the digest's run."""
     read_at: datetime
+    splits: int = 0
+
+    @property
+    def parts(self) -> list[str]:
+        """The ids of the digests that have been split off from this one."""
+        return [f"{self.id}-{number}" for number in range(1, self.splits + 1)]
+
+
+class DigestItem(NamedTuple):
+    """An item that its digest can show."""
+
+    id: str
+    variables: dict[str, Any]
+    version: str | None
+    """That of the template against which it was checked, if it is known."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Member:
+    """What is kept of every item, so that it can be cancelled. Times are epoch seconds."""
+
+    created_at: float
+    first_queued: float
+    generation: int = 1
+    priority: str = "normal"
+    recipient: str = ""
+    """Masked."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    callback: str | None = None
+    version: str | None = None
+
+    @classmethod
+    def of(cls, envelope: Envelope) -> Self:
+        item = envelope.notification
+        return cls(
+            created_at=item.created_at.timestamp(),
+            first_queued=envelope.first_queued.timestamp(),
+            generation=envelope.generation,
+            priority=item.priority,
+            recipient=mask(item.recipient),
+            labels=dict(item.labels),
+            callback=item.callback,
+            version=item.template_version,
+        )
+
+    @classmethod
+    def from_json(cls, text: str) -> Self:
+        """Ignores fields that only another version of Notify knows."""
+        values = json.loads(text)
+        return cls(**{each.name: values[each.name] for each in fields(cls) if each.name in values})
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -169,6 +100,8 @@ class Membership:
 
     digest: Digest
     joined_at: datetime
+    withdrawn: bool = False
+    """Whether a cancellation has taken it out again."""
 
 
 class DigestStore:
@@ -192,17 +125,39 @@ class DigestStore:
 
     def open_digest(self, group: str) -> Digest | None:
         """Returns the digest that the group's next item would join."""
-        return _read_digest(self._redis.run(_OPEN_DIGEST, (), (self._prefix, group)))
+        return _read_digest(self._redis.run(scripts.OPEN_DIGEST, (), (self._prefix, group)))
 
     def membership(self, item_id: str) -> Membership | None:
         """Returns None if the item has not joined a digest, or Redis has lost that."""
-        return _read_membership(self._redis.run(_MEMBERSHIP, (), (self._prefix, item_id)))
+        return _read_membership(self._redis.run(scripts.MEMBERSHIP, (), (self._prefix, item_id)))
 
     def items(self, id: str) -> list[dict[str, Any]]:
         """Returns the variables of a digest's items, oldest first."""
+        return [each.variables for each in self.contents(id)]
+
+    def contents(self, id: str) -> list[DigestItem]:
+        """Like ``items``, with their ids and versions."""
         stored: Command[list[str]] = Command("ZRANGE", f"{self._prefix}:digest-items:{id}", 0, -1)
         self._redis.execute(stored)
-        return [json.loads(each.partition(" ")[2]) for each in stored.reply]
+        items = dict(each.split(" ", 1) for each in stored.reply)
+        members = self._members(id, [*items])
+        return [
+            DigestItem(item, json.loads(variables), member.version if member else None)
+            for (item, variables), member in zip(items.items(), members, strict=True)
+        ]
+
+    def member(self, id: str, item_id: str) -> Member | None:
+        """Returns None for an item that an earlier release has added."""
+        return self._members(id, [item_id])[0]
+
+    def members(self, id: str) -> Iterator[dict[str, Member]]:
+        """Yields all members by their ids, in pages. One may come twice."""
+        cursor, key = None, f"{self._prefix}:digest-members:{id}"
+        while cursor != 0:
+            page: Command[Any] = Command("HSCAN", key, cursor or 0, "COUNT", _PAGE, read_only=True)
+            self._redis.execute(page)
+            cursor, found = page.reply
+            yield {item: Member.from_json(text) for item, text in found.items()}
 
     def of_person(self, person: str) -> list[Digest]:
         """Returns a person's open and closed digests, oldest first."""
@@ -220,6 +175,7 @@ class DigestStore:
         max_items: int,
         retention: float,
         avoid: str = "",
+        member: Member | None = None,
     ) -> Membership | None:
         """Adds an item to its group's open digest, unless the item is in a digest already.
 
@@ -231,29 +187,57 @@ class DigestStore:
             *(self._prefix, item.id, _micros(item.created_at), json.dumps(item.data or {})),
             *(group, person, item.template, item.priority),
             *(new_id, _micros(due), max_items, int(retention * 1000), avoid),
+            json.dumps(asdict(member or Member.of(Envelope(notification=item)))),
         )
-        joined = _JOIN.command([hash_key(self._prefix, person)], arguments, _read_membership)
+        joined = scripts.JOIN.command([hash_key(self._prefix, person)], arguments, _read_membership)
         self._replication.confirm(self._prefix, joined)
         return joined.reply
 
     def mark_published(self, id: str) -> None:
         """Notes that RabbitMQ has confirmed the digest's run, so that no item publishes a copy."""
-        self._redis.run(_MARK_PUBLISHED, (), (self._prefix, id))
+        self._redis.run(scripts.MARK_PUBLISHED, (), (self._prefix, id))
 
     def close(self, id: str, *, retention: float) -> Digest | None:
         """Makes the list of items final. Repeating it changes nothing."""
-        closed = _CLOSE.command((), (self._prefix, id, int(retention * 1000)), _read_digest)
+        closed = scripts.CLOSE.command((), (self._prefix, id, int(retention * 1000)), _read_digest)
         self._replication.confirm(self._prefix, closed)
         return closed.reply
 
+    def withdraw(self, id: str, item_id: str, *, even_if_closed: bool = False) -> bool:
+        """Takes an item out of its digest, and returns whether it is out. Safe to repeat."""
+        arguments = self._prefix, id, item_id, int(even_if_closed)
+        withdrawn = scripts.WITHDRAW.command((), arguments, bool)
+        self._replication.confirm(self._prefix, withdrawn)
+        return withdrawn.reply
+
+    def split(self, digest: Digest, item_ids: Sequence[str]) -> Digest | None:
+        """Moves items of a closed digest to a new one, which becomes the last of its ``parts``.
+
+        Both count as closed now. Nothing happens if it has been split since it was read.
+        """
+        arguments = self._prefix, digest.id, digest.splits + 1, *item_ids
+        split = scripts.SPLIT.command((), arguments, _read_digest)
+        self._replication.confirm(self._prefix, split)
+        return split.reply
+
     def erase(self, person: str) -> int:
         """Removes a person's digests with their items, and returns how many digests there were."""
-        erased = _ERASE.command((), (self._prefix, person), int)
+        erased = scripts.ERASE.command((), (self._prefix, person), int)
         self._replication.confirm(self._prefix, erased)
         return erased.reply
 
+    def _members(self, id: str, item_ids: Sequence[str]) -> list[Member | None]:
+        if not item_ids:
+            return []
+        key = f"{self._prefix}:digest-members:{id}"
+        stored: Command[list[str | None]] = Command("HMGET", key, *item_ids, read_only=True)
+        self._redis.execute(stored)
+        return [Member.from_json(each) if each else None for each in stored.reply]
+
     def _get_all(self, ids: Sequence[str]) -> list[Digest | None]:
-        reads = [_GET.command((), (self._prefix, id), _read_digest, read_only=True) for id in ids]
+        reads = [
+            scripts.GET.command((), (self._prefix, id), _read_digest, read_only=True) for id in ids
+        ]
         self._redis.execute(*reads)
         return [read.reply for read in reads]
 
@@ -262,24 +246,27 @@ def _read_digest(reply: Sequence[str] | None) -> Digest | None:
     if not reply:
         return None
     id, now, *flat = reply
-    fields = dict(zip(flat[::2], flat[1::2], strict=True))
+    stored = dict(zip(flat[::2], flat[1::2], strict=True))
     return Digest(
         id=id,
-        person=fields["person"],
-        workflow=fields["workflow"],
-        priority=fields["priority"],
-        count=int(fields["count"]),
-        opened_at=_instant(fields["opened"]),
-        due=_instant(fields["due"]),
-        closed_at=_instant(fields["closed"]) if "closed" in fields else None,
-        published="published" in fields,
+        person=stored["person"],
+        workflow=stored["workflow"],
+        priority=stored["priority"],
+        count=int(stored["count"]),
+        opened_at=_instant(stored["opened"]),
+        due=_instant(stored["due"]),
+        closed_at=_instant(stored["closed"]) if "closed" in stored else None,
+        published="published" in stored,
         read_at=_instant(now),
+        splits=int(stored.get("splits", 0)),
     )
 
 
 def _read_membership(reply: Sequence[Any] | None) -> Membership | None:
     digest = reply and _read_digest(reply[1])
-    return Membership(digest=digest, joined_at=_instant(reply[0])) if reply and digest else None
+    if not reply or not digest:
+        return None
+    return Membership(digest=digest, joined_at=_instant(reply[0]), withdrawn=bool(reply[2]))
 
 
 def _instant(micros: str) -> datetime:

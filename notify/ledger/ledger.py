@@ -14,12 +14,13 @@ from functools import partial
 from hashlib import blake2b
 from typing import Any, Final, cast
 
+from notify.core.conditions import without_conditions
 from notify.core.copies import encode_copies
 from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Receipt
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import PERSON, ROUTER, RUN_LABEL
+from notify.core.runs import EVENT, PERSON, ROUTER, RUN_LABEL, EventKind
 from notify.core.status import Progress
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
@@ -45,6 +46,7 @@ from notify.ledger.connection import (
     translated,
 )
 from notify.ledger.consent.watch import ConsentWatch
+from notify.ledger.digests import Digest, DigestStore
 from notify.ledger.holds import ThrottleHolds
 from notify.ledger.records import (
     AttemptRecord,
@@ -194,6 +196,7 @@ class Ledger:
     ) -> None:
         self.consent = ConsentWatch(redis, prefix=prefix)
         self.runs = Runs(redis, prefix=prefix, replicas=replicas)
+        self.digests = DigestStore(redis, prefix=prefix, replicas=replicas)
         self.holds = ThrottleHolds(redis, prefix=prefix)
         self._redis = redis
         self._replication = Replication(redis, replicas)
@@ -374,11 +377,11 @@ class Ledger:
 
         Returns False if the claim is no longer the caller's. With its ``envelope``, the archiver
         learns of a generation's first retry, so that what is stuck can be found by its recipient.
-        A run adds its ``events`` to the history, and has no failed ``attempt`` if it only waits.
+        ``events`` are added to the history. What only waits has no failed ``attempt``.
         """
-        entry = self._stream_entry(
-            envelope, step.state, attempt.provider if attempt else ROUTER, ""
-        )
+        is_run = envelope is not None and envelope.notification.channel == PERSON
+        provider = attempt.provider if attempt else ROUTER if is_run else ""
+        entry = self._stream_entry(envelope, step.state, provider, "")
         history = _lines([*events, attempt] if attempt else events)
         outcome = (step.state, history, step.to_json(), _ms(retention), "", *entry)
         return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
@@ -409,7 +412,7 @@ class Ledger:
             hash_recipient(notification.channel, notification.recipient),
             envelope.first_queued.timestamp(),
             notification.template,
-            dict(notification.labels),
+            dict(without_conditions(notification.labels)),
             notification.callback,
             provider,
             provider_id[:_MAX_PROVIDER_ID],
@@ -441,6 +444,36 @@ class Ledger:
             _ms(kept),
         )
         return bool(self._redis.run(scripts.END_UNQUEUED, (self._key(id), self._stream), arguments))
+
+    def withdraw(self, id: str, digest: Digest, *, even_if_closed: bool = False) -> bool:
+        """Takes a cancelled item out of its digest, and returns whether it is out. Safe to repeat.
+
+        An item that has ended as routed becomes cancelled. Any other meets its cancellation itself.
+        """
+        if not self.digests.withdraw(digest.id, id, even_if_closed=even_if_closed):
+            return False
+        entry = history = ""
+        if self._max_backlog and (item := self.digests.member(digest.id, id)):
+            fields = (
+                *(id, item.generation, State.CANCELLED, PERSON, item.priority),
+                *(item.recipient, digest.person, item.first_queued),
+                *(digest.workflow, item.labels, item.callback, ROUTER, ""),
+            )
+            event = AttemptRecord(
+                generation=item.generation,
+                attempt=1,
+                at=datetime.now(UTC).isoformat(timespec="milliseconds"),
+                provider=ROUTER,
+                outcome=EVENT,
+                reason=EventKind.WITHDRAWN,
+                detail="cancelled, and taken out of its digest",
+                code=digest.id,
+            )
+            entry, history = _encode(fields), event.to_json()
+        keys = self._key(id), self._stream
+        ended: Command[None] = scripts.RECORD_WITHDRAWN.command(keys, (entry, history))
+        self._replication.confirm(self._prefix, ended)
+        return True
 
     def reopen_unqueued(self, id: str) -> None:
         """Forgets that ``end_unqueued`` has cancelled a notification, so that it can be sent."""
@@ -771,7 +804,7 @@ def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[
         found.append(f"{BATCH} {batch}")
     if template:
         found.append(f"{TEMPLATE} {template}")
-    for name, value in labels.items():
+    for name, value in without_conditions(labels).items():
         found.append(f"{LABEL} {name}={value}")
         if name in (BATCH, REPLAY, SCHEDULE):
             found.append(f"{name} {value}")
@@ -796,7 +829,7 @@ def _tags(own: Sequence[str]) -> str:
 def _details(envelope: Envelope) -> str:
     """Returns what a lookup shows of a notification before the archive has its record."""
     notification = envelope.notification
-    recipient, labels = mask(notification.recipient), dict(notification.labels)
+    recipient, labels = mask(notification.recipient), dict(without_conditions(notification.labels))
     return _encode({"recipient": recipient, "template": notification.template, "labels": labels})
 
 

@@ -27,6 +27,8 @@ class NextStep:
     rate_limited: int = 0
     refusals: int = 0
     """The next message's counts of rate limits, see ``Envelope``."""
+    held: int = 0
+    """The seconds for which quiet hours have held the next message, see ``Envelope``."""
 
     @property
     def state(self) -> str:

@@ -19,6 +19,8 @@ from typing import Any, Final, Self
 
 from notify.ledger.connection import Command, Replication, Script, SharedRedis
 
+ALWAYS: Final = -1
+"""The number of the step that has the messages outside the workflow's steps."""
 _ALWAYS: Final = "always"
 _READ: Final = "read"
 _RECEIPT: Final = "r:"
@@ -92,6 +94,12 @@ class RunState:
     @property
     def current(self) -> FixedStep | None:
         return self.steps[-1] if self.steps else None
+
+    @property
+    def messages(self) -> dict[str, Sequence[str]]:
+        """The channel and the recipient of every message so far, by its id."""
+        fixed = filter(None, (self.always, *self.steps))
+        return {id: message for step in fixed for id, message in step.messages.items()}
 
 
 class Runs:

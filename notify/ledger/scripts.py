@@ -11,6 +11,7 @@ it shrinks to one string, from which empty trailing parts may be omitted:
 
 A notification that ends as routed or skipped shrinks to the same string, with "=routed" or
 "=skipped" in place of the provider. The scripts treat it as sent: no copy or replay follows it.
+An item that is withdrawn from its digest changes from "=routed" to "=cancelled".
 
 The marker is a hash that detects lost keys, as after a flush or a failover to a replica that
 lagged. Every step increments its counter. Each process passes in the highest count that it has
@@ -97,7 +98,8 @@ local function type_of(name) return redis.call('TYPE', name)['ok'] end
 -- Returns the values of these fields of the record; false for a field that is not set.
 local function get(...) return unpack(redis.call('HMGET', key, ...)) end
 -- Returns the parts of a sent record, which these constants index.
-local GENERATION, ATTEMPT, CONTENT_HASH, PROVIDER_ID, EARLIER_HASHES, TAGS = 2, 3, 4, 7, 8, 9
+local GENERATION, ATTEMPT, CONTENT_HASH, PROVIDER, PROVIDER_ID, EARLIER_HASHES, TAGS =
+  2, 3, 4, 6, 7, 8, 9
 local function get_sent()
   local parts = {}
   for part in string.gmatch(redis.call('GET', key) .. '|', '([^|]*)|') do
@@ -444,6 +446,18 @@ local sent = {'v1', generation, attempt, content_hash, string.format('%.0f', now
   provider_and_id, earlier_hashes or '', tags or ''}
 redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
 return 1
+""")
+
+# Marks a routed run as cancelled, because it has been taken out of its digest.
+# KEYS: the record and the stream
+RECORD_WITHDRAWN: Final = _script("""
+local entry, history = unpack(ARGV)
+if type_of(key) ~= 'string' then return end
+local sent = get_sent()
+if sent[PROVIDER] ~= '=routed' then return end
+sent[PROVIDER] = '=cancelled'
+redis.call('SET', key, table.concat(sent, '|'), 'KEEPTTL')
+if entry ~= '' then redis.call('XADD', KEYS[2], '*', 'r', entry, 'h', history) end
 """)
 
 # Removes what could identify the recipient: provider responses and ids, the tags and the

@@ -25,6 +25,7 @@ from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.errors import NotFound, Unavailable, UsageError
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMPLATE
+from notify.ledger.digests import Membership
 from notify.ledger.ledger import selectors
 from notify.operations.queues import read_queues
 from notify.schedules.ending import end_cancelled, restore_cancelled
@@ -134,9 +135,12 @@ def cancel(
     if report.done:
         ledger.cancel(report.cancellation)
     if request.kind == ID and (joined := stores.digests.membership(request.value)):
-        report.counts[outcomes.OUTCOMES[State.ROUTED]] += 1
+        stopped = _leaves_its_digest(request.value, joined, ledger, dry_run=dry_run)
+        report.counts[outcomes.OUTCOMES[State.CANCELLED if stopped else State.ROUTED]] += 1
         report.notes.append(
-            "It has joined a digest, from which it cannot be removed. To cancel the whole digest:"
+            f"It {'is' if report.done else 'would be'} taken out of its digest."
+            if stopped
+            else "Its digest has closed. To stop what is left of that digest:"
             f" notify cancel {joined.digest.id}"
         )
     else:
@@ -163,9 +167,9 @@ def cancel(
 def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_run: bool) -> bool:
     """Cancels one notification, and returns whether that keeps it from its recipient for certain.
 
-    For a run, it returns whether that stops a later step or a message. It needs only Redis, and
-    stores nothing for an id that has ended, unless it is a run. Raises ``NotFound`` if Redis does
-    not know the id, and ``LedgerUnavailable``.
+    For a run, it returns whether that stops a later step or a message, or takes it out of its
+    digest. It needs only Redis, and stores nothing for an id that has ended, unless it is a run.
+    Raises ``NotFound`` if Redis does not know the id, and ``LedgerUnavailable``.
     """
     scheduled, admission, record = schedules.scheduled(id), ledger.admission(id), ledger.record(id)
     if not (scheduled or admission or record or ledger.holds.get(id)):
@@ -181,6 +185,8 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         end_cancelled(schedules, stored, cancellation)
         # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
         record = ledger.record(id)
+    if record is not None and (joined := ledger.digests.membership(id)):
+        return _leaves_its_digest(id, joined, ledger, dry_run=dry_run)
     if record is not None and record.state == State.ROUTED:
         messages = ledger.run_messages(id)
         found = ledger.records(messages)
@@ -189,6 +195,13 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         # Even if it is being evaluated, because the cancellation covers its messages.
         return not joined_a_digest(record.attempts)
     return _is_stopped(record)
+
+
+def _leaves_its_digest(id: str, joined: Membership, ledger: Ledger, *, dry_run: bool) -> bool:
+    """Takes an item out of its digest, unless that has closed. Returns whether it is out."""
+    if dry_run:
+        return joined.withdrawn or joined.digest.closed_at is None
+    return ledger.withdraw(id, joined.digest)
 
 
 def _is_stopped(record: Record | None) -> bool:

@@ -16,6 +16,7 @@ If only the content changes, due instants fire with the new content.
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -31,9 +32,12 @@ from notify.config import Settings
 from notify.core.message import TASK
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
+from notify.core.runs import PERSON
 from notify.errors import (
+    ConfigError,
     IdReused,
     InvalidInput,
+    InvalidNotification,
     LedgerUnavailable,
     NotFound,
     UsageError,
@@ -44,6 +48,7 @@ from notify.ledger.admissions import admission_keys
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
 from notify.ledger.durability import wait_for_fsync
 from notify.ledger.scripts import NOTE_FUNCTIONS
+from notify.ledger.template_versions import TemplateVersions
 from notify.schedules import once
 from notify.schedules.recipient_index import INDEX_FUNCTIONS, RecipientIndex, recipient_keys
 from notify.schedules.recurrence import RULES
@@ -254,6 +259,7 @@ class Schedules:
         self.ledger = Ledger(
             self._shared, prefix=settings.redis.prefix, replicas=settings.redis.replicas
         )
+        self._versions = TemplateVersions(self._shared, prefix=settings.redis.prefix)
         self.due_key = f"{self.prefix}:schedule"
         self.by_recipient = RecipientIndex(self._shared, self.prefix, self.read)
 
@@ -286,6 +292,8 @@ class Schedules:
             channel=notification.channel, recipient=notification.recipient, send_at=at
         )
         values = once.once_values(request, notification)
+        if notification.template_files and notification.template_version:
+            self._versions.keep(notification.template_version, notification.template_files)
         schedule = self.add_once(notification.id, values, notification.expires_at)
         return scheduled_id(schedule.name, schedule.at)
 
@@ -318,6 +326,8 @@ class Schedules:
         record = self.ledger.record(schedule.name)
         if record and record.step and record.step.reason == Reason.CANCELLED:
             raise IdReused("id: was cancelled, and stays used; take another")
+        if schedule.channel == PERSON and schedule.rendered:
+            self._keep_workflow(schedule.template or "", schedule.rendered.version)
         if not all(self.put([schedule], now=now)):
             stored = self.get(schedule.name).schedule
             if stored is None or not once.is_repeat(stored, schedule, now):
@@ -533,6 +543,13 @@ class Schedules:
             for score in (PAUSED, QUARANTINED):
                 pipe.zcount(self.due_key, score, score)
             return dict(zip(("stored", "paused", "quarantined"), pipe.execute(), strict=True))
+
+    def _keep_workflow(self, name: str, version: str | None) -> None:
+        """Stores the files that a run was checked against, which may change before it is due."""
+        with suppress(ConfigError, InvalidNotification):
+            template = self.templates.get(name)
+            if template.version == version:
+                self._versions.keep(template.version, template.packed)
 
     def _check_audience(self, schedule: Schedule) -> None:
         if schedule.for_many:

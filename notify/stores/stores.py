@@ -17,7 +17,9 @@ from notify.ledger.digests import DigestStore
 from notify.ledger.runs import Runs
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
+from notify.ledger.template_versions import TemplateVersions
 from notify.limits import Limits
+from notify.stores.categories import Categories, RequiredCategories
 
 if TYPE_CHECKING:
     from notify.archive import RecordStore, Store
@@ -77,6 +79,10 @@ class Stores:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    @_Once
+    def categories(self) -> Categories:
+        return Categories(self.settings)
+
     # RabbitMQ
 
     @_Once
@@ -112,7 +118,7 @@ class Stores:
             settings.endpoints,
             prefix=settings.redis.prefix,
             replicas=settings.redis.replicas,
-            required={name for name, each in settings.categories.items() if each.required},
+            required=RequiredCategories(self.categories),
             unsubscribe_scope=settings.suppressions.unsubscribe_scope,
         )
 
@@ -129,10 +135,14 @@ class Stores:
         redis = self.settings.redis
         return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
-    @_Once
+    @property
     def digests(self) -> DigestStore:
+        return self.ledger.digests
+
+    @_Once
+    def template_versions(self) -> TemplateVersions:
         redis = self.settings.redis
-        return DigestStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+        return TemplateVersions(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @property
     def runs(self) -> Runs:

@@ -133,6 +133,11 @@ class WorkerMetrics(ProcessMetrics):
             "Messages requeued; each requeue counts toward the delivery limit",
             *_QUEUE,
         )
+        self.unreadable_templates = self._counter(
+            "notify_unreadable_templates",
+            "Times that a workflow's files were invalid, so that runs used an earlier version",
+            "template",
+        )
         self.heartbeats = self._counter(
             "notify_heartbeats",
             "Heartbeats consumed, by result",

@@ -50,6 +50,10 @@ class ParsedFile:
     """The names that may select a field: ``name`` in ``item.name``, or a quoted "name"."""
 
 
+class OutputTooLong(ValueError):
+    """A file has rendered to more characters than any channel takes."""
+
+
 class TemplateEnvironment(ImmutableSandboxedEnvironment):
     """Renders the files of one template. A value has no way to make the result huge."""
 
@@ -111,8 +115,10 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
                 size += len(part)
                 if size > _MAX_CHARACTERS:
                     problem = f"the result has more than {_MAX_CHARACTERS} characters"
-                    raise jinja2.TemplateRuntimeError(problem)
+                    raise OutputTooLong(f"{name}: {problem}")
             return verify_links("".join(parts))
+        except OutputTooLong:
+            raise
         except (jinja2.TemplateError, *_VALUE_ERRORS) as error:
             frames = traceback.extract_tb(error.__traceback__)
             lines = [f"{at.filename}:{at.lineno}" for at in frames if at.filename in self._files]

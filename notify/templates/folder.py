@@ -2,7 +2,7 @@
 
 import codecs
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -65,6 +65,19 @@ def read_folder(path: Path) -> TemplateFolder:
     folder = TemplateFolder()
     problems = [*_read_entries(path, folder)] or [*_missing_files(path, folder)]
     if problems:
+        raise ConfigError(problems)
+    return folder
+
+
+def folder_of(path: Path, texts: Mapping[str, str]) -> TemplateFolder:
+    """Like ``read_folder``, for the files that an earlier version had."""
+    folder = TemplateFolder(texts=dict(texts))
+    try:
+        for subfolder in {name.partition("/")[0] for name in texts if "/" in name}:
+            _add_translation(folder, subfolder)
+    except ValueError as error:
+        raise ConfigError([f"{path}: {error}"]) from None
+    if problems := [*_missing_files(path, folder)]:
         raise ConfigError(problems)
     return folder
 

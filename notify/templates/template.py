@@ -1,12 +1,12 @@
 """Loads and checks templates, and renders the content of notifications from them."""
 
-import hashlib
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import tzinfo
 from decimal import Decimal
+from functools import cached_property
 from itertools import product
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -17,10 +17,17 @@ from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
 from notify.core.untrusted_json import read_json
-from notify.errors import ConfigError, InvalidNotification
-from notify.templates.environment import TemplateEnvironment
+from notify.errors import ConfigError, ContentTooLarge, InvalidNotification
+from notify.templates.environment import OutputTooLong, TemplateEnvironment
 from notify.templates.finishing import finish
-from notify.templates.folder import DECLARATION, WORKFLOW, entries, read_folder, read_text
+from notify.templates.folder import (
+    DECLARATION,
+    WORKFLOW,
+    entries,
+    folder_of,
+    read_folder,
+    read_text,
+)
 from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_locale, text_direction
 from notify.templates.languages import (
     fallbacks,
@@ -28,6 +35,7 @@ from notify.templates.languages import (
     read_language,
     requested_language,
 )
+from notify.templates.packing import pack, version_of
 from notify.templates.variables import (
     CheckedUrl,
     Variable,
@@ -88,11 +96,15 @@ class RenderedContent:
 class Template:
     """One template: the files of its folder, and those it uses from ``_shared``. Thread-safe."""
 
-    def __init__(self, folder: Path) -> None:
-        """Raises ``ConfigError`` with all problems, each with its file, and line or key."""
+    def __init__(self, folder: Path, texts: Mapping[str, str] | None = None) -> None:
+        """Raises ``ConfigError`` with all problems, each with its file, and line or key.
+
+        With the ``texts`` of an earlier version, nothing is read from the folder.
+        """
+        self._path = folder
         self.name = folder.name
         self._environment = TemplateEnvironment()
-        self._folder = read_folder(folder)
+        self._folder = read_folder(folder) if texts is None else folder_of(folder, _own(texts))
         self._texts = self._folder.texts
         path = folder / DECLARATION
         declaration = _read_toml(TemplateDeclaration, path, self._texts[DECLARATION])
@@ -128,16 +140,29 @@ class Template:
             for key in ("inline_css", "text_from_html"):
                 if getattr(declaration, key):
                     problems.append(f"{path}: {key}: needs the file html.html")
-        problems.extend(self._check_files(folder))
+        problems.extend(self._check_files(folder, texts))
         if problems:
             raise ConfigError(problems)
-        # The version covers every file that affects the result, and is the same on all systems.
-        self.version = hashlib.sha256(repr(sorted(self._texts.items())).encode()).hexdigest()[:12]
+        self.version = version_of(self._texts)
 
     @property
     def texts(self) -> Mapping[str, str]:
         """The text of each file that affects the result, by its name."""
         return self._texts
+
+    @cached_property
+    def packed(self) -> str:
+        """The ``texts`` as one string."""
+        return pack(self._texts)
+
+    def is_unchanged(self) -> bool:
+        """Reads the files again, and returns whether they still are this version."""
+        shared = self._texts.keys() - _own(self._texts).keys()
+        try:
+            texts = {name: read_text(self._path.parent / name) for name in shared}
+            return read_folder(self._path).texts | texts == self._texts
+        except (ConfigError, OSError, ValueError):
+            return False
 
     def read(self, texts: Mapping[str, str]) -> dict[str, Any]:
         """Parse values that come as text, from an option or a file. Unparsable ones stay text."""
@@ -159,6 +184,14 @@ class Template:
     def check_variables(self, variables: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the checked values. Raises ``InvalidNotification``, naming the variable."""
         return dict(vars(self._validate(variables)))
+
+    def accepts(self, variables: Mapping[str, Any]) -> bool:
+        """Whether ``check_variables`` would pass."""
+        try:
+            self._validate(variables)
+        except InvalidNotification:
+            return False
+        return True
 
     def _validate(self, variables: Mapping[str, Any]) -> Any:
         try:
@@ -218,7 +251,8 @@ class Template:
                 text_from_html=self._declaration.text_from_html,
             )
         except ValueError as error:
-            raise InvalidNotification("template", f"{self.name}: {error}") from None
+            kind = ContentTooLarge if isinstance(error, OutputTooLong) else InvalidNotification
+            raise kind("template", f"{self.name}: {error}") from None
         return RenderedContent(name=self.name, version=self.version, **content)
 
     def _choose_files(
@@ -236,7 +270,7 @@ class Template:
             own = DEFAULT_LANGUAGE
         return self._folder.content(channel), own
 
-    def _check_files(self, folder: Path) -> Iterator[str]:
+    def _check_files(self, folder: Path, stored: Mapping[str, str] | None) -> Iterator[str]:
         """Compile each file and the shared ones it includes; yield problems and unused
         variables."""
         used: set[str] = set()
@@ -251,7 +285,7 @@ class Template:
             path = folder.parent / name if shared else folder / name
             if shared:
                 try:
-                    self._texts[name] = read_text(path)
+                    self._texts[name] = read_text(path) if stored is None else stored.get(name, "")
                 except ValueError as error:
                     valid = False
                     yield f"{path}: {error}"
@@ -357,6 +391,11 @@ def _try_samples(template: Template) -> Iterator[str]:
                     yield f"{where} with {description}: {error}"
                 seen.add((channel, str(error)))
                 break
+
+
+def _own(texts: Mapping[str, str]) -> dict[str, str]:
+    """The files of a template's own folder."""
+    return {name: text for name, text in texts.items() if not name.startswith(f"{_SHARED}/")}
 
 
 def _format_language(requested: str | None, written_in: str | None) -> str | None:

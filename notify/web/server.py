@@ -64,6 +64,14 @@ def run_api(settings: Settings) -> None:
                     if updated is not services.settings:
                         services.adopt(updated)
 
+            def update_categories() -> None:
+                categories = services.stores.categories
+                categories.refresh()
+                with replacing_settings:
+                    if categories != services.settings.categories:
+                        current = {"categories": dict(categories)}
+                        services.adopt(services.settings.model_copy(update=current))
+
             sections = list(Settings.model_fields)
             Reloader(settings, adopt=adopt, sections=sections, then=reporter.resumed).watch()
             servers = {
@@ -83,6 +91,7 @@ def run_api(settings: Settings) -> None:
                         reporter.alive()
                     if key_file.changed():
                         update_keys()
+                    update_categories()
                 tell_stopping("answering the last requests")
                 for server in servers.values():
                     server.should_exit = True

@@ -7,16 +7,21 @@ list, and goes through the workflow's steps.
 Until then only Redis has the items, and a crash can take the last two seconds of its writes. So
 nothing depends on a join or a close before an evaluation has found it to be ``SETTLED`` old, by
 Redis's clock. An evaluation that finds the write missing makes it again.
+
+Before its first step, a digest drops the items that were cancelled. If no version of the template
+can render all the others, it splits off a second digest, which settles like a close.
 """
 
 import hashlib
 import json
 import secrets
-from collections.abc import Callable, Iterable, Mapping
-from datetime import datetime, timedelta, tzinfo
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime, timedelta, tzinfo
+from itertools import chain
 from typing import Any, Final
 
 from notify.config import cron
+from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
 from notify.core.person import person_key
@@ -25,15 +30,17 @@ from notify.core.quiet_hours import quiet_period
 from notify.core.record import State
 from notify.core.runs import APPLICATION_LABEL, DIGEST_LABEL, PERSON, EventKind, joined_a_digest
 from notify.intake.runs import check_digest_item
-from notify.ledger.digests import Digest, Membership
+from notify.ledger.digests import Digest, DigestItem, Member, Membership
 from notify.ledger.ledger import selectors
 from notify.stores import Stores
 from notify.templates.workflow import DigestContent, DigestRule
 from notify.workflows.evaluation import Evaluation
+from notify.workflows.rendering import Renderer
 from notify.workflows.routing import held
 
 SETTLED: Final = timedelta(seconds=4)
 _LABELS: Final = {DIGEST_LABEL: "true"}
+_LOST: Final = PermanentFailure(Reason.INVALID, "Redis no longer has the items of this digest")
 
 DigestOutcome = Waiting | Routed | PermanentFailure | None
 
@@ -41,7 +48,10 @@ DigestOutcome = Waiting | Routed | PermanentFailure | None
 class Digests:
     """The router's part for digests. Thread-safe. ``publish`` returns after RabbitMQ's confirm."""
 
-    def __init__(self, stores: Stores, publish: Callable[[Iterable[Notification]], None]) -> None:
+    def __init__(
+        self, stores: Stores, renderer: Renderer, publish: Callable[[Iterable[Notification]], None]
+    ) -> None:
+        self._renderer = renderer
         self._store = stores.digests
         self._ledger = stores.ledger
         self._publish = publish
@@ -61,15 +71,24 @@ class Digests:
             return None
         membership = self._store.membership(run.id)
         if membership is None:
-            if rule is None:
+            if rule is None or self._predates_the_digest(evaluation):
                 return None
             membership = self._join(evaluation, rule, retention)
         if membership is None:
             return Skipped(Reason.ERASED, ERASED_TEXT)
         return self._finish_item(evaluation, membership)
 
-    def has_joined(self, run: Notification) -> bool:
-        return self._store.membership(run.id) is not None
+    def leave(self, run: Notification) -> bool:
+        """Takes a cancelled run out of its digest, if any. Returns False if it is too late."""
+        membership = self._store.membership(run.id)
+        return membership is None or self._ledger.withdraw(run.id, membership.digest)
+
+    def _predates_the_digest(self, evaluation: Evaluation) -> bool:
+        """Whether a run was accepted with another version, and cannot be an item."""
+        if evaluation.run.template_version in (None, evaluation.template.version):
+            return False
+        fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
+        return fitting is None or evaluation.run.expires_at is not None
 
     def _join(
         self, evaluation: Evaluation, rule: DigestRule, retention: float
@@ -78,7 +97,8 @@ class Digests:
         # A program in another language may have published it unchecked. It must fail by itself,
         # and not together with the whole digest.
         check_digest_item(item.expires_at)
-        template.check_variables(evaluation.variables)
+        if self._renderer.newest_fitting(evaluation, for_digest=True) is None:
+            template.check_variables(evaluation.variables)
         by = None
         if rule.by:
             by = evaluation.variables.get(rule.by)
@@ -94,6 +114,7 @@ class Digests:
             max_items=rule.max_items,
             retention=retention,
             avoid=current.id if current and self._is_abandoned(current) else "",
+            member=Member.of(evaluation.envelope),
         )
 
     def _is_abandoned(self, digest: Digest) -> bool:
@@ -104,29 +125,36 @@ class Digests:
         record = self._ledger.record(digest.id)
         return record is not None and record.state not in (State.SENDING, State.WAITING)
 
-    def _finish_item(self, evaluation: Evaluation, membership: Membership) -> Waiting | Routed:
+    def _finish_item(self, evaluation: Evaluation, membership: Membership) -> DigestOutcome:
         """Publishes the digest once the join has settled, and with it the digest's opening."""
         item, digest = evaluation.run, membership.digest
+        if membership.withdrawn:  # it has been replayed, or its cancellation was lifted
+            return PermanentFailure(Reason.CANCELLED, "it was taken out of its digest")
         due = _local_time(digest, evaluation.zone)
         evaluation.note(EventKind.DIGEST, f"joined a digest that is due at {due}", digest.id)
         if waiting := _until_settled(membership.joined_at, digest, evaluation.now):
             return waiting
-        if not digest.published:
-            run = Notification(
-                id=digest.id,
-                channel=PERSON,
-                recipient=item.recipient,
-                priority=digest.priority,
-                template=digest.workflow,
-                template_version=item.template_version,
-                to=item.to,
-                labels=_LABELS,
-                callback=item.callback,
-                created_at=digest.opened_at,
-            )
-            self._publish([run])  # If several items do this at once, the claim drops the copies.
-            self._store.mark_published(digest.id)
+        self._publish_once(digest, item)
         return Routed()
+
+    def _publish_once(self, digest: Digest, like: Notification) -> None:
+        """Publishes a digest's run, with the route of an item or of another digest."""
+        if digest.published:
+            return
+        run = Notification(
+            id=digest.id,
+            channel=PERSON,
+            recipient=like.recipient,
+            priority=digest.priority,
+            template=digest.workflow,
+            template_version=like.template_version,
+            to=like.to,
+            labels=_LABELS,
+            callback=like.callback,
+            created_at=digest.opened_at,
+        )
+        self._publish([run])  # If several items do this at once, the claim drops the copies.
+        self._store.mark_published(digest.id)
 
     def _close(self, evaluation: Evaluation, retention: float) -> DigestOutcome:
         """Closes a digest when it may be sent. Once that has settled, it loads the items."""
@@ -140,19 +168,81 @@ class Digests:
                 evaluation.note(EventKind.HELD, detail, digest.due.isoformat())
                 return Waiting(digest.due)
             if period := quiet_period(evaluation.quiet, zone, now):
-                evaluation.note(*held(period[1], zone))
+                evaluation.note(*held(period[1], zone, now))
                 return Waiting(period[1])
             digest = self._store.close(run.id, retention=retention)
-        if digest is not None and digest.closed_at is not None:
-            if waiting := _until_settled(digest.closed_at, digest, now):
-                return waiting
-            if items := self._store.items(run.id):
-                plural = "" if digest.count == 1 else "s"
-                evaluation.note(EventKind.NOTE, f"closed with {digest.count} item{plural}")
-                evaluation.variables = items[-1]
-                evaluation.digest = DigestContent(items=items, count=digest.count)
-                return None
-        return PermanentFailure(Reason.INVALID, "Redis no longer has the items of this digest")
+        if digest is None or digest.closed_at is None:
+            return _LOST
+        return _until_settled(digest.closed_at, digest, now) or self._load(evaluation, digest)
+
+    def _load(self, evaluation: Evaluation, digest: Digest) -> DigestOutcome:
+        """Puts the items of a closed digest into the evaluation."""
+        for part in filter(None, map(self._store.get, digest.parts)):
+            self._publish_once(part, evaluation.run)
+            detail = "some items need another version of the template, and have their own digest"
+            evaluation.note(EventKind.NOTE, f"{detail}: {part.id}")
+        has_begun, items = evaluation.state.current is not None, self._store.contents(digest.id)
+        if not has_begun and self._drop_cancelled(evaluation, digest, items):
+            digest, items = self._store.get(digest.id) or digest, self._store.contents(digest.id)
+        if digest.count == 0:
+            return Skipped(Reason.CANCELLED, "all its items were cancelled")
+        if not items:
+            return _LOST
+        evaluation.accepted = {*evaluation.accepted, *(each.version for each in items)}
+        if not has_begun and (others := self._needing_another_version(evaluation, items)):
+            self._store.split(digest, others)
+            return Waiting(evaluation.now + SETTLED)
+        plural = "" if digest.count == 1 else "s"
+        evaluation.note(EventKind.NOTE, f"closed with {digest.count} item{plural}")
+        shown = [each.variables for each in items]
+        evaluation.variables = shown[-1]
+        evaluation.digest = DigestContent(items=shown, count=digest.count)
+        return None
+
+    def _drop_cancelled(
+        self, evaluation: Evaluation, digest: Digest, items: Sequence[DigestItem]
+    ) -> bool:
+        """Withdraws the items that a cancellation covers, and returns whether there were any."""
+        # An earlier release has kept nothing of its items that could tell more.
+        opened = digest.opened_at.timestamp()
+        unknown = {each.id: Member(created_at=opened, first_queued=opened) for each in items}
+        cancelled = set[str]()
+        for page in self._store.members(digest.id):
+            unknown = {id: each for id, each in unknown.items() if id not in page}
+            cancelled.update(self._cancelled(evaluation.run, page))
+        cancelled.update(self._cancelled(evaluation.run, unknown))
+        for id in cancelled:
+            self._ledger.withdraw(id, digest, even_if_closed=True)
+        return bool(cancelled)
+
+    def _cancelled(self, run: Notification, members: Mapping[str, Member]) -> Iterator[str]:
+        own = {id: selectors(id, run.template, each.labels) for id, each in members.items()}
+        wanted = set(chain.from_iterable(own.values()))
+        in_force = self._ledger.cancellations(*wanted) if wanted else {}
+        for id, member in members.items():
+            if found := [in_force[each] for each in own[id] if each in in_force]:
+                created_at = datetime.fromtimestamp(member.created_at, UTC)
+                item = Envelope(
+                    notification=run.evolve(id=id, labels=member.labels, created_at=created_at),
+                    generation=member.generation,
+                    first_queued=datetime.fromtimestamp(member.first_queued, UTC),
+                )
+                if any(each.covers(item) for each in found):
+                    yield id
+
+    def _needing_another_version(
+        self, evaluation: Evaluation, items: Sequence[DigestItem]
+    ) -> list[str]:
+        """Returns nothing if one version fits all items, or none fits any. Otherwise it returns
+        the items that do not fit the newest version that fits some."""
+        others: list[str] = []
+        for template in self._renderer.versions(evaluation, for_digest=True):
+            fits = self._renderer.fits(template, [each.variables for each in items])
+            if all(fits):
+                return []
+            if any(fits) and not others:
+                others = [each.id for each, fit in zip(items, fits, strict=True) if not fit]
+        return others
 
 
 def is_digest(run: Notification) -> bool:

@@ -1,10 +1,11 @@
 """``Evaluation``: what one look at a run has read, and what it adds to the run's history."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
+from notify.config.categories import Category
 from notify.config.zonenames import zone
 from notify.core.message import Envelope
 from notify.core.notification import Notification
@@ -19,12 +20,20 @@ from notify.templates.workflow import DigestContent, Workflow
 
 @dataclass(kw_only=True, slots=True)
 class Evaluation:
-    """``person`` includes the run's ``to``. ``history`` is what earlier evaluations recorded."""
+    """``person`` includes the run's ``to``. ``history`` is what earlier evaluations recorded.
+
+    ``template`` is the newest version, and ``accepted`` are the versions that the run or its items
+    were checked against. ``category`` is None if it has been removed.
+    """
 
     envelope: Envelope
     person: Person
     template: Template
     workflow: Workflow
+    accepted: Collection[str | None]
+    category: Category | None
+    is_demoted: bool
+    """Whether a required category counts as optional, because only an earlier version names it."""
     state: RunState
     now: datetime
     variables: Mapping[str, Any] = field(repr=False)
@@ -40,6 +49,11 @@ class Evaluation:
     @property
     def run(self) -> Notification:
         return self.envelope.notification
+
+    @property
+    def items(self) -> Sequence[Mapping[str, Any]]:
+        """The variables of a digest's items, or else those of the run."""
+        return self.digest.items if self.digest else [self.variables]
 
     @property
     def zone(self) -> tzinfo:

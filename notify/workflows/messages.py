@@ -1,75 +1,154 @@
-"""Renders the messages of a run. The same run and step always give the same messages."""
+"""Renders the messages of a run. The same run and step always give the same ids and recipients."""
 
 import hashlib
-from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
+from typing import NamedTuple
 
 from notify.config import Settings
 from notify.config.zonenames import zone
-from notify.core.message import Envelope
+from notify.core.channels import CHANNEL_SPECS, PERSON_ID
+from notify.core.conditions import Conditions
 from notify.core.notification import Notification
 from notify.core.person import person_key
-from notify.core.runs import APPLICATION_LABEL, CATEGORY_LABEL, PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
+from notify.core.runs import (
+    APPLICATION_LABEL,
+    CATEGORY_LABEL,
+    CONDITIONS_LABEL,
+    PERSON_LABEL,
+    RUN_LABEL,
+    UNTIL_LABEL,
+)
+from notify.errors import ContentTooLarge
 from notify.intake import prepare
 from notify.intake.request import RENDERED
-from notify.ledger.runs import FixedStep
-from notify.templates import Template
-from notify.templates.workflow import DigestContent
+from notify.ledger.runs import ALWAYS, FixedStep
+from notify.templates import RenderedContent, Template
+from notify.workflows.evaluation import Evaluation
+from notify.workflows.fitting import largest_fitting, shortened
 
 
-def build_message(
-    envelope: Envelope,
-    step: FixedStep,
-    id: str,
-    *,
-    template: Template,
-    variables: Mapping[str, Any],
-    digest: DigestContent | None,
-    settings: Settings,
-) -> Notification:
-    """Renders one message of a step, and checks it against its channel's settings.
+class Rendered(NamedTuple):
+    """A message, and the content from which those to the person's other devices are made."""
 
-    Raises ``InvalidNotification``, and ``ConfigError`` if the channel's file is invalid.
+    message: Notification
+    content: RenderedContent
+
+
+class MessageBuilder:
+    """Builds the messages of one step, and checks them against their channels' settings.
+
+    Methods raise ``InvalidNotification``, and ``ConfigError`` if a channel's file is invalid. They
+    use no server, so any thread can call them.
     """
-    assert template.workflow is not None
-    run, (channel, recipient) = envelope.notification, step.messages[id]
-    person, category = person_key(run.recipient), template.workflow.category
-    required = settings.categories[category].required
-    url = settings.links.preferences_url(person, None if required else category)
-    rendered = template.render(
-        channel,
-        variables,
-        language=step.language,
-        zone=zone(step.zone) if step.zone else None,
-        preferences_url=url or "",
-        digest=digest,
-    )
-    labels = {**run.labels, RUN_LABEL: run.id, PERSON_LABEL: person, CATEGORY_LABEL: category}
-    labels.pop(UNTIL_LABEL, None)
-    labels.pop(APPLICATION_LABEL, None)
-    if step.until:
-        labels[UNTIL_LABEL] = step.until
-    message = Notification(
-        id=id,
-        channel=channel,
-        recipient=recipient,
-        priority=run.priority,
-        **{name: getattr(rendered, name) for name in RENDERED},
-        unsubscribe=url if channel == "email" and not required else None,
-        template=rendered.name,
-        template_version=rendered.version,
-        expires_at=_expiry(run, step),
-        labels=labels,
-        # A cancellation compares this time for a message, as it does ``first_queued`` for its run.
-        created_at=envelope.first_queued,
-    )
-    # A message that is published late is valid: its worker finds that it has expired.
-    message = prepare(message, settings, datetime.fromtimestamp(step.started_at, UTC))
-    if run.callback:  # this worker need not know the name, which was checked with the run
-        message = message.evolve(callback=run.callback)
-    # With this hash, a copy that is rendered after the template was edited is no conflict.
-    return message.for_request(hashlib.sha256(f"{run.digest} {id}".encode()).hexdigest()[:16])
+
+    def __init__(self, evaluation: Evaluation, step: FixedStep, settings: Settings) -> None:
+        self._evaluation = evaluation
+        self._step = step
+        self._settings = settings
+        self._person = person_key(evaluation.run.recipient)
+        category = evaluation.category
+        self._is_optional = category is None or not category.required
+        name = evaluation.workflow.category if self._is_optional else None
+        self._url = settings.links.preferences_url(self._person, name)
+
+    def render(self, id: str, template: Template) -> Rendered:
+        """Renders a message with as much of its content as fits its channel."""
+        channel, digest = self._step.messages[id][0], self._evaluation.digest
+        count = len(digest.items) if digest else 1
+
+        def showing(items: int) -> Rendered:
+            return self.address(id, self._content(channel, template, items))
+
+        try:
+            return largest_fitting(1, count, showing)
+        except ContentTooLarge:
+            with suppress(ContentTooLarge):
+                if channel == "push":
+                    return self._shorten(id, self._content(channel, template, 1))
+                if digest:
+                    return showing(0)
+            raise
+
+    def address(self, id: str, content: RenderedContent) -> Rendered:
+        """Makes a message from its content."""
+        run, step = self._evaluation.run, self._step
+        channel, recipient = step.messages[id]
+        message = Notification(
+            id=id,
+            channel=channel,
+            recipient=recipient,
+            priority=run.priority,
+            **{name: getattr(content, name) for name in RENDERED},
+            unsubscribe=self._url if channel == "email" and self._is_optional else None,
+            template=content.name,
+            template_version=content.version,
+            expires_at=_expiry(run, step),
+            labels=self._labels(channel),
+            # A cancellation compares this time for a message, and ``first_queued`` for its run.
+            created_at=self._evaluation.envelope.first_queued,
+        )
+        # A message that is published late is valid: its worker finds that it has expired.
+        message = prepare(message, self._settings, datetime.fromtimestamp(step.started_at, UTC))
+        if run.callback:  # this worker need not know the name, which was checked with the run
+            message = message.evolve(callback=run.callback)
+        # With this hash, a copy that is rendered after the template was edited is no conflict.
+        request_hash = hashlib.sha256(f"{run.digest} {id}".encode()).hexdigest()[:16]
+        return Rendered(message.for_request(request_hash), content)
+
+    def _content(self, channel: str, template: Template, items: int) -> RenderedContent:
+        """Renders a channel's files. A digest shows this many of its newest items."""
+        step, digest, spec = self._step, self._evaluation.digest, CHANNEL_SPECS[channel]
+        # A team may share a webhook, and whoever has the link can change the person's preferences.
+        is_shared_text = spec.raw_payload and spec.content["data"] not in template.texts
+        return template.render(
+            channel,
+            self._evaluation.variables,
+            language=step.language,
+            zone=zone(step.zone) if step.zone else None,
+            preferences_url="" if is_shared_text else self._url or "",
+            digest=digest and replace(digest, items=digest.items[len(digest.items) - items :]),
+        )
+
+    def _shorten(self, id: str, content: RenderedContent) -> Rendered:
+        body = content.body or ""
+        return largest_fitting(
+            0, len(body), lambda n: self.address(id, replace(content, body=shortened(body, n)))
+        )
+
+    def _labels(self, channel: str) -> dict[str, str]:
+        run = self._evaluation.run
+        labels = {
+            **run.labels,
+            RUN_LABEL: run.id,
+            PERSON_LABEL: self._person,
+            CATEGORY_LABEL: self._evaluation.workflow.category,
+            CONDITIONS_LABEL: self._conditions(channel).to_label(),
+        }
+        labels.pop(UNTIL_LABEL, None)
+        labels.pop(APPLICATION_LABEL, None)
+        if self._step.until:
+            labels[UNTIL_LABEL] = self._step.until
+        return labels
+
+    def _conditions(self, channel: str) -> Conditions:
+        evaluation, step = self._evaluation, self._step
+        run, person = evaluation.run, evaluation.person
+        is_stored = channel not in run.to and CHANNEL_SPECS[channel].recipient is not PERSON_ID
+        channels = dict.fromkeys(each[0] for each in step.messages.values())
+        conditions = Conditions(
+            stored=tuple(channels) if is_stored else (), optional=evaluation.is_demoted
+        )
+        if step.number == ALWAYS or run.priority == "urgent":
+            return conditions
+        return replace(
+            conditions,
+            waits=True,
+            quiet=person.quiet if "quiet" in run.to else evaluation.workflow.quiet,
+            own_quiet="quiet" in run.to,
+            zone=person.zone or "" if "zone" in run.to else "",
+        )
 
 
 def _expiry(run: Notification, step: FixedStep) -> datetime | None:

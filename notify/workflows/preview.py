@@ -20,7 +20,7 @@ def preview_run(run: Notification, settings: Settings, stores: Stores) -> dict[s
 
     Raises ``InvalidNotification``, ``ConfigError`` and ``LedgerUnavailable``.
     """
-    plan = Router(settings, stores).preview(run)
+    plan = Router(settings, stores, for_preview=True).preview(run)
     evaluation, workflow = plan.evaluation, plan.evaluation.workflow
     quiet = quiet_period(evaluation.quiet, evaluation.zone, evaluation.now)
     steps = []

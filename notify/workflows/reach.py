@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from notify.config.categories import Category
+from notify.config.categories import Category, allows, unknown_category_text
 from notify.core.person import Person
 from notify.core.preferences import opted_out_text
 from notify.ledger.consent.suppressions import Suppression
@@ -13,24 +13,29 @@ def reach_on(
     channel: str,
     person: Person,
     name: str,
-    category: Category,
+    category: Category | None,
     *,
+    optional: bool,
     priority: str,
     suppressions: Mapping[tuple[str, str], Suppression | None],
     invalid: Mapping[tuple[str, str], str],
 ) -> Reach:
     """How a notification of the category ``name`` can reach the person on one channel.
 
+    ``category`` is None if it was removed. With ``optional``, it does not count as required.
     Both mappings are by channel and recipient. ``invalid`` says why a message cannot be built.
     """
     recipients, preference = person.recipients(channel), person.preference(name, channel)
-    if not category.allows(channel, preference.enabled if preference else None):
+    if not allows(category, channel, preference.enabled if preference else None, optional=optional):
+        if category is None:
+            return Reach((), Obstacle.INVALID, unknown_category_text(name))
         obstacle = Obstacle.OPTED_OUT if recipients else Obstacle.SWITCHED_OFF
         return Reach((), obstacle, opted_out_text(name, preference.at if preference else None))
     usable, blocked = [], Reach()
+    required = category is not None and category.required and not optional
     for recipient in recipients:
         suppression = suppressions.get((channel, recipient))
-        if suppression and suppression.stops(priority, required=category.required):
+        if suppression and suppression.stops(priority, required=required):
             if suppression.protected or suppression.scope != "all":
                 blocked = Reach((), Obstacle.OPTED_OUT, f"opted out of {channel}")
             else:

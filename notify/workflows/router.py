@@ -5,10 +5,12 @@ published, and the history names a message only after RabbitMQ has confirmed it.
 finds a fixed step whose messages are not in the history publishes them again, with the same ids.
 """
 
+import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
@@ -19,22 +21,36 @@ from notify.core.person import Person
 from notify.core.record import State
 from notify.core.runs import PERSON, EventKind, message_id
 from notify.core.status import StatusEvidence, derive_state
-from notify.errors import ConfigError, InvalidNotification
+from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
 from notify.ledger import AttemptRecord, Command
-from notify.ledger.runs import FixedStep, RunState
+from notify.ledger.runs import ALWAYS, FixedStep, RunState
 from notify.recipients import hash_recipient
 from notify.stores import Stores
 from notify.workflows.digests import Digests, is_digest
 from notify.workflows.evaluation import Evaluation
-from notify.workflows.messages import build_message
 from notify.workflows.reach import reach_on
-from notify.workflows.routing import HistoryNote, Reach, Send, Situation, passed_over, route
+from notify.workflows.rendering import Renderer
+from notify.workflows.routing import (
+    HistoryNote,
+    Reach,
+    Send,
+    Situation,
+    passed_over,
+    route,
+    untried,
+)
 from notify.workflows.workflows import Workflows
+
+if TYPE_CHECKING:
+    from notify.telemetry.metrics import WorkerMetrics
 
 RunOutcome = Waiting | Routed | PermanentFailure
 _NOT_STARTED: Final = RunState()
+# How often, and how long, a run waits for its files, which may come with another run.
+_WAITS_FOR_FILES: Final = 2
+_WAIT_FOR_FILES: Final = timedelta(seconds=2)
 
 
 class Reads:
@@ -76,7 +92,13 @@ class Router:
     """Thread-safe."""
 
     def __init__(
-        self, settings: Settings, stores: Stores, now: Callable[[], datetime] | None = None
+        self,
+        settings: Settings,
+        stores: Stores,
+        now: Callable[[], datetime] | None = None,
+        *,
+        metrics: "WorkerMetrics | None" = None,
+        for_preview: bool = False,
     ) -> None:
         self.settings = settings
         self._stores = stores
@@ -84,13 +106,28 @@ class Router:
         self._ledger = stores.ledger
         self._suppressions = stores.suppressions
         self._publisher = stores.publisher
-        self.digests = Digests(stores, self._publish)
-        self._workflows = Workflows(settings.templates)
+        self.workflows = Workflows(
+            settings.templates,
+            stores.template_versions,
+            lambda name: metrics.unreadable_templates.labels(name).inc() if metrics else None,
+            read_only=for_preview,
+        )
+        self._renderer = Renderer(self.workflows, settings)
+        self.digests = Digests(stores, self._renderer, self._publish)
         self._now = now or (lambda: datetime.now(UTC))
 
     @property
     def _retention(self) -> float:
         return self.settings.channel(PERSON).send.retention
+
+    def start_keeping_versions(self) -> None:
+        """Stores the current workflows in the background. Runs do that too, so this may fail."""
+
+        def keep() -> None:
+            with suppress(LedgerUnavailable):
+                self.workflows.keep_all()
+
+        threading.Thread(target=keep, name="workflows", daemon=True).start()
 
     def reads(self, run: Notification, *, is_new: bool = False) -> Reads:
         return Reads(run, self._stores, is_new=is_new)
@@ -110,6 +147,8 @@ class Router:
         """
         events: list[AttemptRecord] = []
         try:
+            if self._lacks_its_version(envelope):
+                return Waiting(self._now() + _WAIT_FOR_FILES), ()
             evaluation = self._begin(envelope, reads, events)
             if not is_digest(evaluation.run):  # its items have sent these
                 self._send_always(evaluation)
@@ -134,39 +173,77 @@ class Router:
             messages += built
         return Plan(evaluation, self._reach(evaluation), messages)
 
+    def _lacks_its_version(self, envelope: Envelope) -> bool:
+        """Whether a new run cannot be rendered now, and may be once its own version is stored."""
+        run = envelope.notification
+        name, version = run.template, run.template_version
+        if not name or not version or envelope.attempt > _WAITS_FOR_FILES or is_digest(run):
+            return False
+        try:
+            versions = self.workflows.versions(name, [version])
+            return not any(
+                each.version == version or all(self._renderer.fits(each, [run.data or {}]))
+                for each in versions
+            )
+        except (ConfigError, InvalidNotification):
+            return True
+
     def _begin(self, envelope: Envelope, reads: Reads, events: list[AttemptRecord]) -> Evaluation:
         run = envelope.notification
         if run.template is None:
             raise InvalidNotification("template", "is required: it names the workflow")
-        template = self._workflows.get(run.template, run.template_version)
-        workflow = require_workflow(template)
-        if workflow.category not in self.settings.categories:
-            problem = f"{template.name}: the category {workflow.category} is not in categories.toml"
-            raise InvalidNotification("template", problem)
+        template = next(self.workflows.versions(run.template, [run.template_version]))
+        workflow, categories = require_workflow(template), self._stores.categories
+        categories.refresh(workflow.category)
         person = reads.person
         if run.to:  # a program in another language may have published it unchecked
             person = person.overlaid(read_to(run.to, self.settings.texts.default_region))
-        addresses = [(c, each) for c in workflow.channels for each in person.recipients(c)]
-        suppressions = self._suppressions.get_many(addresses) if addresses else []
-        return Evaluation(
+        evaluation = Evaluation(
             envelope=envelope,
             person=person,
             template=template,
             workflow=workflow,
+            accepted=[run.template_version],
+            category=categories.get(workflow.category),
+            is_demoted=workflow.category != self.workflows.last_category(run.template),
             state=reads.state,
             now=self._now(),
             variables={} if run.data is None else run.data,
             history=reads.history,
             events=events,
-            suppressions=dict(zip(addresses, suppressions, strict=True)),
         )
+        if not is_digest(run):
+            self._keep_steps_with_content(evaluation)
+        self._read_suppressions(evaluation)
+        return evaluation
+
+    def _keep_steps_with_content(self, evaluation: Evaluation) -> bool:
+        """Takes the steps of the version that renders the run, if it has no content for the newest.
+
+        Returns whether it did.
+        """
+        if all(each == evaluation.template.version for each in evaluation.accepted):
+            return False
+        newest = evaluation.workflow
+        fitting = self._renderer.newest_fitting(evaluation, for_digest=bool(evaluation.digest))
+        if fitting is None or not set(newest.channels).isdisjoint(fitting.channels):
+            return False
+        kept = {"category": newest.category, "quiet": newest.quiet}
+        evaluation.workflow = require_workflow(fitting).model_copy(update=kept)
+        return True
+
+    def _read_suppressions(self, evaluation: Evaluation) -> None:
+        person, channels = evaluation.person, evaluation.workflow.channels
+        addresses = [(channel, each) for channel in channels for each in person.recipients(channel)]
+        found = self._suppressions.get_many(addresses) if addresses else []
+        evaluation.suppressions = dict(zip(addresses, found, strict=True))
 
     def _send_always(self, evaluation: Evaluation) -> None:
         """Sends the messages outside the steps."""
-        channels, built = evaluation.workflow.always, None
+        channels, built = untried(evaluation.workflow.always, evaluation.state), None
         while channels and not evaluation.state.always:
             reach = self._reach(evaluation)
-            step = _new_step(evaluation, -1, channels, reach, passed_over(channels, reach))
+            step = _new_step(evaluation, ALWAYS, channels, reach, passed_over(channels, reach))
             if not step.messages or evaluation.run.expired(evaluation.now):
                 evaluation.note_all(step.events)
                 return
@@ -179,6 +256,8 @@ class Router:
             self._publish_step(evaluation, evaluation.state.always, built)
 
     def _take_steps(self, evaluation: Evaluation) -> RunOutcome:
+        if evaluation.digest and self._keep_steps_with_content(evaluation):
+            self._read_suppressions(evaluation)
         states, reach = self._resume(evaluation), self._reach(evaluation)
         while True:
             action, events = route(
@@ -197,7 +276,8 @@ class Router:
                 evaluation.note_all(events)
                 return action
             planned = evaluation.workflow.steps[action.number]
-            step = _new_step(evaluation, action.number, planned.send, reach, events)
+            channels = untried(planned.send, evaluation.state)
+            step = _new_step(evaluation, action.number, channels, reach, events)
             if planned.wait is not None:
                 ends_at = step.started_at + planned.wait
                 step = replace(step, until=planned.until, ends_at=ends_at, expires=action.expires)
@@ -231,7 +311,8 @@ class Router:
                 channel,
                 evaluation.person,
                 name,
-                self.settings.categories[name],
+                evaluation.category,
+                optional=evaluation.is_demoted,
                 priority=evaluation.run.priority,
                 suppressions=evaluation.suppressions,
                 invalid=evaluation.invalid,
@@ -247,23 +328,22 @@ class Router:
         """Builds a step's messages. If one is invalid, its recipient is ruled out, and this
         returns None: the run is then routed again, so that its other channels are still used."""
         built = []
-        for id, (channel, recipient) in step.messages.items():
-            try:
-                built.append(self._build(evaluation, step, id))
-            except (ConfigError, InvalidNotification) as error:
-                evaluation.invalid[channel, recipient] = _first_line(error)
+        for id, message in self._renderer.build(evaluation, step).items():
+            if isinstance(message, Notification):
+                built.append(message)
+            else:
+                channel, recipient = step.messages[id]
+                evaluation.invalid[channel, recipient] = _first_line(message)
         return built if len(built) == len(step.messages) else None
 
-    def _build(self, evaluation: Evaluation, step: FixedStep, id: str) -> Notification:
-        return build_message(
-            evaluation.envelope,
-            step,
-            id,
-            template=evaluation.template,
-            variables=evaluation.variables,
-            digest=evaluation.digest,
-            settings=self.settings,
-        )
+    def _build(self, evaluation: Evaluation, step: FixedStep) -> list[Notification]:
+        """Builds the messages of a step that is fixed already. Raises if one is invalid."""
+        built = []
+        for message in self._renderer.build(evaluation, step).values():
+            if not isinstance(message, Notification):
+                raise message
+            built.append(message)
+        return built
 
     def _publish_step(
         self, evaluation: Evaluation, step: FixedStep, built: Sequence[Notification] | None = None
@@ -272,7 +352,7 @@ class Router:
         events = [HistoryNote(EventKind.MESSAGE, each[0], id) for id, each in step.messages.items()]
         if all(evaluation.has_noted(*each) for each in events):
             return
-        self._publish(built or [self._build(evaluation, step, id) for id in step.messages])
+        self._publish(built or self._build(evaluation, step))
         language = f", in {step.language}" if step.language else ""
         started = f"workflow {evaluation.template.name}{language}"
         evaluation.note(EventKind.STARTED, started, step.language or "")

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
-from notify.core.quiet_hours import quiet_period
+from notify.core.quiet_hours import held_text, quiet_period
 from notify.core.record import State
 from notify.core.runs import EventKind
 from notify.core.times import duration_text
@@ -85,7 +85,7 @@ def route(situation: Situation) -> Decision:
     """Judges the step in progress, and chooses the next one if it has not reached the person."""
     step = situation.state.current
     if step is None:
-        return _next_step(situation, 0, [])
+        return _next_step(situation, [])
     if step.until is None or step.ends_at is None:
         return Decision(Routed())
     ids = ",".join(step.messages)
@@ -108,7 +108,7 @@ def route(situation: Situation) -> Decision:
     else:
         why = f"not {step.until} within {duration_text(round(step.ends_at - step.started_at))}"
 
-    decision = _next_step(situation, step.number + 1, [HistoryNote(EventKind.FALLBACK, why, ids)])
+    decision = _next_step(situation, [HistoryNote(EventKind.FALLBACK, why, ids)])
     if isinstance(decision.action, Send) and pending and not step.expires:
         # A later step has become usable only now. It must not overtake this step's messages.
         return Decision(Waiting(situation.now + timedelta(minutes=1), watching))
@@ -122,10 +122,20 @@ def passed_over(channels: Iterable[str], reach: Mapping[str, Reach]) -> Iterator
             yield HistoryNote(EventKind.PASSED, f"{channel} skipped: {reach[channel].why}", channel)
 
 
-def held(until: datetime, zone: tzinfo) -> HistoryNote:
+def untried(channels: Iterable[str], state: RunState) -> list[str]:
+    """Those of the channels that no step of the run has used or passed over.
+
+    A workflow may have been edited since, so the numbers of earlier steps mean nothing.
+    """
+    tried = {channel for channel, _ in state.messages.values()}
+    events = (event for step in state.steps for event in step.events)
+    tried.update(code for kind, _, code in events if kind == EventKind.PASSED)
+    return [each for each in channels if each not in tried]
+
+
+def held(until: datetime, zone: tzinfo, now: datetime) -> HistoryNote:
     """The event of a run that waits for the end of quiet hours."""
-    detail = f"held for quiet hours until {until.astimezone(zone):%H:%M} {zone}"
-    return HistoryNote(EventKind.HELD, detail, until.isoformat())
+    return HistoryNote(EventKind.HELD, held_text(until, zone, now), until.isoformat())
 
 
 def _message_state(situation: Situation, id: str) -> State:
@@ -141,18 +151,15 @@ def _has_reached(until: str, states: Sequence[State], run: RunState) -> bool:
     return State.DELIVERED in states or (until == "sent" and State.SENT in states)
 
 
-def _next_step(situation: Situation, first: int, events: list[HistoryNote]) -> Decision:
-    """Chooses the first usable step from the index ``first`` on."""
+def _next_step(situation: Situation, events: list[HistoryNote]) -> Decision:
+    """Chooses the first step that has a usable channel which the run has not tried."""
     steps, reach, now = situation.workflow.steps, situation.reach, situation.now
-    usable = [
-        number
-        for number in range(first, len(steps))
-        if any(reach[channel].recipients for channel in steps[number].send)
-    ]
-    for step in steps[first : usable[0] + 1 if usable else None]:
-        if step.until == "read" and situation.state.read:
+    left = [untried(step.send, situation.state) for step in steps]
+    usable = [n for n, channels in enumerate(left) if any(reach[c].recipients for c in channels)]
+    for step, channels in zip(steps[: usable[0] + 1 if usable else None], left, strict=False):
+        if channels and step.until == "read" and situation.state.read:
             return Decision(Routed(), [*events, HistoryNote(EventKind.REACHED, "read")])
-        events += passed_over(step.send, reach)
+        events += passed_over(channels, reach)
     if situation.expires_at is not None and now >= situation.expires_at:
         if _is_accounted_for(situation):
             return Decision(
@@ -164,7 +171,7 @@ def _next_step(situation: Situation, first: int, events: list[HistoryNote]) -> D
         return Decision(_without_a_step(situation), events)
     if period := quiet_period(situation.quiet, situation.zone, now):
         until = min(period[1], situation.expires_at or period[1])
-        return Decision(Waiting(until), [*events, held(period[1], situation.zone)])
+        return Decision(Waiting(until), [*events, held(period[1], situation.zone, now)])
     return Decision(Send(number=usable[0], expires=len(usable) > 1), events)
 
 

@@ -1,43 +1,178 @@
-"""A worker's workflows, which follow edits of their files."""
+"""A worker's workflows: the current files, which may be edited, and their earlier versions."""
 
+import logging
 import time
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from notify.errors import ConfigError, InvalidNotification
+from notify.intake.runs import require_workflow
+from notify.ledger.template_versions import TemplateVersions
 from notify.loop import Lock, in_thread
+from notify.telemetry.logs import recurring
 from notify.templates import Template, Templates
+from notify.templates.packing import unpack
 
-_READ_AGAIN_AFTER: Final = 10.0
-_MAX_VERSIONS: Final = 1000
+log = logging.getLogger(__name__)
+
+_K = TypeVar("_K")
+_T = TypeVar("_T")
+_READ_AGAIN_AFTER: Final = 1.0
+# A version is stored again this often, because Redis may have lost it.
+_STORE_AGAIN_AFTER: Final = 60.0
+_MAX_REMEMBERED: Final = 1000
+_MAX_EARLIER: Final = 32
+
+
+@dataclass(slots=True)
+class _Folder:
+    """What the worker last found in a template's folder.
+
+    With an ``error``, ``template`` is the last valid one, or None if it has been removed.
+    """
+
+    template: Template | None = None
+    error: ConfigError | InvalidNotification | None = None
+    read_at: float = 0.0
+    asked_for: set[str | None] = field(default_factory=set)
 
 
 class Workflows:
-    """Keeps each template in memory, and reads it again if a run was checked against another
-    version. An edit therefore needs no restart. Thread-safe."""
+    """Keeps templates in memory, and each version of them in Redis. An edit needs no restart.
 
-    def __init__(self, directory: Path) -> None:
+    Thread-safe. Methods raise ``LedgerUnavailable``. ``on_unreadable`` is called with the name of a
+    template whenever its files turn out to be invalid. With ``read_only``, nothing is stored, so
+    that a draft on somebody's computer never renders a waiting run.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        store: TemplateVersions,
+        on_unreadable: Callable[[str], object],
+        *,
+        read_only: bool = False,
+    ) -> None:
+        self._read_only = read_only
         self._directory = directory
-        self._loaded: dict[str, Template] = {}
-        self._looked_for: dict[tuple[str, str | None], float] = {}
+        self._store = store
+        self._on_unreadable = on_unreadable
+        self._folders: dict[str, _Folder] = {}
+        self._earlier: dict[tuple[str, str], Template] = {}
+        self._stored_at: dict[tuple[str, str | None], float] = {}
         self._reading = Lock()
 
-    def get(self, name: str, version: str | None) -> Template:
-        """Raises ``InvalidNotification`` if there is none, and ``ConfigError`` if it is invalid."""
-        template = self._loaded.get(name)
-        if template is not None and version == template.version:
-            return template
+    def versions(self, name: str, accepted: Collection[str | None]) -> Iterator[Template]:
+        """Yields the versions that may render what was ``accepted`` with these, newest first.
+
+        Redis is read only if the caller needs more than the current one. If there is no version at
+        all, this raises the ``InvalidNotification`` or ``ConfigError`` of the template's folder.
+        """
+        folder = self._folder(name, accepted)
+        last, seen = folder.template, set[str | None]([None])
+        if last is not None and folder.error is None:
+            seen.add(last.version)
+            yield last
+        if wanted := set(accepted) - seen:
+            history = self._store.history(name)
+            oldest = max((history.index(each) for each in wanted if each in history), default=-1)
+            for version in (*sorted(filter(None, wanted - {*history})), *history[: oldest + 1]):
+                if version not in seen and (template := self._earlier_version(name, version)):
+                    seen.add(version)
+                    yield template
+        if last is not None and last.version not in seen:
+            yield last
+        elif folder.error is not None and len(seen) == 1:
+            raise folder.error.with_traceback(None)
+
+    def last_category(self, name: str) -> str | None:
+        """The category in the last valid files that this worker has read, unless they are gone."""
+        folder = self._folders.get(name)
+        return require_workflow(folder.template).category if folder and folder.template else None
+
+    def keep(self, version: str, packed: str) -> None:
+        """Stores the files that a publisher has sent with a run, if they are that version."""
+        if self._is_due(version, None) and in_thread(unpack, packed, version) is not None:
+            self._keep(version, packed, None)
+
+    def keep_all(self) -> None:
+        """Stores every workflow, for the runs whose publishers do not send the files. It blocks."""
+        for name in Templates(self._directory).names():
+            with suppress(ConfigError, InvalidNotification):
+                template = self._load(name)
+                self._keep(template.version, template.packed, name)
+
+    def _folder(self, name: str, accepted: Collection[str | None]) -> _Folder:
+        """Reads the files once a second, and at once for a version that is new to this worker."""
+        folder = self._folders.get(name)
+        if folder is None or not _is_fresh(folder, accepted):
+            with self._reading:
+                folder = self._folders.get(name) or _Folder()
+                if not _is_fresh(folder, accepted):
+                    self._read(name, folder)
+                    if len(folder.asked_for) >= _MAX_REMEMBERED:
+                        folder.asked_for.clear()
+                    folder.asked_for.update(accepted)
+                    _remember(self._folders, name, folder, _MAX_REMEMBERED)
+        return folder
+
+    def _read(self, name: str, folder: _Folder) -> None:
+        old = folder.template
+        try:
+            new = old if old and in_thread(old.is_unchanged) else in_thread(self._load, name)
+        except InvalidNotification as error:
+            folder.template, folder.error = None, error
+        except ConfigError as error:
+            folder.error = error
+            problems = list(error.problems)
+            log.error("template cannot be read", extra=recurring(template=name, problems=problems))
+            self._on_unreadable(name)
+        else:
+            if new is not old or self._is_due(new.version, name):
+                self._keep(new.version, new.packed, name)
+            folder.template, folder.error = new, None
+        folder.read_at = time.monotonic()
+
+    def _load(self, name: str) -> Template:
+        template = Templates(self._directory).get(name)
+        require_workflow(template)
+        return template
+
+    def _earlier_version(self, name: str, version: str) -> Template | None:
+        def load(packed: str) -> Template | None:
+            texts = unpack(packed, version)
+            with suppress(ConfigError):
+                template = Template(self._directory / name, texts) if texts else None
+                return template if template and template.workflow else None
+            return None
+
         with self._reading:
-            template, now = self._loaded.get(name), time.monotonic()
-            if template is not None:
-                if version == template.version or now < self._looked_for.get((name, version), 0):
-                    return template
-                if len(self._looked_for) >= _MAX_VERSIONS:
-                    self._looked_for.clear()
-                self._looked_for[name, version] = now + _READ_AGAIN_AFTER
-            try:
-                self._loaded[name] = in_thread(Templates(self._directory).get, name)
-            except (ConfigError, InvalidNotification):
-                if template is None:  # otherwise its files may be in the middle of an update
-                    raise
-            return self._loaded[name]
+            template = self._earlier.get((name, version))
+            if template is None and (packed := self._store.get(version)):
+                template = in_thread(load, packed)
+                if template is not None:
+                    _remember(self._earlier, (name, version), template, _MAX_EARLIER)
+            return template
+
+    def _is_due(self, version: str, current_of: str | None) -> bool:
+        stored_at = self._stored_at.get((version, current_of))
+        return stored_at is None or time.monotonic() > stored_at + _STORE_AGAIN_AFTER
+
+    def _keep(self, version: str, packed: str, current_of: str | None) -> None:
+        if not self._read_only:
+            self._store.keep(version, packed, current_of=current_of)
+        _remember(self._stored_at, (version, current_of), time.monotonic(), _MAX_REMEMBERED)
+
+
+def _is_fresh(folder: _Folder, accepted: Collection[str | None]) -> bool:
+    is_recent = time.monotonic() < folder.read_at + _READ_AGAIN_AFTER
+    return is_recent and folder.asked_for.issuperset(accepted)
+
+
+def _remember(cache: dict[_K, _T], key: _K, value: _T, limit: int) -> None:
+    if len(cache) >= limit and key not in cache:
+        cache.clear()
+    cache[key] = value

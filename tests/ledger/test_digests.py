@@ -111,7 +111,7 @@ def test_every_key_expires_but_not_before_the_digest_is_due(store, driver):
     assert store.close("missing", retention=DAY) is None
     assert store.get(id).published
     lifetimes = [driver.raw.ttl(key) for key in driver.raw.keys(f"{driver.prefix}:digest*")]
-    assert len(lifetimes) == 5
+    assert len(lifetimes) == 6
     assert all(DAY < each <= DAY + 3601 for each in lifetimes)
 
 

@@ -26,6 +26,7 @@ from notify.ledger.key_uses import KeyUses
 from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
+from notify.ledger.template_versions import TemplateVersions
 from notify.limits import Limits, ProviderAccount, Sample
 from notify.schedules.store import Schedules
 from tests.deployment import sms
@@ -56,6 +57,7 @@ def stores(driver, redis_url):
             people=PersonStore(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
             digests=DigestStore(redis, prefix=prefix),
+            versions=TemplateVersions(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
@@ -103,7 +105,12 @@ def fill_every_family(stores, driver):
         OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
     )
     item = Notification(id=OWNER, channel="person", recipient=OWNER, template="comments")
-    stores.digests.join(item, OWNER, new_id=OWNER, due=now, max_items=1, retention=600)
+    for id in (OWNER, "second", "third"):
+        stores.digests.join(
+            item.evolve(id=id), OWNER, new_id=OWNER, due=now, max_items=1, retention=600
+        )
+    stores.digests.withdraw(OWNER, "second")
+    stores.versions.keep(OWNER, "files", current_of=OWNER)
     schedule(stores, OWNER)
     stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
@@ -163,6 +170,7 @@ def dump(driver):
     read = {
         "string": driver.raw.get,
         "hash": driver.raw.hgetall,
+        "set": driver.raw.smembers,
         "zset": lambda key: driver.raw.zrange(key, 0, -1),
         "stream": driver.raw.xrange,
     }

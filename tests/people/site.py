@@ -59,11 +59,19 @@ class PeopleSite:
             "NOTIFY_RECEIPTS_URL": f"{deployment.api_url}/receipts",
             "NOTIFY_RECEIPTS_SECRET_FILE": f"{deployment.directory}/key",
         }
-        self.settings = deployment.settings = load_settings(environ=deployment.environ)
-        assert not self.settings.problems
+        self._open()
         deployment.declare()
+
+    def _open(self):
+        self.settings = self.deployment.settings = load_settings(environ=self.deployment.environ)
+        assert not self.settings.problems
         self.stores, self.client = Stores(self.settings), Client(self.settings)
         self.ledger, self.people = self.stores.ledger, People.on(self.stores, by="test")
+
+    def reload(self):
+        """Reads the configuration and the templates again, as a restarted application does."""
+        self.close()
+        self._open()
 
     def close(self):
         self.client.close()
@@ -110,11 +118,11 @@ class PeopleSite:
 
 
 @contextmanager
-def people_site(directory, servers, channels=None):
-    """Starts no process."""
+def people_site(directory, servers, channels=None, **options):
+    """Starts no process. ``options`` are those of a deployment."""
     # The failures that one test scripts must not open the breaker for the others.
     providers = {"sms": f"{PROVIDERS['sms']}breaker.enabled = false\n", "webhook": None}
-    options = {"providers": providers, "retry_delays": [1, 2]}
+    options = {"providers": providers, "retry_delays": [1, 2]} | options
     with (
         Sandbox() as sandbox,
         new_vhost(servers) as vhost,

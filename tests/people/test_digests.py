@@ -144,13 +144,12 @@ def test_items_that_arrive_while_digests_close_are_each_sent_once(site):
     until_all_listed(site, who, sent)
 
 
-def test_a_joined_item_cannot_be_cancelled(site):
+def test_an_item_of_a_closed_digest_cannot_be_cancelled(site):
     who, workflow = site.someone(), write_digest(site, 'wait = "1s"')
     item = send_item(site, who, workflow, 1)
-    site.until_state(item, "waiting", "routed")
-    said = site.deployment.cli("cancel", item, "--yes").stdout
-    assert re.search(r"0  waiting\nToo late for:\n +1 .*It has joined a digest", said, re.S)
     until_all_listed(site, who, [1])
+    said = site.deployment.cli("cancel", item, "--yes").stdout
+    assert re.search(r"0  waiting\nToo late for:\n +1 .*Its digest has closed", said, re.S)
     assert site.until_state(item, "routed", "dead").state == "routed"
 
 

@@ -15,7 +15,7 @@ from notify.delivery.health import ProviderHealth
 from notify.ledger.ledger import ClaimTerms
 from notify.testing.sandbox import Answer
 from notify.workflows.router import Router
-from tests.people.site import PERSON_CHANNEL, Someone, people_site, sms_then_email
+from tests.people.site import PERSON_CHANNEL, Someone, people_site, sms_then_email, write_workflow
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise]
@@ -57,12 +57,13 @@ def duplicates(site, id):
 
 def test_a_worker_that_dies_after_fixing_a_step_loses_nothing_and_sends_nothing_twice(site):
     workflow = site.workflow('steps = [{ send = ["sms"] }]')
-    before_publishing, after_publishing, moved = site.someone(), site.someone(), Someone()
-    runs = [new_run(site, who, workflow) for who in (before_publishing, after_publishing)]
+    before_publishing, after_publishing, moving = people = [site.someone() for _ in range(3)]
+    runs, moved = [new_run(site, who, workflow) for who in people], Someone()
     with closing(PipelineFactory(site.settings, lambda _: False)) as factory:
         with patch.object(ProviderHealth, "start"):  # its thread would outlive the test
             pipeline = factory.pipeline("person")
-        points = (factory.publisher, "publish"), (factory.ledger, "record_closed")
+        publishing = factory.publisher, "publish"
+        points = publishing, (factory.ledger, "record_closed"), publishing
         for run, point in zip(runs, points, strict=True):
             with patch.object(*point, side_effect=Death), pytest.raises(Death):
                 pipeline.deliver(run)
@@ -70,7 +71,7 @@ def test_a_worker_that_dies_after_fixing_a_step_loses_nothing_and_sends_nothing_
     assert site.ledger.record(f"{before_publishing.run}:sms") is None
 
     # Neither a new address nor an edit of the template makes another message out of a fixed one.
-    site.people.update(before_publishing.id, sms=moved.sms)
+    site.people.update(moving.id, sms=moved.sms)
     (site.config / "templates" / workflow / "sms.txt").write_text("Edited {{ code }}")
     for run in runs:
         site.deployment.publish_raw(run)
@@ -79,6 +80,8 @@ def test_a_worker_that_dies_after_fixing_a_step_loses_nothing_and_sends_nothing_
         assert message_ids(site.until_archived(who.run, "routed").attempts) == [f"{who.run}:sms"]
         site.until_state(f"{who.run}:sms", "sent")
         assert [each.body for each in site.sandbox.received(who.sms)] == [body]
+    assert site.until_archived(f"{moving.run}:sms", "failed").reason == "unreachable"
+    assert site.sandbox.received(moving.sms) == site.sandbox.received(moved.sms) == []
     eventually(lambda: duplicates(site, f"{after_publishing.run}:sms"), "the copy is dropped")
     assert '"conflict"' not in site.worker.text()
 
@@ -158,7 +161,8 @@ def test_a_copy_of_the_first_message_that_takes_over_a_later_attempt_finds_the_f
         evaluate(site, run)
     terms = ClaimTerms(lease=60, retention=600, resend_unknown=True)
     site.ledger.release(who.run, site.ledger.claim(run.evolve(attempt=2), "other", terms))
-    site.people.update(who.id, sms=None)
+    # A step that was worked out again would use the new channel.
+    write_workflow(site.config, run.notification.template, 'steps = [{ send = ["email"] }]')
 
     site.deployment.publish_raw(run)
 

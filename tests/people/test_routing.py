@@ -54,6 +54,7 @@ def situation(step=None, after=0, messages=(), receipts=(), expires=True, **more
             until=planned.until if planned.wait else None,
             ends_at=started + planned.wait if planned.wait else None,
             expires=expires,
+            events=[["passed", "", each.send[0]] for each in WORKFLOW.steps[:step]],
         )
         steps = (fixed,)
     always = FixedStep(number=-1, messages={}, started_at=0) if more.pop("always", 0) else None

@@ -47,6 +47,7 @@ from notify.archive.schema import (
     RECEIPTS,
 )
 from notify.core.record import NotificationRecord, State
+from notify.core.runs import left_its_digest
 from notify.core.status import DEAD_STATES
 
 _MAX_CLOCK_SKEW: Final = timedelta(days=1)
@@ -133,7 +134,9 @@ def save_records(
 
 
 def _progress(record: NotificationRecord) -> tuple[int, datetime]:
-    return STATES.index(record.state), record.changed_at
+    """An item that is withdrawn from its digest is cancelled after it was routed."""
+    withdrawn = record.state is State.CANCELLED and left_its_digest(record.attempts)
+    return len(STATES) if withdrawn else STATES.index(record.state), record.changed_at
 
 
 def _is_later_use(record: NotificationRecord, other: NotificationRecord) -> bool:

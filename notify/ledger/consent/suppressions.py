@@ -8,7 +8,7 @@ event, the address still gets urgent email and that of required categories.
 Every change goes through the change log (``changes``).
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import islice
@@ -16,6 +16,7 @@ from typing import Any, Final, Literal, cast
 
 from notify.config import EndpointSettings
 from notify.core.channels import RECIPIENT_CHECKS
+from notify.core.conditions import Conditions
 from notify.core.consent import ERASED, OPTED_OUT, Scope, is_opt_out
 from notify.core.copies import LeftOut
 from notify.core.notification import Notification
@@ -138,7 +139,7 @@ class SuppressionList:
         prefix: str = "notify",
         replicas: int | None = None,
         clock: Callable[[], float] | None = None,
-        required: Collection[str] = (),
+        required: Container[str] = (),
         unsubscribe_scope: Scope = "optional",
     ) -> None:
         self._redis = redis
@@ -496,7 +497,8 @@ class SuppressionList:
         return list(zip(names, pipeline.execute(), strict=True))
 
     def _is_required(self, notification: Notification) -> bool:
-        return notification.labels.get(CATEGORY_LABEL) in self._required
+        labels = notification.labels
+        return labels.get(CATEGORY_LABEL) in self._required and not Conditions.of(labels).optional
 
     def _read_added(self, channel: str, recipient: str, reply: Sequence[str]) -> Suppression | None:
         """Reads the reply of a script that may suppress the recipient; None if it did not."""

@@ -156,12 +156,17 @@ def get_notification(
     responses=documented([*_LOOKUP_PROBLEMS, "too-late"]),
 )
 def cancel_notification(id: NotificationId, key: SendKey, services: ServicesDep) -> None:
-    """Cancels a notification that is scheduled, queued or waiting. Its id stays used."""
+    """Cancels a notification that is scheduled, queued or waiting, or is in an open digest.
+
+    Its id stays used.
+    """
     _hide_from_isolated(key)
     id, ledger = id_from_text(key, id), services.stores.ledger
     with suppress(NotFound):
         if cancel_one(id, ledger, services.schedules, by=f"API key {key.name}", dry_run=key.test):
             return
+        if ledger.digests.membership(id):
+            raise ProblemError("too-late", "It is in a digest that has closed")
         raise ProblemError("too-late", "A provider may have it, or it has been given up")
     # The archive remembers longer than Redis.
     if (state := _find(services, id).state) != State.CANCELLED:

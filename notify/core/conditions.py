@@ -1,0 +1,67 @@
+"""``Conditions``: what must still be true of a person when a run's message is sent.
+
+They travel in a label, so that they survive retries, dead letters and replays, also through
+processes of earlier releases. A message of an earlier release has none, and is not checked.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Final, Self
+
+from notify.core.runs import CONDITIONS_LABEL, PERSON_LABEL
+
+_MAX_LABEL_VALUE: Final = 256
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Conditions:
+    stored: tuple[str, ...] = ()
+    """Set if the recipient must be one of the person's stored ones: the channels of its step."""
+    waits: bool = False
+    """Whether the message waits for the end of quiet hours."""
+    quiet: tuple[str, ...] = ()
+    """The workflow's quiet hours, which apply unless the person has some."""
+    own_quiet: bool = False
+    """Whether ``quiet`` is from the run's ``to`` instead, and replaces the person's."""
+    zone: str = ""
+    """The zone from the run's ``to``, which replaces the person's."""
+    optional: bool = False
+    """Whether the category counts as optional, whatever ``categories.toml`` says."""
+
+    def to_label(self) -> str:
+        """Such as "stored=sms|waits|quiet=22:00-07:00". Spans that do not fit are left out."""
+        values = {"stored": ",".join(self.stored), "zone": self.zone, "quiet": ";".join(self.quiet)}
+        flags = [name for name in ("waits", "own_quiet", "optional") if getattr(self, name)]
+        text = "|".join([*flags, *(f"{name}={value}" for name, value in values.items() if value)])
+        if len(text) > _MAX_LABEL_VALUE and self.quiet:
+            return replace(self, quiet=self.quiet[:-1]).to_label()
+        return text
+
+    @classmethod
+    def of(cls, labels: Mapping[str, str]) -> Self:
+        """Reads a message's labels. Ignores what only another version of Notify knows."""
+        text = labels.get(CONDITIONS_LABEL, "") if PERSON_LABEL in labels else ""
+        found = {name: value for name, _, value in (p.partition("=") for p in text.split("|"))}
+        return cls(
+            stored=tuple(filter(None, found.get("stored", "").split(","))),
+            waits="waits" in found,
+            quiet=tuple(filter(None, found.get("quiet", "").split(";"))),
+            own_quiet="own_quiet" in found,
+            zone=found.get("zone", ""),
+            optional="optional" in found,
+        )
+
+
+def for_any_recipient(labels: Mapping[str, str]) -> Mapping[str, str]:
+    """The labels of a message whose recipient an operator has replaced."""
+    conditions = Conditions.of(labels)
+    if not conditions.stored:
+        return labels
+    return {**labels, CONDITIONS_LABEL: replace(conditions, stored=()).to_label()}
+
+
+def without_conditions(labels: Mapping[str, str]) -> Mapping[str, str]:
+    """The labels that lookups, callbacks and cancellations know."""
+    if PERSON_LABEL not in labels:
+        return labels
+    return {name: value for name, value in labels.items() if name != CONDITIONS_LABEL}

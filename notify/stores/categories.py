@@ -1,0 +1,73 @@
+"""``Categories``: a process's categories, which follow edits of ``categories.toml``."""
+
+import logging
+import time
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from notify.config import Settings
+from notify.config.categories import CATEGORIES_FILE, Category
+from notify.config.load import load_categories
+from notify.loop import Lock, in_thread
+from notify.telemetry.logs import recurring
+
+log = logging.getLogger(__name__)
+
+_READ_AGAIN_AFTER: Final = 1.0
+
+
+class Categories(Mapping[str, Category]):
+    """Thread-safe. Only ``refresh`` reads the file."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._directory = settings.directory
+        self._known: Mapping[str, Category] = settings.categories
+        self._content: bytes | None = None
+        self._read_at = 0.0
+        self._reading = Lock()
+
+    def __getitem__(self, name: str) -> Category:
+        return self._known[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._known)
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+    def refresh(self, wanted: str | None = None) -> None:
+        """Reads the file if that was last done a second ago, or if ``wanted`` is not known."""
+        asked_at = time.monotonic()
+        is_missing = wanted is not None and wanted not in self._known
+        fresh_since = asked_at if is_missing else asked_at - _READ_AGAIN_AFTER
+        if self._read_at < fresh_since:
+            with self._reading:
+                if self._read_at < fresh_since:
+                    started = time.monotonic()
+                    in_thread(self._read)
+                    self._read_at = started
+
+    def _read(self) -> None:
+        """A file that is missing, empty or invalid removes nothing: it may be half written."""
+        try:
+            content = (self._directory / CATEGORIES_FILE).read_bytes()
+        except OSError:
+            return
+        if content == self._content:
+            return
+        found, problems = load_categories(self._directory)
+        if problems:
+            log.error("invalid categories ignored", extra=recurring(problems=problems))
+        self._known = {**self._known, **found} if problems or not content else found
+        self._content = content
+
+
+class RequiredCategories:
+    """The names of the categories that are required now."""
+
+    def __init__(self, categories: Categories) -> None:
+        self._categories = categories
+
+    def __contains__(self, name: object) -> bool:
+        category = self._categories.get(name) if isinstance(name, str) else None
+        return category is not None and category.required

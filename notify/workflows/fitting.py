@@ -1,0 +1,69 @@
+"""Makes content fit its channel: a digest shows fewer items, and a push is shortened. Pure."""
+
+import re
+import unicodedata
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from notify.errors import ContentTooLarge
+
+_T = TypeVar("_T")
+_ELLIPSIS: Final = "…"
+_LINK_START: Final = re.compile(r"[a-z][a-z0-9+.-]{0,31}://|www\.", re.IGNORECASE)
+# A word, a code or a host name has at most this many characters. Longer runs may be cut anywhere.
+_LONGEST_WORD: Final = 64
+_WORD_END: Final = re.compile(rf"[!-~]{{1,{_LONGEST_WORD}}}\Z")
+_JOINER: Final = "\u200d"
+
+
+def largest_fitting(least: int, most: int, make: Callable[[int], _T]) -> _T:
+    """Returns ``make(n)`` for the largest ``n`` that does not raise ``ContentTooLarge``.
+
+    If not even ``least`` fits, its error is raised.
+    """
+    try:
+        return make(most)
+    except ContentTooLarge:
+        if least >= most:
+            raise
+    best, most = make(least), most - 1
+    while least < most:
+        middle = (least + most + 1) // 2
+        try:
+            best, least = make(middle), middle
+        except ContentTooLarge:
+            most = middle - 1
+    return best
+
+
+def shortened(text: str, length: int) -> str:
+    """At most the first ``length`` characters, and an ellipsis.
+
+    The cut is never inside a link, a word, a code, or a character with its accents.
+    """
+    if length >= len(text):
+        return text
+    kept = text[:length]
+    if kept and not kept[-1].isspace() and not text[length].isspace():
+        word = kept.rsplit(maxsplit=1)[-1]
+        start = len(kept) - len(word)
+        whole = text[start : length + _LONGEST_WORD].split(maxsplit=1)[0]
+        link, tail = _LINK_START.search(whole), _WORD_END.search(word[-_LONGEST_WORD:])
+        if link and link.start() < len(word):
+            length = start + link.start()
+        elif len(word) < _LONGEST_WORD:
+            length = start
+        elif tail and len(tail[0]) < _LONGEST_WORD:
+            length -= len(tail[0])
+    while length and (_continues(text[length]) or text[length - 1] == _JOINER):
+        length -= 1
+    kept = text[:length].rstrip()
+    # An ellipsis directly after a link would become part of it.
+    ends_in_link = kept and _LINK_START.search(kept.rsplit(maxsplit=1)[-1])
+    return f"{kept} {_ELLIPSIS}" if ends_in_link else kept + _ELLIPSIS
+
+
+def _continues(character: str) -> bool:
+    """Whether a character belongs to the one before it, like an accent or a skin tone."""
+    is_skin_tone = "\U0001f3fb" <= character <= "\U0001f3ff"
+    return character == _JOINER or is_skin_tone or unicodedata.category(character)[0] == "M"

@@ -1,0 +1,81 @@
+"""Chooses the version of a template that renders a run, and keeps slow work off the event loop."""
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from notify.config import Settings
+from notify.core.notification import Notification
+from notify.errors import ConfigError, InvalidNotification
+from notify.ledger.runs import FixedStep
+from notify.loop import Lock, in_thread
+from notify.templates import RenderedContent, Template
+from notify.workflows.evaluation import Evaluation
+from notify.workflows.messages import MessageBuilder, Rendered
+from notify.workflows.workflows import Workflows
+
+_T = TypeVar("_T")
+# Variables of this many characters take about a millisecond at most.
+_MAX_ON_LOOP: Final = 1000
+
+
+class Renderer:
+    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+
+    def __init__(self, workflows: Workflows, settings: Settings) -> None:
+        self._workflows = workflows
+        self._settings = settings
+        # Each further thread that computes would take a further share of the loop's time.
+        self._computing = Lock()
+
+    def versions(self, evaluation: Evaluation, *, for_digest: bool = False) -> Iterator[Template]:
+        """Yields the versions that may render the run, newest first."""
+        for template in self._workflows.versions(evaluation.template.name, evaluation.accepted):
+            if not for_digest or (template.workflow and template.workflow.digest):
+                yield template
+
+    def fits(self, template: Template, items: Sequence[Mapping[str, Any]]) -> list[bool]:
+        """Whether a version accepts each of these sets of variables."""
+        return self._compute(items, lambda: [template.accepts(each) for each in items])
+
+    def newest_fitting(self, evaluation: Evaluation, *, for_digest: bool) -> Template | None:
+        """The newest version that accepts the run's variables, and those of all its items."""
+        versions = self.versions(evaluation, for_digest=for_digest)
+        return next((each for each in versions if all(self.fits(each, evaluation.items))), None)
+
+    def build(
+        self, evaluation: Evaluation, step: FixedStep
+    ) -> dict[str, Notification | ConfigError | InvalidNotification]:
+        """Returns each of the step's messages by its id, or why it cannot be built."""
+        builder = MessageBuilder(evaluation, step, self._settings)
+        built: dict[str, Notification | ConfigError | InvalidNotification] = {}
+        contents: dict[str, RenderedContent] = {}
+        for id, (channel, _) in step.messages.items():
+            try:
+                if channel in contents:
+                    rendered = builder.address(id, contents[channel])
+                else:
+                    rendered = self._render(evaluation, builder, id)
+            except (ConfigError, InvalidNotification) as error:
+                built[id] = error
+            else:
+                built[id], contents[channel] = rendered
+        return built
+
+    def _render(self, evaluation: Evaluation, builder: MessageBuilder, id: str) -> Rendered:
+        """Uses the newest version that can render the message, or raises the newest one's error."""
+        errors = []
+        for template in self.versions(evaluation, for_digest=evaluation.digest is not None):
+            try:
+                return self._compute(evaluation.items, partial(builder.render, id, template))
+            except InvalidNotification as error:
+                errors.append(error)
+        raise errors[0] if errors else InvalidNotification("template", "no longer has a digest")
+
+    def _compute(self, items: Sequence[Mapping[str, Any]], work: Callable[[], _T]) -> _T:
+        """Does work whose cost grows with these variables; in a thread, unless they are small."""
+        if len(items) == 1 and len(json.dumps(items[0], ensure_ascii=False)) <= _MAX_ON_LOOP:
+            return work()
+        with self._computing:
+            return in_thread(work)

@@ -101,8 +101,8 @@ def drill(
     failed because of an outage while urgent ones flow. The replay is killed halfway.
 
     people sends runs with fallbacks and digests while workers, RabbitMQ, Redis and the archiver are
-    killed. Each digest item must appear exactly once, and nobody who has opted out may receive
-    anything.
+    killed, templates are edited, devices move and people are erased. Each digest item must appear
+    exactly once, and nobody who has opted out may receive anything.
 
     host-loss runs three hosts as network namespaces, each with RabbitMQ, Redis, a sentinel, workers
     and a beat. One host is killed and rebooted, and then another is partitioned. Urgent

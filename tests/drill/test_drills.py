@@ -134,12 +134,14 @@ def test_each_schedule_fires_once_when_the_leading_beat_is_killed(tmp_path: Path
 @on_own_servers
 @pytest.mark.every_commit
 def test_runs_digests_and_opt_outs_survive_when_everything_is_killed(tmp_path: Path) -> None:
-    facts = run("people", tmp_path, "--count", "270")
+    facts = run("people", tmp_path, "--count", "330")
     account = facts["account"]
-    assert (account["runs"], account["lost"], facts["wrong ids"]) == (270, 0, {})
+    assert (account["runs"], account["lost"], facts["wrong ids"]) == (330, 0, {})
     correct = {case: account[f"correct: {case}"] for case in RunCase}
-    assert (correct.pop(RunCase.ITEM), correct.pop(RunCase.OPTED_OUT_ITEM)) == (108, 27)
+    assert (correct.pop(RunCase.ITEM), correct.pop(RunCase.OPTED_OUT_ITEM)) == (132, 33)
     assert set(correct.values()) == {15}
+    assert account["edits of the templates"] > 4
+    assert account["devices moved"] > 0
     assert facts["recovery"].keys() == {
         FaultKind.WORKER_KILL,
         FaultKind.ARCHIVER_KILL,

@@ -12,7 +12,7 @@ from notify.testing.drill.people_traffic import RunCase, people_traffic
 from notify.testing.drill.plan import DrillPlan, Fault, FaultKind
 from notify.testing.sandbox import Received
 
-RUNS = people_traffic(DrillPlan(name="people", count=20, every=1, rate=1, seed=1, run="r"))
+RUNS = people_traffic(DrillPlan(name="people", count=70, every=1, rate=1, seed=1, run="r"))
 RUN = {run.run_case: run for run in RUNS}
 FALLBACK, ITEM, LEAVING = RUN[RunCase.UNDELIVERED], RUN[RunCase.ITEM], RUN[RunCase.OPTS_OUT]
 REDIS_KILL = Fault(kind=FaultKind.REDIS_KILL, at=100, struck=100, until=101)
@@ -105,3 +105,18 @@ def test_a_run_needs_a_final_record_and_no_dead_letter():
     assert problems(FALLBACK, email, records=failed) == ["with a wrong state"]
     letter = OpenLetter(id=FALLBACK.id, reason="poison", at=1)
     assert problems(FALLBACK, email, letters=[letter]) == ["archived"]
+
+
+@pytest.mark.parametrize(("tried_at", "expected"), [(25, []), (29, ["sent to a former device"])])
+def test_a_push_may_be_tried_only_until_its_device_has_moved(tried_at, expected):
+    run = RUN[RunCase.DEVICE_MOVES]
+    push = replace(message(run, at=tried_at), id="p", recipient=run.device, accepted=False)
+    assert problems(run, push, message(run), moved={run.id: 20}) == expected
+    assert problems(run, moved={run.id: 20}) == ["lost"]
+
+
+def test_an_erased_person_gets_no_email_and_needs_no_record():
+    run = RUN[RunCase.ERASED]
+    erased = {"opted_out": {run.id: 5}, "records": {}}
+    assert problems(run, message(run, "sms"), **erased) == []
+    assert problems(run, message(run), **erased) == ["sent after an opt-out"]

@@ -10,7 +10,11 @@ The drill passes only if all of this holds:
 - **Each digest item is listed exactly once,** in an email to its own person.
 - **Nobody who had opted out receives anything** on the channels that they switched off. For those
   who opt out while their run waits, this counts if Redis had the change on disk before the wait
-  could be over.
+  could be over. The same holds for people who are erased while their run waits.
+- **No push is tried on a device that has moved** to another person, once a send that was claimed
+  before the move must have begun. The run falls back to the email.
+- **Edits of the templates lose nothing.** All of the above holds while their wording and variables
+  change, and while they are broken.
 
 No rule asks how soon something happened, so a slow machine changes no verdict. A delivered SMS may
 be followed by the email, as it is when the receipt comes late.
@@ -18,7 +22,7 @@ be followed by the email, as it is when the receipt comes late.
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
 from math import inf
@@ -38,6 +42,7 @@ _REPEATED: Final = "sent again although the outcome was known"
 _LISTED_AGAIN: Final = "listed more than once"
 _UNWANTED: Final = "sent after an opt-out"
 _MISDIRECTED: Final = "sent to another person"
+_FORMER_DEVICE: Final = "sent to a former device"
 _ARCHIVED: Final = "archived"
 # A send begins at most so many seconds after its claim: the drill's lease.
 _LEASE: Final = 8.0
@@ -54,7 +59,8 @@ class PeopleEvidence:
     """All that the account is made of. Times are epoch seconds.
 
     ``begun`` has the time at which each run was first published. ``opted_out`` has the time from
-    which the opt-out of a waiting run was durable, or infinity if it was only attempted.
+    which the opt-out or erasure of a waiting run's person was durable, or infinity if it was only
+    attempted. ``moved`` has the same for the move of a device.
     """
 
     runs: Sequence[PlannedRun]
@@ -64,6 +70,7 @@ class PeopleEvidence:
     records: Mapping[str, NotificationRecord]
     letters: Collection[OpenLetter]
     faults: Sequence[Fault]
+    moved: Mapping[str, float] = field(default_factory=dict)
 
     @cached_property
     def deliveries(self) -> Mapping[str, list[Received]]:
@@ -85,9 +92,9 @@ class PeopleEvidence:
         return dict(found)
 
     @cached_property
-    def contacted(self) -> Collection[str]:
-        """The addresses for which a gateway got any request."""
-        return {each.recipient for each in self.received}
+    def contacted(self) -> Mapping[str, float]:
+        """The time of the last request for each address and device, whatever its response."""
+        return {each.recipient: each.at for each in self.received}
 
     @cached_property
     def redis_kills(self) -> Sequence[Fault]:
@@ -108,6 +115,10 @@ def run_problems(run: PlannedRun, evidence: PeopleEvidence) -> Iterator[str]:
     unwanted = ("email",) if evidence.opted_out_in_time(run) else _SWITCHED_OFF.get(case, ())
     if any(addresses[channel] in evidence.contacted for channel in unwanted):
         yield _UNWANTED
+    if run.id in evidence.moved and (
+        evidence.contacted.get(run.device, 0) > evidence.moved[run.id] + _LEASE
+    ):
+        yield _FORMER_DEVICE
 
     if case.is_item:
         messages = evidence.listings.get(run.number, [])
@@ -126,6 +137,8 @@ def run_problems(run: PlannedRun, evidence: PeopleEvidence) -> Iterator[str]:
         yield LOST
 
     record = evidence.records.get(run.id)
+    if case is RunCase.ERASED and run.id in evidence.opted_out:
+        return  # the erasure may have deleted its record
     if record is None or record.state is State.WAITING:
         yield UNRECORDED
     elif record.state not in _final_states(run, evidence):
@@ -152,8 +165,11 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
         for problem in problems:
             wrong[problem].append(run.id)
         right[f"correct: {run.run_case}"] += not problems
+    # Only its record could show that an email had an unknown outcome.
+    erased = {message_id(r.id, "email") for r in evidence.runs if r.run_case is RunCase.ERASED}
     for id, copies in evidence.deliveries.items():
-        if len(copies) - 1 > _excused_repeats(id, copies, evidence):
+        is_unrecorded = id in erased and id not in evidence.records
+        if not is_unrecorded and len(copies) - 1 > _excused_repeats(id, copies, evidence):
             wrong[_REPEATED].append(id)
     refused = {message_id(r.id, "sms") for r in evidence.runs if r.run_case is RunCase.REFUSED}
     for letter in evidence.letters:
@@ -163,6 +179,7 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
             wrong[_ARCHIVED].append(id)
 
     delivered = [run for run in evidence.runs if run.run_case is RunCase.DELIVERED]
+    in_time = Counter(run.run_case for run in evidence.runs if evidence.opted_out_in_time(run))
     counts = {
         "runs": len(evidence.runs),
         **dict(sorted(right.items())),
@@ -171,7 +188,9 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
         "emails after a late receipt": sum(
             evidence.got(run, "sms") and evidence.got(run, "email") for run in delivered
         ),
-        "opt-outs while a run waited": sum(map(evidence.opted_out_in_time, evidence.runs)),
+        "opt-outs while a run waited": in_time[RunCase.OPTS_OUT],
+        "erasures while a run waited": in_time[RunCase.ERASED],
+        "devices moved": sum(at < inf for at in evidence.moved.values()),
         "sent more than once": sum(len(copies) > 1 for copies in evidence.deliveries.values()),
         "records lost with Redis": records_lost,
         **{what: len(wrong.get(what, ())) for what in (_LISTED_AGAIN, _UNWANTED, LOST)},

@@ -1,11 +1,10 @@
-"""Runs the drill ``people``: fallbacks, digests and opt-outs, while everything is killed."""
+"""Runs the drill ``people``: fallbacks, digests and changes, while everything is killed."""
 
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from itertools import islice
-from math import inf
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,9 +13,8 @@ from notify.client import Client
 from notify.core.person import person_key
 from notify.core.record import NotificationRecord
 from notify.core.runs import message_id
-from notify.errors import BrokerUnavailable, LedgerUnavailable, Unavailable
+from notify.errors import BrokerUnavailable, Unavailable
 from notify.ledger.consent.people import Choices, PersonUpdate
-from notify.ledger.durability import wait_for_fsync
 from notify.stores import Stores
 from notify.testing.drill.account import Arrival, Evidence, recoveries
 from notify.testing.drill.people_account import (
@@ -26,6 +24,7 @@ from notify.testing.drill.people_account import (
     run_problems,
     take_people_account,
 )
+from notify.testing.drill.people_changes import ALL_OFF, AUTHOR, PeopleChanges
 from notify.testing.drill.people_traffic import (
     CATEGORY,
     PlannedRun,
@@ -52,13 +51,11 @@ from notify.testing.drill.traffic import LONGEST_DELAY, TrafficItem, TrafficPubl
 from notify.testing.processes import count_consumers
 from notify.testing.sandbox import Answer
 
-_AUTHOR: Final = "drill"
 _RECOVERY_TIMEOUT: Final = 300.0
-_ALL_OFF: Final[Choices] = {CATEGORY: {"sms": False, "email": False}}
 _CHOICES: Final[Mapping[RunCase, Choices]] = {
     RunCase.SMS_OFF: {CATEGORY: {"sms": False}},
-    RunCase.OPTED_OUT: _ALL_OFF,
-    RunCase.OPTED_OUT_ITEM: _ALL_OFF,
+    RunCase.OPTED_OUT: ALL_OFF,
+    RunCase.OPTED_OUT_ITEM: ALL_OFF,
 }
 # How the SMS gateway responds, unless it accepts and then reports a delivery.
 _RESPONSES: Final[Mapping[RunCase, Mapping[str, Any]]] = {
@@ -66,6 +63,7 @@ _RESPONSES: Final[Mapping[RunCase, Mapping[str, Any]]] = {
     RunCase.NOT_STORED: {"receipts": "undelivered"},
     RunCase.NO_RECEIPT: {"receipts": "none"},
     RunCase.OPTS_OUT: {"receipts": "none"},
+    RunCase.ERASED: {"receipts": "none"},
     RunCase.REFUSED: {"status": 400},
 }
 
@@ -108,7 +106,7 @@ class _PeopleDrill:
         self._faults: list[Fault] = []
         self._records: dict[str, NotificationRecord] = {}
         self._last_change = "0"
-        self._opted_out: dict[str, float] = {}
+        self._changes = PeopleChanges(stores, self._runs)
         self._begun = time.time()
 
     def store_people(self) -> None:
@@ -116,19 +114,25 @@ class _PeopleDrill:
         people = {run.person: run for run in self._runs}
         updates = [
             PersonUpdate(
-                key=person_key(id), id=id, fields=run.addresses, choices=_CHOICES.get(case, {})
+                key=person_key(id),
+                id=id,
+                fields=run.addresses,
+                choices=_CHOICES.get(case, {}),
+                register=[run.device] if case is RunCase.DEVICE_MOVES else (),
             )
             for id, run in people.items()
             if (case := run.run_case) is not RunCase.NOT_STORED
         ]
-        self._stores.people.update_many(updates, by=_AUTHOR)
+        self._stores.people.update_many(updates, by=AUTHOR)
         for run, delay in zip(people.values(), delays(self._plan.seed), strict=False):
             number = run.addresses["sms"]
             if run.run_case is RunCase.STOPPED:
-                self._stores.suppressions.add("sms", number, reason="opted_out", source=_AUTHOR)
+                self._stores.suppressions.add("sms", number, reason="opted_out", source=AUTHOR)
+            if run.run_case is RunCase.DEVICE_MOVES:
+                self._site.gateways.sandbox.script(run.device, then=Answer(status=500))
             if response := _RESPONSES.get(run.run_case):
                 self._site.gateways.sandbox.script(number, then=Answer(delay=delay, **response))
-        while not self._is_on_disk():
+        while not self._changes.is_on_disk():
             time.sleep(POLL_SECONDS)
         self._screen.announce(f"people: {len(updates)} stored")
 
@@ -157,6 +161,7 @@ class _PeopleDrill:
             self._poll_until_published(plan.count)
         finally:
             publisher.stop()
+        self._changes.stop_editing()
         announce("faults: enough; waiting until all is settled")
 
     def _poll_until_published(self, count: float) -> None:
@@ -179,7 +184,7 @@ class _PeopleDrill:
         if self._publisher.error:
             raise self._publisher.error
         evidence = self._evidence()
-        self._opt_out(evidence)
+        self._changes.make(evidence)
         unfinished = {LOST, UNRECORDED}
         progress = DrillProgress(
             count=len(self._runs),
@@ -208,7 +213,7 @@ class _PeopleDrill:
             "run": plan.run,
             "passed": not problems,
             "problems": problems,
-            "account": dict(account.counts),
+            "account": {**account.counts, "edits of the templates": self._changes.edits},
             "recovery": recovery_dict(evidence.faults, recovered),
             "hosts": [],
             "faults": fault_list(evidence.faults, recovered, self._begun),
@@ -223,39 +228,14 @@ class _PeopleDrill:
             "seconds": round(seconds, 1),
         }
 
-    def _opt_out(self, evidence: PeopleEvidence) -> None:
-        """Switches the category off for the people who do that once they have the SMS."""
-        due = [
-            run
-            for run in self._runs
-            if run.run_case is RunCase.OPTS_OUT
-            and self._opted_out.get(run.id, inf) == inf
-            and evidence.got(run, "sms")
-        ]
-        if not due:
-            return
-        self._opted_out |= {run.id: inf for run in due}
-        updates = [PersonUpdate(key=person_key(run.person), choices=_ALL_OFF) for run in due]
-        with suppress(LedgerUnavailable):  # The next poll tries again.
-            self._stores.people.update_many(updates, by=_AUTHOR)
-            # If Redis was killed meanwhile and lost the first write, the second changes something.
-            if self._is_on_disk() and not self._stores.people.update_many(updates, by=_AUTHOR):
-                self._opted_out |= {run.id: time.time() for run in due}
-
-    def _is_on_disk(self) -> bool:
-        try:
-            wait_for_fsync(self._stores.redis, marker=f"{self._site.settings.redis.prefix}:probe")
-        except LedgerUnavailable:
-            return False
-        return True
-
     def _evidence(self) -> PeopleEvidence:
         changes, self._last_change = changed_records(self._stores.records, None, self._last_change)
         self._records |= {each.id: each for each in changes}
         return PeopleEvidence(
             runs=self._runs,
             begun=self._publisher.begun,
-            opted_out=self._opted_out,
+            opted_out=self._changes.opted_out,
+            moved=self._changes.moved,
             received=self._site.gateways.received(),
             records=self._records,
             letters=open_letters(self._stores.dead_letters),

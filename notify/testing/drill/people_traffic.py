@@ -1,22 +1,27 @@
 """The people, workflows and runs of the drill ``people``. Pure."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import cache
 from itertools import cycle, product
+from pathlib import PurePath
 from typing import Final
 
 from notify.core.notification import PRIORITIES, Notification
 from notify.core.runs import PERSON
+from notify.templates.packing import pack, version_of
 from notify.testing.drill.plan import DrillPlan
 from notify.testing.drill.traffic import TrafficItem
+from notify.testing.sandbox.push import example_device
 
 STEP_SECONDS: Final = 10
 """How long a run waits for the receipt of its SMS."""
 CATEGORY: Final = "drill"
 _FALLBACK: Final = "fallback"
 _DIGEST: Final = "digest"
+_PUSH: Final = "push"
 # Few people share the items, so that many items arrive while a digest closes.
 _MIN_READERS: Final = 10
 _MAX_ITEMS: Final = 100
@@ -46,8 +51,38 @@ steps = [{{ send = ["email"] }}]
 """,
     f"templates/{_DIGEST}/subject.txt": "{{ count }} in thread {{ thread }}, up to {{ number }}",
     f"templates/{_DIGEST}/text.txt": "{% for item in items %}item {{ item.number }};\n{% endfor %}",
+    f"templates/{_PUSH}/template.toml": f'description = "A push, else an email."\n{_NUMBER}',
+    f"templates/{_PUSH}/workflow.toml": f"""
+category = "{CATEGORY}"
+steps = [{{ send = ["push"], wait = "{3 * STEP_SECONDS}s" }}, {{ send = ["email"] }}]
+""",
+    f"templates/{_PUSH}/push.txt": "This is run {{ number }} of a drill.",
+    f"templates/{_PUSH}/subject.txt": "Drill {{ number }}",
+    f"templates/{_PUSH}/text.txt": "This is run {{ number }} of a drill.",
 }
 """The files that the drill adds to its configuration, by their paths."""
+_REQUIRED: Final = '[variables.added]\ntype = "line"\nsample = "a"\n'
+_EDITS: Final[Sequence[Mapping[str, str]]] = (
+    {"subject.txt": ", reworded"},
+    {"subject.txt": " {{ added }}", "template.toml": _REQUIRED},
+    {"subject.txt": " {{ broken"},
+    {},
+)
+
+
+def edited_files(edit: int) -> dict[str, str]:
+    """``CONFIG_FILES`` after so many edits: new wording, a required variable, an error, none."""
+    added = _EDITS[(edit - 1) % len(_EDITS)]
+    return {path: text + added.get(PurePath(path).name, "") for path, text in CONFIG_FILES.items()}
+
+
+@cache
+def _accepted_with(workflow: str) -> tuple[str, str]:
+    """The version and the packed files that an application has checked its runs against."""
+    folder = PurePath("templates", workflow)
+    paths = {PurePath(path): text for path, text in CONFIG_FILES.items()}
+    texts = {path.name: text for path, text in paths.items() if path.parent == folder}
+    return version_of(texts), pack(texts)
 
 
 class RunCase(StrEnum):
@@ -62,6 +97,8 @@ class RunCase(StrEnum):
     STOPPED = "number suppressed"
     OPTED_OUT = "opted out"
     OPTS_OUT = "opts out after the SMS"
+    ERASED = "erased after the SMS"
+    DEVICE_MOVES = "device moves during retries"
     ITEM = "digest item"
     OPTED_OUT_ITEM = "digest item, opted out"
 
@@ -85,17 +122,25 @@ class PlannedRun(TrafficItem):
     def addresses(self) -> dict[str, str]:
         return {"sms": f"+49170{self.owner:08d}", "email": f"{self.person}@example.com"}
 
+    @property
+    def device(self) -> str:
+        return example_device("android", self.person)
+
     def notification(self, http_url: str) -> Notification:
         is_item = self.run_case.is_item
+        moves = self.run_case is RunCase.DEVICE_MOVES
+        workflow = _DIGEST if is_item else _PUSH if moves else _FALLBACK
+        version, files = _accepted_with(workflow)
         return Notification(
             id=self.id,
             channel=PERSON,
             priority=self.priority,
             recipient=self.person,
-            template=_DIGEST if is_item else _FALLBACK,
+            template=workflow,
+            template_version=version,
             data={"number": self.number} | ({"thread": self.number % _THREADS} if is_item else {}),
             to=self.addresses if self.run_case is RunCase.NOT_STORED else {},
-        )
+        ).with_template_files(files)
 
 
 def people_traffic(plan: DrillPlan) -> tuple[PlannedRun, ...]:

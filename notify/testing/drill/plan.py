@@ -131,7 +131,7 @@ class Drill:
     @property
     def channels(self) -> tuple[str, ...]:
         if self.people:
-            return ("sms", "email", "person")
+            return ("sms", "email", "push", "person")
         if self.receipts:
             return ("sms", "webhook")
         return ("webhook",) if self.noisy else ("sms",) if self.replayed else CHANNELS

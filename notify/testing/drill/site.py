@@ -66,7 +66,12 @@ _QUEUES: Final[Mapping[str, Any]] = {
     "normal": {"concurrency": _CONCURRENCY},
 }
 _RUNS: Final[Mapping[str, Any]] = {"queues": _QUEUES, "retry": _RETRY, "send": _SEND}
-UNKNOWN: Final[Mapping[str, str]] = {"sms": "archive", "email": "resend", "webhook": "resend"}
+UNKNOWN: Final[Mapping[str, str]] = {
+    "sms": "archive",
+    "email": "resend",
+    "webhook": "resend",
+    "push": "resend",
+}
 # Quick, so that a short outage has a breaker open, half open and closed again.
 _BREAKER: Final[Mapping[str, Any]] = {
     "minimum": 10,
@@ -88,6 +93,13 @@ _PROVIDERS: Final[Mapping[str, Mapping[str, Any]]] = {
         "port": "${NOTIFY_SANDBOX_SMTP_PORT}",
         "security": "none",
         "sender": "drill@example.com",
+    },
+    "push": {
+        "name": "android",
+        "type": "profile",
+        "profile": "fcm",
+        "values": {"project": "drill"},
+        "sandbox": "${NOTIFY_SANDBOX_HTTP}",
     },
     # With a breaker, other than as shipped: in a drill every webhook goes to the same server.
     "webhook": {
@@ -321,6 +333,9 @@ def write_config(directory: Path, drill: Drill) -> None:
             values = {"send": {"unknown": UNKNOWN[name]}, "providers": [_PROVIDERS[name]]}
         if drill.receipts:
             # The gateway hangs up on a quarter of the texts, and is meant to get the next ones.
+            provider["breaker"] = {"enabled": False}
+        if name == "push":
+            # Every push is refused, and is meant to be retried until its device has moved.
             provider["breaker"] = {"enabled": False}
         if drill.replayed:
             # An open breaker would keep the texts in their queue, and they are meant to die.

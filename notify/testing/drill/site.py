@@ -66,12 +66,7 @@ _QUEUES: Final[Mapping[str, Any]] = {
     "normal": {"concurrency": _CONCURRENCY},
 }
 _RUNS: Final[Mapping[str, Any]] = {"queues": _QUEUES, "retry": _RETRY, "send": _SEND}
-UNKNOWN: Final[Mapping[str, str]] = {
-    "sms": "archive",
-    "email": "resend",
-    "webhook": "resend",
-    "push": "resend",
-}
+UNKNOWN: Final[Mapping[str, str]] = {"sms": "archive", "email": "resend", "webhook": "resend"}
 # Quick, so that a short outage has a breaker open, half open and closed again.
 _BREAKER: Final[Mapping[str, Any]] = {
     "minimum": 10,
@@ -321,7 +316,7 @@ def write_config(directory: Path, drill: Drill) -> None:
         values = {
             "queues": _QUEUES,
             "retry": _RETRY,
-            "send": {**_SEND, "unknown": UNKNOWN[name]},
+            "send": {**_SEND, "unknown": UNKNOWN.get(name, "resend")},
             "providers": [provider],
         }
         if drill.spare and name in _SPARES:

@@ -14,7 +14,7 @@ import socket
 import ssl
 import zlib
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
@@ -37,6 +37,7 @@ from notify.core.outcomes import (
 )
 from notify.loop import in_thread, on_loop
 from notify.providers.addresses import AddressForbidden, AddressGuard
+from notify.providers.http2_gate import ConnectionGate
 from notify.providers.http_loop import LoopTransfers
 from notify.providers.pycurl_internals import QUICK_EXIT, reports_refused_stream
 
@@ -268,6 +269,7 @@ class HttpClient:
         pool = self._pool
         handle = self._handle(pool)
         curl, transfer = handle.curl, handle.transfer
+        gate = pool.gate if self._http2 and handle.on_loop and self._guard is None else None
         curl.setopt(pycurl.URL, url)
         if request.body or request.method != "GET":
             curl.setopt(pycurl.POSTFIELDS, request.body)
@@ -280,13 +282,20 @@ class HttpClient:
             curl.setopt(pycurl.CONNECTTIMEOUT_MS, _milliseconds(connect_timeout))
         try:
             while True:
-                curl.setopt(pycurl.TIMEOUT_MS, _milliseconds(ends - monotonic()))
-                error = handle.perform(status_decides=request.status_decides)
-                status = curl.getinfo(pycurl.RESPONSE_CODE)
+                with gate.passage(ends) if gate else nullcontext(True) as may_connect:
+                    curl.setopt(pycurl.TIMEOUT_MS, _milliseconds(ends - monotonic()))
+                    transfer.may_connect = may_connect
+                    error = handle.perform(status_decides=request.status_decides)
+                    status = curl.getinfo(pycurl.RESPONSE_CODE)
+                    if gate and may_connect:
+                        gate.is_open = 200 <= status < 300
                 if status >= 200:
                     return transfer.response(status, finished=error is None)
                 # With HTTP/2, libcurl may write a request before it counts the bytes.
                 written = transfer.sent if self._http2 else curl.getinfo(pycurl.REQUEST_SIZE)
+                if gate and transfer.needs_connection and not written:
+                    gate.is_open = False
+                    continue
                 if transfer.repeats and not written:
                     # A reused connection closed before we wrote a byte, so it is safe to retry.
                     continue
@@ -363,6 +372,7 @@ class _Pool:
     idle_on_loop: list["_Handle"] = field(default_factory=list)
     handles_on_loop: int = 0
     shared_transfers: LoopTransfers | None = None
+    gate: ConnectionGate = field(default_factory=ConnectionGate)
 
     def close_if_idle(self) -> None:
         """Close the loop's connections, which the garbage collector would find only much later."""
@@ -376,6 +386,7 @@ class _Transfer:
 
     def __init__(self, guard: AddressGuard | None) -> None:
         self._guard = guard
+        self.may_connect = True
         self.begin()
 
     def begin(self, *, status_decides: bool = False) -> None:
@@ -384,6 +395,8 @@ class _Transfer:
         self._stop_at = math.inf
         self.body = bytearray()
         self.opened = False
+        # Whether libcurl wanted a new connection, although ``may_connect`` is false.
+        self.needs_connection = False
         self.refusal: AddressForbidden | None = None
         # Whether libcurl wanted to send the request a second time.
         self.repeats = False
@@ -421,6 +434,9 @@ class _Transfer:
         """Called with each address of the host, right before it is connected to."""
         if self.sent:
             self.repeats = True
+            return int(pycurl.SOCKET_BAD)
+        if not self.may_connect:
+            self.needs_connection = True
             return int(pycurl.SOCKET_BAD)
         try:
             if self._guard is not None:

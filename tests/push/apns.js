@@ -6,7 +6,8 @@ const fs = require("node:fs");
 const http2 = require("node:http2");
 
 const [cert, key, providerKey] = process.argv.slice(2).map((path) => fs.readFileSync(path));
-const server = http2.createSecureServer({ cert, key });
+// Like Apple, it allows one stream on a connection until a request has succeeded.
+const server = http2.createSecureServer({ cert, key, settings: { maxConcurrentStreams: 1 } });
 const attempts = new Map();
 const held = [];
 let sessions = 0;
@@ -25,6 +26,7 @@ function respond(stream, reply) {
   if (reply.do === "reset") return stream.close(http2.constants.NGHTTP2_INTERNAL_ERROR);
   if (reply.do === "cut") return stream.session.destroy();
   if (reply.do === "hang") return;
+  if (reply.after) return setTimeout(() => respond(stream, {}), reply.after);
   if (reply.do === "exclude") return stream.session.goaway(0, stream.id - 2);
   if (reply.together) {
     if (held.push(stream) === reply.together) held.splice(0).forEach((each) => respond(each, {}));
@@ -33,6 +35,10 @@ function respond(stream, reply) {
   if (reply.do === "goaway") {
     stream.session.last = stream.session.highest;
     stream.session.goaway(0, stream.session.last);
+  }
+  if (!reply.status && !stream.session.trusted && reply.do !== "goaway") {
+    stream.session.trusted = true;
+    stream.session.settings({ maxConcurrentStreams: 1000 });
   }
   stream.respond({ ":status": reply.status ?? 200, "apns-id": crypto.randomUUID(), ...reply.headers });
   stream.end(reply.body);

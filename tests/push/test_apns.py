@@ -136,7 +136,17 @@ def test_a_connection_outlives_the_usual_idle_time(apple, monkeypatch):
 def test_a_workers_concurrent_requests_share_a_connection(apple, loop):
     provider = apple.provider()
     sends = [partial(sent, provider, {"together": 20}) for _ in range(20)]
-    assert len(apple.sessions(*results(loop, *sends))) == 1
+    assert len(apple.sessions(*results(loop, partial(sent, provider)), *results(loop, *sends))) == 1
+
+
+@pytest.mark.promise
+def test_a_new_connection_carries_one_request_until_that_has_succeeded(apple, loop):
+    provider = apple.provider()
+    for _ in range(2):
+        sends = [partial(sent, provider, {"after": 30}) for _ in range(80)]
+        notifications = results(loop, *sends)
+        assert (len(apple.seen(*notifications)), len(apple.sessions(*notifications))) == (80, 1)
+        results(loop, partial(sent, provider, {"do": "goaway"}))
 
 
 @pytest.mark.parametrize(("minutes", "renewed"), [(19, False), (45, False), (50, True)])

@@ -20,11 +20,16 @@ class Case:
         assert error.retry_after == self.wait
 
 
-def fcm(status, name, code, expect, *, before=(), **more):
+def fcm(status, name, code, expect, *, before=(), message="An error", **more):
     own = {"@type": "type.googleapis.com/google.firebase.fcm.v1.FcmError", "errorCode": code}
     details = [*before, own] if code else [*before]
-    error = {"code": status, "message": "An error", "status": name, "details": details}
+    error = {"code": status, "message": message, "status": name, "details": details}
     return Case(status, json.dumps({"error": error}), expect, **more)
+
+
+def quota_of(subject):
+    kind = "type.googleapis.com/google.rpc.QuotaFailure"
+    return {"@type": kind, "violations": [{"subject": subject, "description": "Too many"}]}
 
 
 def apns(status, reason, expect, **more):
@@ -36,6 +41,7 @@ REFUSED, INVALID = "permanent refused", "permanent invalid"
 DENIED, BUSY = "temporary provider_denied", "temporary provider_busy"
 ERROR, UNLISTED = "temporary provider_error", "temporary provider_refused"
 SLOW = f"{BUSY} slow_down"
+QUOTA, ONE_DEVICE = (429, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED"), "temporary recipient_unavailable"
 BAD_REQUEST = {"@type": "type.googleapis.com/google.rpc.BadRequest", "fieldViolations": []}
 
 PUSH_ERRORS = {
@@ -51,8 +57,12 @@ PUSH_ERRORS = {
         fcm(401, "UNAUTHENTICATED", "THIRD_PARTY_AUTH_ERROR", REFUSED),
         fcm(401, "UNAUTHENTICATED", None, DENIED, requests=2),
         fcm(403, "PERMISSION_DENIED", None, DENIED),
-        fcm(429, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED", SLOW, wait=60),
-        fcm(429, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED", SLOW, wait=60, headers={"Retry-After": 5}),
+        fcm(*QUOTA, SLOW, wait=60, before=[quota_of("project:1")]),
+        fcm(*QUOTA, SLOW, wait=60, before=[quota_of("project:1")], headers={"Retry-After": 5}),
+        fcm(*QUOTA, SLOW, wait=60, message="Quota exceeded for consumer 'project_number:1'"),
+        fcm(*QUOTA, ONE_DEVICE, wait=60, before=[quota_of("projects/1/devices/a")]),
+        fcm(*QUOTA, ONE_DEVICE, wait=60, message="Device message rate exceeded"),
+        fcm(*QUOTA, ONE_DEVICE, wait=60),
         fcm(429, "RESOURCE_EXHAUSTED", None, SLOW, wait=90, headers={"Retry-After": 90}),
         fcm(503, "UNAVAILABLE", "UNAVAILABLE", BUSY, wait=30, headers={"Retry-After": 30}),
         fcm(500, "INTERNAL", "INTERNAL", ERROR),
@@ -90,6 +100,8 @@ PUSH_ERRORS = {
         Case(401, "", REFUSED),
         Case(403, "", REFUSED),
         Case(429, "", SLOW, wait=120, headers={"Retry-After": 120}),
+        Case(406, "", SLOW, wait=900, headers={"Retry-After": 900}),
+        Case(403, '{"reason": "BadJwtToken"}', DENIED),
         Case(500, "", ERROR),
         Case(502, "", ERROR),
         Case(503, "", BUSY),

@@ -237,12 +237,13 @@ class SuppressionSettings(Strict):
     """What a vendor's unsubscribe event stops. With "optional", the address still gets urgent email
     and that of required categories. With "all" it gets nothing, also after earlier events."""
     stop_words: tuple[_Keyword, ...] = (
-        *("STOP", "STOPALL", "UNSUBSCRIBE", "CANCEL", "END"),
-        *("QUIT", "REVOKE", "OPTOUT", "OPT OUT"),
+        *("STOP", "STOPALL", "STOP ALL", "UNSUBSCRIBE", "CANCEL", "END"),
+        *("QUIT", "REVOKE", "OPTOUT", "OPT OUT", "ARRET"),
     )
-    """An SMS reply that is exactly one of these, in any case, suppresses its sender."""
+    """An SMS reply that is one of these suppresses its sender. Case, accents and punctuation do not
+    matter."""
     start_words: tuple[_Keyword, ...] = ("START", "UNSTOP")
-    """An SMS reply that is exactly one of these removes its sender's earlier opt-out."""
+    """An SMS reply that is one of these removes its sender's earlier opt-out."""
 
     @model_validator(mode="after")
     def _check_words(self) -> Self:

@@ -82,6 +82,15 @@ def is_opt_out(reason: str, source: str, comment: str) -> bool:
     return source not in ("api", "operator") and bool(_REFUSED_BY_RECIPIENT.search(comment))
 
 
+def shortened_reason(reason: str, length: int) -> str:
+    """Cuts a reason to a length, and keeps the word that makes it a STOP or a complaint."""
+    found = _STOP_OR_COMPLAINT.search(reason)
+    if found is None or found.end() <= length:
+        return reason[:length]
+    start = min(found.start(), len(reason) - length + 1)
+    return f"…{reason[start : start + length - 1]}"
+
+
 def fold(changes: Iterable[Change]) -> dict[str, str]:
     """Returns a subject's fields after its changes, which are given oldest first.
 

@@ -1,6 +1,7 @@
 """STOP and START: a recipient's reply, as it travels on the queue of receipts."""
 
 import json
+import unicodedata
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Final, get_type_hints
@@ -35,8 +36,17 @@ _TYPES: Final = get_type_hints(Reply)
 
 
 def keyword_form(text: str) -> str:
-    """Returns a text as keywords are compared: in capitals, and without spare white space."""
-    return " ".join(text.upper().split())
+    """Returns a text as keywords are compared: its words in capitals, without accents.
+
+    Punctuation and symbols separate words, unless the text has nothing else.
+    """
+    letters = (
+        each if unicodedata.category(each)[0] in "LMN" else " "
+        for each in unicodedata.normalize("NFKD", text)
+        if not "\u0300" <= each <= "\u036f" and not "\ufe00" <= each <= "\ufe0f"
+    )
+    words = unicodedata.normalize("NFC", "".join(letters)).split() or text.split()
+    return " ".join(words).upper()
 
 
 def encode_reply(reply: Reply) -> Message:

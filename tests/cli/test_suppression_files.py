@@ -108,3 +108,17 @@ def test_an_export_restores_every_entry(offline, import_, stored, tmp_path):
     after = stored.get_many(pairs)
     assert [each.recipient for each in after[:-1]] == [each.recipient for each in before[:-1]]
     assert {each.source for each in after} == {"texts"}
+
+
+@pytest.mark.parametrize(
+    ("reason", "protected"),
+    [
+        ("Recipient marked the message as spam", True),
+        ("The customer called and asked us to stop all messages from now on", True),
+        ("The mailbox has not existed for a very long time", False),
+    ],
+)
+def test_a_complaint_is_recognised_from_its_whole_reason(import_, stored, reason, protected):
+    import_(f"email,reason\nada@example.com,{reason}\n", "--yes")
+    entry = stored.get("email", "ada@example.com")
+    assert (entry.protected, len(entry.reason)) == (protected, 32)

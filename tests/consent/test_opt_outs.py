@@ -1,5 +1,6 @@
 """From a vendor's event, a reply or an API call to what is sent, with real processes."""
 
+import hmac
 import json
 from contextlib import closing
 from dataclasses import replace
@@ -22,12 +23,13 @@ from notify.operations.api_keys import create_key
 from notify.stores import Stores
 from notify.testing.sandbox import Sandbox, SandboxClient
 from tests.deployment import Deployment, sms
+from tests.providers.vendors.signing import Telnyx, base64
 from tests.vhosts import new_vhost
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.xdist_group("opt-outs")]
 
-SECRET = "k" * 44
+SECRET, TELNYX = "k" * 44, Telnyx()
 # These providers only take replies: no number in the tests is in their country.
 VENDORS = """
 [[providers]]
@@ -44,6 +46,20 @@ profile = "vonage"
 countries = ["+352"]
 values = { key = "k", sender = "Notify" }
 secrets = { api_secret_file = "secret", signature_secret_file = "secret" }
+[[providers]]
+name = "telnyx"
+type = "profile"
+profile = "telnyx"
+countries = ["+352"]
+values = { sender = "+15550100" }
+secrets = { api_key_file = "secret", public_key_file = "telnyx" }
+[[providers]]
+name = "plivo"
+type = "profile"
+profile = "plivo"
+countries = ["+352"]
+values = { auth_id = "MA1", sender = "Notify" }
+secrets.auth_token_file = "secret"
 """
 KEYS = {
     "crm": {"scopes": ["suppress", "suppressions"]},
@@ -74,6 +90,7 @@ def site(tmp_path_factory, servers):
         )
         for name, text in {
             "secrets/secret": SECRET,
+            "secrets/telnyx": TELNYX.key,
             "notify.toml": f'[receipts]\nurl = "{site.api_url}/receipts"\nsecret_file = "secret"\n',
             "categories.toml": '[account]\ntitle = "Account"\nrequired = true\n',
             "callbacks.toml": callbacks,
@@ -203,6 +220,50 @@ def vonage(site, sender, text, secret=SECRET, **more):
     auth = Auth(api_key="k", signature_secret=secret, signature_method="sha256")
     fields["sig"] = auth.sign_params(fields)
     return requests.get(url_of(site, "vonage"), params=fields, timeout=30)
+
+
+def telnyx(site, sender, text):
+    from telnyx.types import MessagingInboundMessagePayload
+
+    fields = {"id": uuid4().hex, "from": {"phone_number": sender}, "text": text}
+    payload = MessagingInboundMessagePayload.model_validate(fields).to_dict(mode="json")
+    body = json.dumps({"data": {"event_type": "message.received", "payload": payload}}).encode()
+    return requests.post(url_of(site, "telnyx"), body, headers=TELNYX.headers(body), timeout=30)
+
+
+def plivo(site, sender, text):
+    url, form = (
+        url_of(site, "plivo"),
+        {"MessageUUID": uuid4().hex, "From": sender[1:], "Text": text},
+    )
+    signature = base64(hmac.digest(SECRET.encode(), f"{url}054".encode(), "sha256"))
+    headers = {"X-Plivo-Signature-V2": signature, "X-Plivo-Signature-V2-Nonce": "054"}
+    return requests.post(url, data=form, headers=headers, timeout=30)
+
+
+@pytest.mark.parametrize("vendor", [telnyx, plivo])
+def test_start_lifts_the_opt_out_that_the_provider_has_reported(site, number, vendor):
+    suppressions, comment = site.stores.suppressions, "the recipient has opted out with STOP"
+    suppressions.add("sms", number, reason="recipient_refused", source=vendor.__name__, by=comment)
+    assert vendor(site, number, "START").status_code == 200
+    assert suppressions.get("sms", number) is None
+    assert vendor(site, number, "Stop").status_code == 200
+    assert suppressions.get("sms", number).protected
+
+
+@pytest.mark.parametrize(
+    ("text", "stops"),
+    [
+        *((each, True) for each in ("Stop.", "STOP!", "STOP ALL", "OPT-OUT", "ARRET", "Arrêt")),
+        *((each, True) for each in ('"stop"', "stop 🛑", "ＳＴＯＰ", "stop\u200b", "stop ❤️")),
+        *((each, False) for each in ("Please don't stop", "Bus stop", "stopped", "?", "stop2")),
+    ],
+)
+def test_punctuation_and_accents_do_not_matter_and_a_sentence_is_no_keyword(
+    site, number, text, stops
+):
+    assert vonage(site, number, text).status_code == 200
+    assert (site.stores.suppressions.get("sms", number) is not None) == stops
 
 
 @pytest.mark.parametrize("vendor", [twilio, vonage])

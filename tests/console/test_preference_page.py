@@ -152,6 +152,17 @@ def test_following_the_link_changes_nothing(url, people, key, method):
     assert response.headers["Referrer-Policy"] == "no-referrer"
 
 
+@pytest.mark.parametrize("ending", ["", "\r\n"])
+@pytest.mark.parametrize(
+    "kind", [None, "text/plain", "application/x-www-form-urlencoded", "multipart/form-data"]
+)
+def test_one_click_works_under_any_content_type(url, people, key, kind, ending):
+    headers = {"Content-Type": kind} if kind else {}
+    body = f"List-Unsubscribe=One-Click{ending}"
+    assert httpx.post(url, content=body, headers=headers, timeout=30).status_code == 200
+    assert [each.enabled for each in people.get_by_key(key).preferences] == [False]
+
+
 def test_a_post_without_a_known_request_changes_nothing(site, url, people, key):
     general = site.settings.links.preferences_url(key)
     for target, options, status in [

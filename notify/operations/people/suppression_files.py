@@ -8,7 +8,7 @@ from typing import Final, TextIO, cast
 
 from notify.batches import Row
 from notify.core.channels import CHANNELS, RECIPIENT_CHECKS
-from notify.core.consent import ERASED, Scope
+from notify.core.consent import ERASED, Scope, shortened_reason
 from notify.core.recipient_syntax import trim
 from notify.core.times import utc
 from notify.errors import InvalidInput, InvalidNotification
@@ -86,7 +86,7 @@ def _entry(cells: dict[str, str], region: str | None) -> ImportedSuppression:
         channel=channel,
         recipient=recipient,
         recipient_key=key,
-        reason=_one_line(cells["reason"])[:32],
+        reason=shortened_reason(_one_line(cells["reason"]), 32),
         source=_one_line(cells["source"])[:32],
         by=_one_line(cells["by"])[:64],
         scope=cast("Scope", scope),

@@ -6,6 +6,7 @@ because emails are forwarded.
 
 import hashlib
 import logging
+import re
 import time
 from base64 import b64encode
 from collections import defaultdict
@@ -37,6 +38,8 @@ _BY_PAGE: Final = "recipient (preference page)"
 _BY_ONE_CLICK: Final = "recipient (one-click unsubscribe)"
 _MAX_FIELDS: Final = 4000
 _STYLE: Final = (files(__package__) / "page.css").read_text(encoding="utf-8")
+# Some mail clients send this without the content type of a form, or with a line break.
+_ONE_CLICK: Final = re.compile(rb"\s*List-Unsubscribe=One-Click\s*", re.IGNORECASE)
 _STYLE_HASH: Final = b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
 _HEADERS: Final = {
     "Content-Security-Policy": (
@@ -63,8 +66,11 @@ async def preference_page(token: str, request: Request, services: ServicesDep) -
         return _render(request, services, 404, problem="invalid")
     change = None
     if request.method == "POST":
-        async with request.form(max_files=0, max_fields=_MAX_FIELDS) as form:
-            change = _requested_change(form, link, services)
+        if link.category and _ONE_CLICK.fullmatch(await request.body()):
+            change = _requested_change({"List-Unsubscribe": "One-Click"}, link, services)
+        else:
+            async with request.form(max_files=0, max_fields=_MAX_FIELDS) as form:
+                change = _requested_change(form, link, services)
         if change is None:
             expected = "List-Unsubscribe=One-Click" if link.category else "the page's form"
             return PlainTextResponse(f"Nothing was changed. Expected {expected}.\n", 400, _HEADERS)
@@ -88,7 +94,7 @@ def _requested_change(
     # All channels, or a workflow would fall back from the unsubscribed email to SMS. It is stored
     # even if the category is unknown, as it is while its file has an error.
     whole_category = {link.category: {ALL_CHANNELS: False}}
-    if form.get("List-Unsubscribe") == "One-Click":
+    if str(form.get("List-Unsubscribe")).strip() == "One-Click":
         return whole_category, _BY_ONE_CLICK
     return (whole_category, _BY_PAGE) if form.get("action") == "unsubscribe" else None
 

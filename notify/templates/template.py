@@ -32,6 +32,7 @@ from notify.templates.formats import DEFAULT_LANGUAGE, FormatOptions, find_local
 from notify.templates.languages import (
     fallbacks,
     is_same_language,
+    matches,
     read_language,
     requested_language,
 )
@@ -260,11 +261,13 @@ class Template:
     ) -> tuple[dict[str, str], str | None]:
         """The channel's files in the best folder for a language, and their language if known."""
         own = self._declaration.language
-        for tag in fallbacks(language) if language else ():
-            subfolder = self._folder.translations.get(tag)
+        translations = self._folder.translations
+        available = {*translations, own or DEFAULT_LANGUAGE}
+        for tag in matches(language, available) if language and translations else ():
+            subfolder = translations.get(tag)
             if subfolder and (files := self._folder.content(channel, subfolder)):
                 return files, tag
-            if tag == own:
+            if tag == (own or DEFAULT_LANGUAGE):
                 break
         if own is None and language and self.languages:
             own = DEFAULT_LANGUAGE
@@ -403,9 +406,12 @@ def _format_language(requested: str | None, written_in: str | None) -> str | Non
 
     A recipient's region refines it, so that de-CH gets the text of de with Swiss numbers.
     """
-    if requested and (written_in is None or is_same_language(requested, written_in)):
-        return written_in if written_in and requested in fallbacks(written_in) else requested
-    return written_in
+    if requested is None or written_in is None:
+        return requested or written_in
+    # Another code for the same language, such as iw for he, is not one that all browsers know.
+    has_same_code = fallbacks(requested)[-1] == fallbacks(written_in)[-1]
+    refines = has_same_code and is_same_language(requested, written_in)
+    return requested if refines and requested not in fallbacks(written_in) else written_in
 
 
 def _read_toml(model: type[_Model], path: Path, text: str) -> _Model:

@@ -55,6 +55,30 @@ def test_each_channel_comes_from_the_nearest_folder_that_has_it(tmp_path, langua
     assert (mail.subject, mail.body, mail.html) == (email, email, None if email == "pt" else "own")
 
 
+@pytest.mark.parametrize(
+    ("folders", "requested", "expected"),
+    [
+        *(("zh-CN zh-TW", each, "zh-CN") for each in ("zh_Hans_CN", "zh-Hans", "zh", "zh-SG")),
+        *(("zh-CN zh-TW", each, "zh-TW") for each in ("zh-Hant-TW", "zh-Hant", "zh-HK")),
+        ("zh zh-Hant", "zh-TW", "zh-Hant"),
+        ("zh", "zh-TW", "zh"),
+        ("he", "iw-IL", "he"),
+        ("nb", "no", "nb"),
+        ("no nn", "nb-NO", "no"),
+        ("id", "in", "id"),
+        ("pt-BR", "pt", "pt-BR"),
+        ("pt-BR pt", "pt", "pt"),
+        ("de-AT de-DE", "de-CH", "de-DE"),
+        ("sr sr-Latn", "sr-ME", "sr-Latn"),
+        ("en-GB", "en-US", "own"),
+        ("en-GB", "en-GB-oxendict", "en-GB"),
+    ],
+)
+def test_other_spellings_of_a_language_find_its_folder(tmp_path, folders, requested, expected):
+    files = PLAIN | {"sms.txt": "own"} | {f"{each}/sms.txt": each for each in folders.split()}
+    assert load(tmp_path, files).render("sms", {}, language=requested).body == expected
+
+
 def test_the_own_folder_counts_as_its_declared_language(tmp_path):
     files = {"template.toml": declared(settings='language = "pt-BR"'), "sms.txt": "own"}
     template = load(tmp_path, files | {"pt/sms.txt": "pt"})

@@ -2,7 +2,7 @@
 
 import re
 import tomllib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib.resources import files
@@ -11,7 +11,7 @@ from typing import Final
 from notify.config.preference_page import PageTexts
 from notify.core.channels import PREFERENCE_CHANNELS, channel_title
 from notify.templates.formats import text_direction
-from notify.templates.languages import fallbacks, read_language
+from notify.templates.languages import fallbacks, matches, read_language
 
 _DEFAULT: Final = "en"
 _ACCEPTED: Final = re.compile(
@@ -34,8 +34,7 @@ class Translation:
 
     def choose(self, by_language: Mapping[str, str]) -> str:
         """Returns the best translation of a category's text, or else its first."""
-        tag = next((each for each in self.wanted if each in by_language), next(iter(by_language)))
-        return by_language[tag]
+        return by_language[_best(self.wanted, by_language) or next(iter(by_language))]
 
 
 def translate(
@@ -47,13 +46,17 @@ def translate(
     then from English. A channel without any label is shown by its title.
     """
     tags = [stored.lower()] if stored else []
-    wanted = [each for tag in (*tags, *_accepted(accept_language)) for each in fallbacks(tag)]
-    language = next((tag for tag in wanted if tag in own or tag in _built_in()), _DEFAULT)
+    wanted = [*tags, *_accepted(accept_language)]
+    language = _best(wanted, {*own, *_built_in()}) or _DEFAULT
     texts = {channel: channel_title(channel) for channel in PREFERENCE_CHANNELS}
     for tag in (_DEFAULT, *reversed(fallbacks(language))):
         texts |= _built_in().get(tag, {})
         texts |= own[tag].model_dump(exclude_none=True) if tag in own else {}
     return Translation(language=read_language(language), texts=texts, wanted=wanted)
+
+
+def _best(wanted: Sequence[str], available: Collection[str]) -> str | None:
+    return next((each for tag in wanted for each in matches(tag, available)), None)
 
 
 def _accepted(header: str) -> list[str]:

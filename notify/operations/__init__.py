@@ -8,6 +8,5 @@
 - ``exporter``, ``heartbeat``: the process that measures what belongs to no worker
 
 Touches RabbitMQ, Redis and the archive through their packages. The doctor also reads file
-modes and runs ``systemctl show``. Only cancelling, retrying, erasing and heartbeats change
-anything. Imports no third-party package.
+modes and runs ``systemctl show``.
 """

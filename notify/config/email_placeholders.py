@@ -43,6 +43,6 @@ def carried_by(placeholders: Set[str]) -> frozenset[str]:
 def has_mistyped_attachment(notification: Notification) -> bool:
     """Whether an attachment's name suggests another type than the attachment has."""
     return any(
-        mimetypes.guess_type(each.name)[0] not in (None, each.type)
+        mimetypes.guess_type(each.name)[0] not in (None, each.type.partition(";")[0])
         for each in notification.attachments
     )

@@ -9,26 +9,20 @@ import re
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import cache
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.email_fields import has_unsafe_characters
+from notify.core.media_types import MEDIA_TYPE, media_type, normalised_type
 from notify.errors import InvalidNotification
-
-if TYPE_CHECKING:
-    import mimetypes
 
 FOLDER: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
 MAX_ATTACHMENTS: Final = 20
 _MAX_PATH: Final = 512
 _MAX_NAME: Final = 200
 _SHA256: Final = re.compile(r"[0-9a-f]{64}")
-# Parts of these types have rules of their own, and must not be encoded.
-_TYPE: Final = re.compile(r"(?!message/|multipart/)[a-z]{1,20}/[a-z0-9][a-z0-9.+-]{0,99}")
 # These characters need no escaping, neither in a cid: URL nor in a header.
 _INLINE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]*")
-_COMPRESSED_TYPES: Final = {"gzip": "application/gzip", "bzip2": "application/x-bzip2"}
 _FILE_KEYS: Final = ("folder", "file", "sha256", "size", "type")
 _CONTENT_KEYS: Final = frozenset({"filename", "content", "type", "inline"})
 
@@ -59,7 +53,7 @@ class Attachment:
             raise _invalid("sha256 must be 64 hexadecimal digits")
         if isinstance(self.size, bool) or not isinstance(self.size, int) or self.size < 0:
             raise _invalid("size must be a number of bytes")
-        if not _matches(_TYPE, self.type):
+        if not _matches(MEDIA_TYPE, self.type):
             raise _invalid("type must be a media type like application/pdf, for one file")
         if not isinstance(self.inline, bool):
             raise _invalid("inline must be true or false")
@@ -85,17 +79,20 @@ class Attachment:
     ) -> Self:
         """Creates an attachment that travels in the notification, so workers need no folder.
 
-        By default, the media ``type`` follows from the file name. Raises ``InvalidNotification``.
+        By default, the media ``type`` follows from the file name. It may have parameters, as in
+        ``text/calendar; method=REQUEST``. Raises ``InvalidNotification``.
         """
         if not isinstance(content, bytes | bytearray | memoryview):
             raise _invalid("content must be bytes")
         data = bytes(content)
+        if not type:
+            type = media_type(filename, inline=inline is True)
         return cls(
             folder="",
             file=filename,
             sha256=_sha256(data),
             size=len(data),
-            type=type.lower() if type and isinstance(type, str) else type or media_type(filename),
+            type=normalised_type(type) if isinstance(type, str) else type,
             inline=inline,
             content=data,
         )
@@ -135,25 +132,6 @@ class Attachment:
                 " or with filename, content, type, inline"
             )
         return cls(**values)
-
-
-def media_type(file: str) -> str:
-    """Returns the media type that a file's name suggests."""
-    found, compression = _media_types().guess_type(f"./{file}")
-    if compression is not None:
-        found = _COMPRESSED_TYPES.get(compression)
-    # An attached email is sent as a plain file, not as a nested message.
-    if not found or found.startswith(("message/", "multipart/")):
-        return "application/octet-stream"
-    return found
-
-
-@cache
-def _media_types() -> "mimetypes.MimeTypes":
-    """Python's built-in table only: the machine's would differ from host to host."""
-    import mimetypes
-
-    return mimetypes.MimeTypes()
 
 
 def _decode(text: Any) -> bytes:

@@ -5,7 +5,8 @@ from collections.abc import Sequence
 
 from notify.config import Settings
 from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, read_below
-from notify.core.attachments import Attachment, check_path, media_type
+from notify.core.attachments import Attachment, check_path
+from notify.core.media_types import media_type
 from notify.errors import InvalidNotification
 
 
@@ -33,7 +34,7 @@ def attach(settings: Settings, folder: str, file: str, *, inline: bool = False) 
         file=file,
         sha256=hashlib.sha256(content).hexdigest(),
         size=len(content),
-        type=media_type(file),
+        type=media_type(file, inline=inline),
         inline=inline,
     )
 

@@ -6,6 +6,7 @@ from base64 import b64encode
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import starmap
 from typing import Any, Final
 
 from notify.config import AttachmentSettings
@@ -14,6 +15,7 @@ from notify.config.receipts import ReceiptAddress
 from notify.core.attachments import Attachment
 from notify.core.copies import LeftOut
 from notify.core.email_fields import Mailbox
+from notify.core.media_types import outgoing_type
 from notify.core.notification import Notification
 from notify.core.outcomes import Outcome, PermanentFailure, Reason, Receipt
 from notify.core.recipient_syntax import address_problem
@@ -106,12 +108,17 @@ def _mailbox_values(field: str, mailboxes: Sequence[Mailbox]) -> dict[str, Any]:
 
 
 def _attachment(attachment: Attachment, content: bytes) -> dict[str, str]:
+    essence, parameters = outgoing_type(attachment.type, attachment.name, content)
     item = {
         "name": attachment.name,
-        "type": attachment.type,
+        "type": "; ".join([essence, *starmap(_parameter, parameters.items())]),
         "base64": b64encode(content).decode(),
         "disposition": "inline" if attachment.inline else "attachment",
     }
     if attachment.inline:
         item |= {"cid": attachment.file, "cid_url": f"cid:{attachment.file}"}
     return item
+
+
+def _parameter(name: str, value: str) -> str:
+    return f"{name}={value}" if set(value).isdisjoint(" ,:/") else f'{name}="{value}"'

@@ -27,6 +27,7 @@ from notify.config.folders import FileMissing, FileTooLarge, FolderUnreadable, r
 from notify.core.attachments import Attachment
 from notify.core.copies import LeftOut
 from notify.core.email_fields import COPY_FIELDS, MAX_NAME, Mailbox
+from notify.core.media_types import outgoing_type
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import ConfigError
@@ -372,9 +373,11 @@ def _read_files(
 def _file_part(attachment: Attachment, content: bytes) -> MIMEPart:
     part = MIMEPart(policy=_POLICY)
     disposition = "inline" if attachment.inline else "attachment"
+    essence, parameters = outgoing_type(attachment.type, attachment.name, content)
     part.set_content(
         content,
-        *attachment.type.split("/"),
+        *essence.split("/"),
+        params=parameters,
         disposition=f"{disposition};\r\n {_filename(attachment.name)}",
         cid=f"<{attachment.file}>" if attachment.inline else None,
     )

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from notify.config import AttachmentSettings
 from notify.core.attachments import Attachment
 from notify.core.notification import Notification
+from notify.errors import InvalidNotification
 
 from .values import TEXTS, mail, mail_settings, written
 
@@ -138,3 +139,47 @@ def test_each_provider_has_a_sender_of_its_own() -> None:
         assert message["From"].addresses[0].display_name == (sender.sender_name or "")
         assert message["Reply-To"] == sender.reply_to
         assert content.index(b"\r\nTo: ") < content.index(b"\r\nSubject: ")
+
+
+INVITATION = "BEGIN:VCALENDAR\r\nMETHOD:REQUEST\r\nSUMMARY:Grüße\r\nEND:VCALENDAR\r\n".encode()
+SHEET = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "given", "essence", "parameters"),
+    [
+        ("notes.txt", "Grüße".encode(), None, "text/plain", {"charset": "utf-8"}),
+        ("list.csv", "Zoë".encode(), "text/csv", "text/csv", {"charset": "utf-8"}),
+        ("old.txt", "Grüße".encode("latin-1"), None, "text/plain", {}),
+        (
+            "a.txt",
+            b"\xfc",
+            "Text/Plain;Charset=ISO-8859-1",
+            "text/plain",
+            {"charset": "ISO-8859-1"},
+        ),
+        ("a.ics", INVITATION, None, "text/calendar", {"method": "REQUEST", "charset": "utf-8"}),
+        ("a", b"", 'text/calendar; method="CANCEL"', "text/calendar", {"method": "CANCEL"}),
+        ("a.XLSX", b"PK", None, SHEET, {}),
+    ],
+)
+def test_an_attachment_arrives_with_its_type_and_parameters(
+    name, content, given, essence, parameters
+):
+    email = mail(attachments=(Attachment.from_bytes(name, content, type=given),))
+    queued = Notification.from_dict(email.to_dict())
+    (part,) = message_from_bytes(written(queued), policy=SMTP).iter_attachments()
+    assert (part.get_content_type(), dict(part["Content-Type"].params)) == (essence, parameters)
+    assert (part.get_payload(decode=True), part.get_filename()) == (content, name)
+
+
+@pytest.mark.parametrize(
+    "given", ["text/plain; a=b\r\nBcc: x", 'text/plain; a="', "text/plain; name=b.exe", "a/b; c"]
+)
+def test_a_parameter_cannot_add_a_header_or_rename_the_file(given):
+    with pytest.raises(InvalidNotification, match="type must be a media type"):
+        Attachment.from_bytes("a.txt", b"", type=given)
+
+
+def test_a_webp_image_can_be_inline_without_a_type():
+    assert Attachment.from_bytes("logo.webp", b"RIFF", inline=True).type == "image/webp"

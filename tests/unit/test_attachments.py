@@ -55,7 +55,7 @@ BAD: list[tuple[str, Any]] = [
     ("size", "7"),
     ("type", "pdf"),
     ("type", "Application/PDF"),
-    ("type", "text/html; charset=utf-8"),
+    ("type", "text/html; charset"),
     ("type", "message/rfc822"),
     ("type", "multipart/mixed"),
     ("type", "a/b\r\nX: y"),

@@ -1,5 +1,6 @@
 """``notify person import`` and ``export``: the stored people as a file."""
 
+from collections.abc import Iterable, Iterator
 from functools import partial
 
 import click
@@ -13,6 +14,7 @@ from notify.cli.context import (
     json_option,
     pass_context,
     show,
+    warn,
     yes_option,
 )
 from notify.cli.table_files import (
@@ -24,12 +26,19 @@ from notify.cli.table_files import (
     valid_rows,
 )
 from notify.cli.table_options import table_options
+from notify.errors import LedgerUnavailable
+from notify.ledger.consent.people import PersonUpdate
 from notify.operations.people.directory import People
 from notify.operations.people.people_files import people_columns, read_people, write_people
 
 
 @click.command("import")
 @click.argument("path", metavar="FILE", type=NamedFile(read=True))
+@click.option(
+    "--override-opt-outs",
+    is_flag=True,
+    help="Also switch on what recipients have switched off themselves.",
+)
 @on_error_option
 @table_options
 @yes_option
@@ -40,6 +49,7 @@ def import_(
     context: Context,
     /,
     path: str,
+    override_opt_outs: bool,
     on_error: str,
     encoding: str | None,
     sheet: str | None,
@@ -52,23 +62,58 @@ def import_(
     FILE is CSV, a workbook or JSON, or - for standard input. It needs a column "id", and may have
     an address under each channel's name (such as email or sms), language, zone, quiet, devices,
     and preference.CATEGORY or preference.CATEGORY.CHANNEL with on or off. An empty cell changes
-    nothing, and an import can be repeated.
+    nothing, and an import can be repeated. An opt-out that the recipient made stays, and the rows
+    that contradict one are counted.
     """
     columns = people_columns(ignore_extra=ignore_extra_columns)
     with open_table(context, path, columns, encoding, sheet) as table:
         read = partial(read_people, table, context.settings)
         kinds, invalid = check_rows(table.name, read(), on_error, lambda row: row.action)
-        store = context.stores.people
-        changed = store.update_many(valid_rows(read()), by=context.by) if yes else None
+        rows, changed = valid_rows(read()), None
+        contradicting: int | None
+        if yes:
+            changed, contradicting = context.stores.people.update_many(
+                rows if override_opt_outs else _unless_lost(context, rows),
+                by=context.by,
+                override_opt_outs=override_opt_outs,
+            )
+        else:
+            contradicting = _count_contradicting(context, rows)
     valid = kinds.total()
     lines = [f"{valid} in the file", *([f"{invalid} rejected"] if invalid else [])]
+    if contradicting:
+        effect = "kept; --override-opt-outs reverses it"
+        if override_opt_outs:
+            effect = "reversed" if yes else "will be reversed"
+        lines.append(f"{contradicting} against an opt-out that the recipient made: {effect}")
     if changed is None:
         lines.append("nothing was imported; repeat with --yes")
     else:
         lines.append(f"{changed} stored or changed, {valid - changed} unchanged")
     facts = {"done": yes, "valid": valid, "rejected": invalid, "changed": changed}
+    facts["against_opt_outs"] = contradicting
     show(facts, "\n".join(lines), as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
+
+
+def _count_contradicting(context: Context, rows: Iterable[PersonUpdate]) -> int | None:
+    """Returns None without Redis, which checking the file itself does not need."""
+    try:
+        return context.stores.people.count_contradicting(_unless_lost(context, rows), by=context.by)
+    except LedgerUnavailable as error:
+        warn(f"rows against recipients' opt-outs cannot be counted: {error}")
+        return None
+
+
+def _unless_lost(context: Context, rows: Iterable[PersonUpdate]) -> Iterator[PersonUpdate]:
+    """Refuses the first row with preferences if opt-outs may exist only in the archive."""
+    checked = False
+    for row in rows:
+        if not checked and (row.choices or row.known_preferences):
+            checked = True
+            if context.stores.ledger.consent.state().lost_at:
+                raise LedgerUnavailable("Redis has lost opt-outs: see notify runbook consent-lost")
+        yield row
 
 
 @click.command()

@@ -16,6 +16,8 @@ DEVICES: Final = "device:"
 SUPPRESSIONS: Final = "b:"
 ERASED: Final = "erased"
 """The action of an erasure, and the recipient of a suppression that has only its hash."""
+BY_RECIPIENT: Final = "recipient ("
+"""How the author of a change begins if the recipient made it, as in "recipient (START)"."""
 OPTED_OUT: Final = "opted_out"
 """The reason of a suppression after a STOP, a complaint or an unsubscribe event."""
 

@@ -142,3 +142,73 @@ def test_memory_does_not_grow_with_the_number_of_people(run):
     small = peak(1000)
     # Keeping the rows would take about 1 kB each.
     assert peak(5000) - small < 4000 * 200
+
+
+PAGE = "recipient (preference page)"
+NEWS_OFF, EMAIL_OFF = {"news": {"*": False}}, {"news": {"email": False}}
+LATER_ON = (
+    '"[{""category"":""news"",""channel"":""*"",""enabled"":true,""by"":""crm"",'
+    '""at"":""2999-01-01T00:00:00Z""}]"'
+)
+
+
+def gets_news(people, channel="email"):
+    chosen = people.get("u1").preference("news", channel)
+    return chosen is None or chosen.enabled
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("opt_out", [NEWS_OFF, EMAIL_OFF])
+@pytest.mark.parametrize(
+    ("column", "cell"),
+    [
+        ("preference.news", "yes"),
+        ("preference.news.email", "on"),
+        ("preferences", '"{""news"":{""*"":null}}"'),
+        ("preferences", LATER_ON),
+    ],
+)
+def test_an_import_reverses_a_recipients_opt_out_only_on_request(
+    run, people, stores, opt_out, column, cell
+):
+    stores.people.set_preferences(person_key("u1"), opt_out, by=PAGE)
+    text = f"id,email,{column}\nu1,u1@example.com,{cell}\nu2,u2@example.com,{cell}\n"
+    Path("people").write_text(text)
+    dry = run("person", "import", "people").out
+    assert "1 against an opt-out that the recipient made: kept" in dry
+    assert [each.id for each in people] == [None]
+
+    assert json.loads(imported(run, text, "--json").out)["against_opt_outs"] == 1
+    assert (gets_news(people), people.get("u1").addresses) == (False, {"email": "u1@example.com"})
+
+    assert "recipient made: reversed" in imported(run, text, "--override-opt-outs").out
+    assert gets_news(people)
+
+
+@pytest.mark.parametrize("history", ["confirmed", "repeated by an import", "erased"])
+def test_an_opt_out_stays_the_recipients(run, people, stores, history):
+    off = "id,preference.news\nu1,off\n"
+    if history == "confirmed":
+        imported(run, off)
+        stores.people.set_preferences(person_key("u1"), NEWS_OFF, by=PAGE)
+    else:
+        stores.people.set_preferences(person_key("u1"), EMAIL_OFF, by=PAGE)
+        if history == "erased":
+            people.erase("u1")
+        else:
+            assert "against" not in imported(run, off).out
+
+    assert "1 against" in imported(run, "id,preference.news\nu1,on\n").out
+    assert (gets_news(people), gets_news(people, "sms")) == (False, history != "confirmed")
+
+
+def test_an_import_reverses_its_own_opt_out(run, people):
+    imported(run, "id,preference.news\nu1,off\n")
+    assert "against" not in imported(run, "id,preference.news\nu1,on\n").out
+    assert gets_news(people)
+
+
+def test_preferences_are_not_imported_while_redis_lacks_opt_outs(run, people, stores):
+    stores.consent_sync.mark_lost()
+    refused = imported(run, "id,preference.news\nu1,on\n")
+    assert (refused.code, "has lost opt-outs" in refused.err, [*people]) == (4, True, [])

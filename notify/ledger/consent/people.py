@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.consent import person_subject
@@ -56,6 +56,14 @@ class PersonUpdate:
     unregister: Sequence[str] = field(default=(), repr=False)
     known_devices: Sequence[RegisteredDevice] = ()
     known_preferences: Sequence[Preference] = ()
+
+
+class Imported(NamedTuple):
+    """How many changes have ``changed`` something, and how many were ``contradicting``: they asked
+    to end an opt-out that the recipient had made."""
+
+    changed: int
+    contradicting: int
 
 
 class PersonStore:
@@ -144,19 +152,31 @@ class PersonStore:
         self._replication.confirm(self._prefix, changed, after)
         return after.reply
 
-    def update_many(self, updates: Iterable[PersonUpdate], *, by: str) -> int:
-        """Makes the changes, hundreds in each round trip. Returns how many changed something."""
-        rest, changed = iter(updates), 0
-        while commands := [self._update_command(each, by) for each in islice(rest, _PAGE)]:
+    def update_many(
+        self, updates: Iterable[PersonUpdate], *, by: str, override_opt_outs: bool = False
+    ) -> Imported:
+        """Makes the changes, hundreds in each round trip. An opt-out that the recipient has made
+        stays, unless it is overridden; the rest of that change is made."""
+        return self._update_many(updates, by, "" if override_opt_outs else "keep")
+
+    def count_contradicting(self, updates: Iterable[PersonUpdate], *, by: str) -> int:
+        """Returns what ``update_many`` would count as ``contradicting``, and changes nothing."""
+        choosing = (each for each in updates if each.choices or each.known_preferences)
+        return self._update_many(choosing, by, "count").contradicting
+
+    def _update_many(self, updates: Iterable[PersonUpdate], by: str, opt_outs: str) -> Imported:
+        rest, changed, contradicting = iter(updates), 0, 0
+        while commands := [self._update_command(e, by, opt_outs) for e in islice(rest, _PAGE)]:
             self._replication.confirm(self._prefix, *commands)
-            changed += sum(command.reply for command in commands)
-        return changed
+            changed += sum(command.reply[0] for command in commands)
+            contradicting += sum(command.reply[1] for command in commands)
+        return Imported(changed, contradicting)
 
     def set_preferences(
         self, key: str, choices: Choices, *, by: str, id: str | None = None
     ) -> Person:
         """Stores preferences, also for a person who is not stored. A choice that is stored already
-        keeps its time and author."""
+        keeps its time and author, unless the recipient confirms somebody else's opt-out."""
         return self.update(
             PersonUpdate(key=key, id=id, action="preference", choices=choices), by=by
         )
@@ -178,10 +198,12 @@ class PersonStore:
         parse = partial(_read, key, id, _EPOCH if whole else now - DEVICE_LIFETIME)
         return Command("HGETALL", hash_key(self._prefix, key), parse=parse, read_only=True)
 
-    def _update_command(self, update: PersonUpdate, by: str) -> Command[int]:
+    def _update_command(
+        self, update: PersonUpdate, by: str, opt_outs: str = ""
+    ) -> Command[list[int]]:
         limits = DEVICE_LIFETIME // _MICROSECOND, MAX_DEVICES
         return self._command(
-            scripts.UPDATE, update.key, by, update.action, *limits, _encode(update)
+            scripts.UPDATE, update.key, by, update.action, *limits, _encode(update, opt_outs)
         )
 
     def _command(self, script: Script, key: str, by: str, *args: Any) -> Command[Any]:
@@ -231,7 +253,7 @@ def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str
     )
 
 
-def _encode(update: PersonUpdate) -> str:
+def _encode(update: PersonUpdate, opt_outs: str) -> str:
     """The argument of the script ``UPDATE``."""
     fields = {
         name: value if isinstance(value, str) else _QUIET_SEPARATOR.join(value or ())
@@ -255,6 +277,7 @@ def _encode(update: PersonUpdate) -> str:
         "fields": fields | ({"id": update.id} if update.id else {}),
         "addresses": address_hashes(fields),
         "preferences": [*known, *chosen],
+        "opt_outs": opt_outs,
         "register": devices,
         "unregister": [*map(_device_field, update.unregister)],
     }

@@ -18,6 +18,7 @@ the prefix, the person's hash and the author.
 
 from typing import Final
 
+from notify.core.consent import BY_RECIPIENT
 from notify.ledger.connection import Script
 from notify.ledger.consent.addresses import INDEX_FUNCTIONS
 from notify.ledger.consent.changes import CHANGE_FUNCTIONS
@@ -41,9 +42,12 @@ local function owner_of(name) return redis.call('HGET', device_hash(name), 'owne
 )
 
 # Further arguments: the action for the log, a device's lifetime, the most devices that a person
-# may have, and the change as JSON. Returns 1 if the person has changed.
+# may have, and the change as JSON. Returns two flags: whether the person has changed, and whether
+# the change asks to end an opt-out of their own. Its ``opt_outs`` is "keep" to leave those, and
+# "count" to write nothing at all.
 UPDATE: Final = Script(
     _PRELUDE
+    + f"local RECIPIENT = '{BY_RECIPIENT}'"
     + """
 local action, lifetime, max_devices = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
 local update, set, unset = cjson.decode(ARGV[8]), {}, {}
@@ -58,27 +62,53 @@ local function write(name, value)
 end
 for name, value in pairs(update.fields or {}) do write(name, value) end
 
+local function is_recipient(author) return string.sub(author, 1, #RECIPIENT) == RECIPIENT end
+-- An opt-out that has outlasted an erasure has no author, and may be the person's own.
+local function is_own_opt_out(name)
+  local author = string.match(stored[name] or '', '^0 %d+ (.*)')
+  return author == '' or author and is_recipient(author)
+end
+local contradicts = false
+-- Whether the field holds an opt-out that must stay. `ends` says that the change would end it.
+local function stays(name, ends, author)
+  if is_recipient(author) or not is_own_opt_out(name) then return false end
+  contradicts = contradicts or ends
+  return update.opt_outs ~= nil
+end
+local chosen = {}
+for _, each in ipairs(update.preferences or {}) do
+  if not each[3] then chosen[each[1]] = each[2] end
+end
+
 local function prefer(name, choice, known_at, known_by)
-  local old_choice = string.sub(stored[name] or '', 1, 1)
+  local old_choice, author = string.sub(stored[name] or '', 1, 1), known_by or by
+  local category = string.match(name, '^.*:')
+  local whole = category .. '*'
   local at = math.min(tonumber(known_at) or now, now)
   if known_at then
     -- Of the choices for a whole category and for one of its channels, the newer one applies.
-    local category = string.match(name, '^.*:')
     local function time_of(field) return tonumber(string.match(stored[field] or '', ' (%d+)')) end
-    if (time_of(name) or -1) >= at or (time_of(category .. '*') or -1) > at then return end
-    for other in pairs(name == category .. '*' and stored or {}) do
-      if other ~= name and string.sub(other, 1, #category) == category and time_of(other) < at then
+    if (time_of(name) or -1) >= at or (time_of(whole) or -1) > at then return end
+    if name == whole and choice == '1' and stays(name, true, author) then return end
+    for other in pairs(name == whole and stored or {}) do
+      if other ~= name and string.sub(other, 1, #category) == category and time_of(other) < at
+        and not stays(other, choice == '1', author) then
         write(other, '')
       end
     end
   end
-  if choice == '' then
-    write(name, '')
-  elseif choice ~= old_choice then
-    write(name, choice .. ' ' .. exact(at) .. ' ' .. (known_by or by))
-  end
+  -- A person who confirms somebody else's opt-out makes it their own.
+  local confirms = choice == '0' and is_recipient(author) and not is_own_opt_out(name)
+  if choice == old_choice and choice ~= '' and not confirms then return end
+  -- A choice for the whole category comes with the removal of those for its channels.
+  local for_whole = choice == '' and chosen[whole]
+  if stays(name, for_whole ~= '0', author) then return end
+  local allows = choice == '1' or for_whole and for_whole ~= '0'
+  if allows and stays(whole, true, author) then return end
+  write(name, choice == '' and '' or choice .. ' ' .. exact(at) .. ' ' .. author)
 end
 for _, each in ipairs(update.preferences or {}) do prefer(unpack(each)) end
+if update.opt_outs == 'count' then return {0, contradicts and 1 or 0} end
 
 local function renewed(value) return tonumber(string.match(value, '^%d+')) end
 -- Apps register at every start, and the history is permanent. So only the first renewal in each
@@ -118,7 +148,7 @@ end
 for channel, address in pairs(update.addresses or {}) do
   index_address(prefix, person, channel, address)
 end
-return change(log, hash, action, by, set, unset) and 1 or 0
+return {change(log, hash, action, by, set, unset) and 1 or 0, contradicts and 1 or 0}
 """
 )
 

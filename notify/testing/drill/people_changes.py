@@ -70,7 +70,7 @@ class PeopleChanges:
 
     def _opt_out(self, runs: Sequence[PlannedRun]) -> int:
         updates = [PersonUpdate(key=person_key(run.person), choices=ALL_OFF) for run in runs]
-        return self._stores.people.update_many(updates, by=AUTHOR)
+        return self._stores.people.update_many(updates, by=AUTHOR).changed
 
     def _erase(self, runs: Sequence[PlannedRun]) -> int:
         stored = [run.person for run in runs if self._stores.people.get(run.person).stored]
@@ -85,7 +85,7 @@ class PeopleChanges:
             PersonUpdate(key=person_key(id), id=id, register=[device])
             for id, device in owners.items()
         ]
-        return self._stores.people.update_many(updates, by=AUTHOR)
+        return self._stores.people.update_many(updates, by=AUTHOR).changed
 
     def _edit_templates(self) -> None:
         self.edits += 1

@@ -24,7 +24,9 @@ from sqlalchemy import (
     Row,
     Select,
     Table,
+    case,
     delete,
+    func,
     insert,
     select,
     union,
@@ -60,6 +62,7 @@ from notify.core.channels import CHANNEL_SPECS, PERSON_ID
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON, PERSON_LABEL
 from notify.recipients import hash_recipient
+from notify.recipients.copies import stored_copies
 
 NameTest: TypeAlias = Callable[[str], bool]
 """Whether a text names the person."""
@@ -89,6 +92,7 @@ _KEPT_OF_ATTEMPTS: Final = ("generation", "attempt", "at", "provider", "outcome"
 _CODE: Final = re.compile(r"[A-Za-z_]{0,32}[0-9]{0,6}(?:\.[0-9]{1,3}){0,2}")
 # A name needs a letter, so that a phone number does not pass as one.
 _NAME: Final = re.compile(r"(?=.*[A-Za-z])[\w.\-]{1,96}")
+_HASH: Final = re.compile("[0-9a-f]{32}")
 _TIME: Final = re.compile(r"[0-9]{4}-[0-9T:.+Z\-]{6,40}")
 # Almost any word is a valid id of a person, including a phone number in an invalid spelling.
 _ADDRESS_CHECKS: Final = {
@@ -127,6 +131,20 @@ class Erasure:
     actor: str
     letters: int
     details: Mapping[str, Any]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LetterHead:
+    """Whom a letter is for, as hashes: its recipient, its run's person, and its copies."""
+
+    seq: int
+    key: str | None
+    person: str | None
+    copies: tuple[str, ...]
+
+    @property
+    def keys(self) -> tuple[str, ...]:
+        return (self.key, *self.copies) if self.key else self.copies
 
 
 class PrivacyStore(Database):
@@ -183,9 +201,35 @@ class PrivacyStore(Database):
         for start in range(0, max(len(seqs), len(records)), _ROWS_PER_TRANSACTION):
             page = slice(start, start + _ROWS_PER_TRANSACTION)
             with self.writing() as connection:
-                erase_in_records(connection, keys, records[page])
+                erase_in_records(connection, keys, [each.id for each in records[page]])
                 erase_in_letters(connection, keys, seqs[page])
         return len(seqs) + len(records)
+
+    def erase_copies_in_letter(self, keys: Sequence[str], seq: int, id: str | None) -> None:
+        """Like ``erase_copies``, for one letter and the records of its id."""
+        with self.writing() as connection:
+            erase_in_records(connection, keys, [id] if id else [])
+            erase_in_letters(connection, keys, [seq])
+
+    def heads(self, after: int) -> list[LetterHead]:
+        """Return a page of the letters after this number. After a number that the archive has not
+        reached, as when it was restored from a backup, they begin with the first."""
+        columns = DEAD_LETTERS.c
+        copied = case((columns.notification.contains('cc":'), columns.notification))
+        query = select(columns.seq, columns.channel, columns.recipient_key, columns.labels, copied)
+        with self.reading() as connection:
+            last = connection.execute(select(func.max(columns.seq))).scalar() or 0
+            query = query.where(columns.seq > (after if after <= last else 0))
+            rows = connection.execute(query.order_by(columns.seq).limit(_PAGE_SIZE))
+            return [
+                LetterHead(
+                    seq=seq,
+                    key=key,
+                    person=key if channel == PERSON else _labelled_person(labels),
+                    copies=tuple(c.recipient_key for c in stored_copies(json.loads(text or "{}"))),
+                )
+                for seq, channel, key, labels, text in rows
+            ]
 
     def mentions(self, keys: Sequence[str], names: NameTest) -> Iterator[Mention]:
         """Yield the other letters that name the person. This reads the whole archive."""
@@ -348,6 +392,11 @@ class PrivacyStore(Database):
 def is_record_of(record: NotificationRecord, keys: Sequence[str], people: Sequence[str]) -> bool:
     """Whether the record is addressed to one of ``keys``, or is a message to one of ``people``."""
     return record.recipient_key in keys or record.labels.get(PERSON_LABEL) in people
+
+
+def _labelled_person(labels: str) -> str | None:
+    """A foreign publisher may have put anything into the label."""
+    return _if_matching(_HASH, json.loads(labels).get(PERSON_LABEL))
 
 
 def _is_row(table: Table, key: Sequence[Any]) -> list[ColumnElement[bool]]:

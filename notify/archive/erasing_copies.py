@@ -24,13 +24,10 @@ def records_with_copy(connection: Connection, keys: Sequence[str]) -> list[Notif
     return [*map(record_from_row, connection.execute(query.order_by(columns.created_at)))]
 
 
-def erase_in_records(
-    connection: Connection, keys: Sequence[str], records: Sequence[NotificationRecord]
-) -> None:
-    """Remove the person from these records, and delete the receipts about them."""
+def erase_in_records(connection: Connection, keys: Sequence[str], ids: Sequence[str]) -> None:
+    """Remove the person from the records of these ids, and delete the receipts about them."""
     lock_records(connection)
     columns, receipts = NOTIFICATIONS.c, RECEIPTS.c
-    ids = {each.id for each in records}
     for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))).all():
         copies = [
             replace(each, recipient="erased", recipient_key="", code=None)

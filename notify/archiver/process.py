@@ -9,6 +9,7 @@ from notify.archiver.addresses import indexing
 from notify.archiver.archiver import CONNECTING, RECEIPTS_QUEUE, Archiver
 from notify.archiver.callbacks import CallbackRelay
 from notify.archiver.consent import consent_jobs
+from notify.archiver.erasures import LateLetters
 from notify.archiver.inbox import inbox_jobs
 from notify.archiver.jobs import Job, Jobs, repeating
 from notify.archiver.letters import CountedArchive, Redriver
@@ -26,6 +27,7 @@ from notify.telemetry.systemd import Reporter
 
 _CONFIG_SECTIONS: Final = ("archive", "broker", "callbacks", "channels.inbox", "redis", "log")
 _OUTBOX_SECONDS: Final = 0.25
+_ERASURE_SECONDS: Final = 1.0
 _SWEEP_SECONDS: Final = 30.0
 
 
@@ -56,6 +58,7 @@ def run_archiver(settings: Settings) -> None:
             **consent_jobs(stores.consent_sync, stores.database, stop),
             **inbox_jobs(stores, metrics, stop),
             "index of addresses": indexing(stores.people.index, stop),
+            "late letters": repeating(LateLetters(stores).step, _ERASURE_SECONDS, stop),
             "records": moving(stores.stream, store, stop, metrics.records_moved.inc),
             "receipts": lambda on_alive: Archiver(
                 settings.broker, receipts, stop=stop, queue=RECEIPTS_QUEUE, on_alive=on_alive

@@ -3,6 +3,7 @@
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from typing import Any
 
 from notify.batches.batch import PRIORITY, Batch, Row, RowResult, check_name, labelled
@@ -66,7 +67,7 @@ def run_batch(
 
     with open_batches(settings) as batches, Client(settings) as client:
         batches.add(Batch(name=name, rate=rate))
-        return run(batches, name, rows, publish_with(client, name), options)
+        return run(batches, name, rows, publish_with(client, batches.get(name)), options)
 
 
 @contextmanager
@@ -76,12 +77,18 @@ def open_batches(settings: Settings) -> Iterator[BatchStore]:
         yield BatchStore(stores.database)
 
 
-def publish_with(client: Client, name: str) -> Send:
-    """Returns a ``Send`` that publishes rows through the client, as part of the named batch."""
+def publish_with(client: Client, batch: Batch) -> Send:
+    """Returns a ``Send`` that publishes rows through the client, as part of the stored batch.
+
+    Rows count as created with their batch, so that a later erasure covers the unpublished ones too.
+    """
+    name, begun = batch.name, batch.created_at or datetime.now(UTC)
 
     def for_batch(notification: Notification) -> Notification:
-        if notification.priority not in ("urgent", PRIORITY):
-            notification = notification.evolve(priority=PRIORITY)
+        notification = notification.evolve(
+            priority="urgent" if notification.priority == "urgent" else PRIORITY,
+            created_at=min(notification.created_at, begun),
+        )
         # An id that consists of the batch's name and a number needs no label.
         prefix, _, number = notification.id.rpartition(":")
         if (prefix == name and number.isdecimal()) or notification.labels.get(BATCH) == name:

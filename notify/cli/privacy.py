@@ -26,8 +26,8 @@ from notify.operations.people.privacy import (
     UNREACHABLE,
     PersonalData,
     PersonReport,
-    schedule_remark,
 )
+from notify.operations.people.privacy_schedules import schedule_remark
 from notify.operations.people.subject import DataSubject, parse_person
 from notify.recipients import mask
 
@@ -128,8 +128,9 @@ def erase(
     The person's records, schedules that send only to them, and their copies of other people's
     emails are removed. So are their stored addresses and devices, runs, digests, inbox and history
     of consent. Each dead letter leaves a stub without recipient or content, for statistics.
-    Suppressions and opt-outs are kept as hashes, so that they still apply. Later notifications are
-    stored as usual. A SQLite archive is rewritten at the end, while the archiver waits.
+    Suppressions and opt-outs are kept as hashes, so that they still apply. Notifications that still
+    wait are dropped, and later ones are sent and stored as usual. At the end, Redis's append-only
+    file is rewritten, and so is a SQLite archive, while the archiver waits.
 
     The exit code is 5 if something is left to do.
     """
@@ -138,6 +139,7 @@ def erase(
         result = data.erase(report, actor=context.by, mentions=mentions) if yes else None
     counts = result and {**result.counts, "left": result.left}
     facts = {"done": yes, "found": report.facts, "erased": counts}
+    facts["redis_file_problem"] = result and result.redis_file
     lines = [*_report_lines(report), ""]
     if result is None:
         lines.append("nothing was erased; repeat with --yes")
@@ -148,6 +150,8 @@ def erase(
             lines.append(
                 "the database may keep old bytes for a while: see the runbook erase-a-person"
             )
+        if result.redis_file:
+            lines.append(f"Redis's append-only file still holds the data: {result.redis_file}")
         lines += [f"left to do: {each}" for each in result.left]
     show(facts, "\n".join(lines), as_json=as_json)
     command.exit(PARTLY if result and result.left else 0)
@@ -177,7 +181,7 @@ def _report_lines(report: PersonReport) -> Iterator[str]:
     if report.queues is not None:
         numbers = ", ".join(f"{name} {number}" for name, number in report.queues.items())
         waiting = f"messages that wait, perhaps none of theirs: {numbers or 'none'}"
-    yield f"  queues: {waiting}; erase again once they are processed"
+    yield f"  queues: {waiting}; workers drop those that an erasure covers"
     if report.files:
         files = ", ".join(report.files)
         yield f"  files: rows of batches and schedules: {files}, and files of rejects"

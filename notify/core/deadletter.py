@@ -22,6 +22,7 @@ from notify.core.conditions import without_conditions
 from notify.core.message import EXCHANGE, Envelope, Message, check_id, publishers_headers
 from notify.core.notification import ID_PATTERN, PRIORITIES, parse_instant
 from notify.core.outcomes import Reason
+from notify.core.times import read_time
 from notify.core.untrusted_json import TooDeep, read_json
 from notify.errors import InvalidNotification, MessageError
 
@@ -63,6 +64,12 @@ class DeadLetter:
         """The provider of the last attempt."""
         name = self.attempts[-1].get("provider") if self.attempts else None
         return name if isinstance(name, str) else None
+
+    @property
+    def created_at(self) -> datetime:
+        """The earliest time at which the notification is known to have existed."""
+        created = read_time((self.notification or {}).get("created_at"))
+        return min(filter(None, (created, self.first_queued, self.dead_at)))
 
     def evolve(self, **changes: Any) -> Self:
         return replace(self, **changes)

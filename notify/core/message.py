@@ -48,6 +48,7 @@ MAX_TEMPLATE_FILES: Final = 96 * 1024
 """All headers must fit into one AMQP frame of 128 KiB."""
 
 
+_CLOCK_DIFFERENCE: Final = 60.0
 _HEADER_PREFIX: Final = "notify-"
 _REQUEST_HASH: Final = re.compile(r"[0-9a-f]{16}")
 # The ids of schedule occurrences, their rows, heartbeats, notices and callbacks. A publisher that
@@ -275,10 +276,12 @@ def decode_published(
     except InvalidNotification as error:
         raise MessageError(str(error)) from error
     # The time for retries starts at publishing, which may be long after the notification was
-    # created. A timestamp in the future would prolong that time, and is ignored.
-    if published is None or not envelope.first_queued.timestamp() < published <= time.time():
+    # created. A timestamp in the future would prolong that time: it counts as now if the
+    # publisher's clock is only a little ahead, and is otherwise ignored.
+    created, now = envelope.first_queued.timestamp(), time.time()
+    if published is None or published > now + _CLOCK_DIFFERENCE or min(published, now) <= created:
         return envelope
-    return envelope.evolve(first_queued=datetime.fromtimestamp(published, UTC))
+    return envelope.evolve(first_queued=datetime.fromtimestamp(min(published, now), UTC))
 
 
 def check_id(id: str) -> None:

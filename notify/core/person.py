@@ -100,6 +100,10 @@ class Person:
         recipient = self.id if kind is PERSON_ID else self.addresses.get(channel)
         return (recipient,) if recipient else ()
 
+    def has(self, channel: str, recipient: str) -> bool:
+        """Whether this is one of the person's ``recipients``, in the stored spelling."""
+        return recipient in self.recipients(channel)
+
     def overlaid(self, to: Mapping[str, Any] | None) -> Self:
         """The person as one run sees them: the fields of a checked ``to`` replace stored ones."""
         if not to:

@@ -22,9 +22,11 @@ from notify.core.outcomes import (
     CannotSend,
     PermanentFailure,
     Reason,
+    Skipped,
     delay_for,
 )
 from notify.core.person import Person
+from notify.core.preferences import ERASED_TEXT
 from notify.delivery.outbox import Outbox
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import NoProvider, Providers
@@ -270,9 +272,7 @@ class BasePipeline(ABC):
         """Claims the right to send. A reason not to send replaces the reservation."""
         notification, claimed_at = envelope.notification, time.monotonic()
         # The recipient may have been suppressed during a long reservation, so check with the claim.
-        lookup = self.suppressions.get_command(
-            notification.channel, notification.recipient, notification
-        )
+        lookup = self.suppressions.standing_command(notification.recipient, notification)
         commands: list[Command[Any]] = [lookup, *lookups]
         if person:
             commands.append(person)
@@ -290,14 +290,17 @@ class BasePipeline(ABC):
             self.release(reserved)
             raise
         if isinstance(claim, Claimed):
-            # This comes first, so that no dead letter keeps the content of an erased person.
-            if person and (skipped := self._preferences.objection(notification, person.reply)):
+            # These come first, so that no dead letter keeps the content of an erased person.
+            if lookup.reply.erased and not (person and _is_stored(notification, person.reply)):
+                self.release(reserved)
+                reserved = Skipped(Reason.ERASED, ERASED_TEXT)
+            elif person and (skipped := self._preferences.objection(notification, person.reply)):
                 self.release(reserved)
                 reserved = skipped
             elif claim.cancelled:
                 self.release(reserved)
                 reserved = PermanentFailure(Reason.CANCELLED, claim.cancelled)
-            elif isinstance(reserved, Reservation) and (suppression := lookup.reply):
+            elif isinstance(reserved, Reservation) and (suppression := lookup.reply.suppression):
                 self.release(reserved)
                 self.until_durable(lambda: self.report_suppression(notification, suppression))
                 reserved = suppression.failure
@@ -398,6 +401,11 @@ class BasePipeline(ABC):
             **fields,
         )
         log.info(name, extra=extra)
+
+
+def _is_stored(message: Notification, person: Person) -> bool:
+    """Whether a run's message goes to its own person's address, which another may have had."""
+    return person.has(message.channel, message.recipient)
 
 
 def _as_claimed(envelope: Envelope, claim: Claimed | Unpublished) -> Envelope:

@@ -24,15 +24,15 @@ class Copies:
         self._suppressions = suppressions
         self._copies = copies_of(notification)
         self.lookups = [
-            suppressions.get_command(notification.channel, mailbox.address, notification)
+            suppressions.standing_command(mailbox.address, notification)
             for _, mailbox in self._copies
         ]
 
     def remaining(self) -> Notification:
-        """Returns the email that a provider gets: without suppressed and repeated copies."""
+        """Returns the email that a provider gets: without suppressed, erased or repeated copies."""
         fields: dict[str, list[str]] = {kind: [] for kind in COPY_FIELDS}
         for (kind, mailbox), lookup in zip(self._copies, self.lookups, strict=True):
-            if lookup.reply is None:
+            if not any(lookup.reply):
                 fields[kind].append(str(mailbox))
         return self._notification.evolve(**fields)
 
@@ -42,9 +42,12 @@ class Copies:
         A failure suppresses the recipient only if it cannot be about a copy.
         """
         suppressed = [
-            LeftOut(address=mailbox.address, reason=Reason.SUPPRESSED)
+            LeftOut(
+                address=mailbox.address,
+                reason=Reason.ERASED if lookup.reply.erased else Reason.SUPPRESSED,
+            )
             for (_, mailbox), lookup in zip(self._copies, self.lookups, strict=True)
-            if lookup.reply is not None
+            if any(lookup.reply)
         ]
         if isinstance(outcome, DeliveryFailure):
             if len(suppressed) < len(self._copies) and not outcome.about_recipient:

@@ -54,7 +54,8 @@ def publish_file(
 ) -> Batch:
     """Publishes the remaining rows of a stored batch. Raises as ``engine.run`` does."""
     with Client(settings) as client:
-        return run(batches, name, partial(file.rows, name), publish_with(client, name), options)
+        send = publish_with(client, batches.get(name))
+        return run(batches, name, partial(file.rows, name), send, options)
 
 
 def format_of(batch: Batch, path: str | None = None) -> FileFormat:

@@ -166,7 +166,7 @@ def run_audience(
             if not unchecked:
                 audience.check_same(batch)
             rows = partial(audience.rows, name)
-            batch = run(batches, name, rows, publish_with(client, name), options)
+            batch = run(batches, name, rows, publish_with(client, batches.get(name)), options)
     if _has_ended(batch):
         snapshot.unlink(missing_ok=True)
     return batch

@@ -112,15 +112,21 @@ def recipient_keys(schedule: Schedule | None) -> list[str]:
 
 
 class RecipientIndex(Generic[_Entry]):
-    """``read`` returns the entries with the given names. Methods raise ``LedgerUnavailable``."""
+    """``read`` returns the entries with the given names, and ``on_missed`` gets those that a sweep
+    has had to index. Methods raise ``LedgerUnavailable``."""
 
     def __init__(
-        self, redis: SharedRedis, prefix: str, read: Callable[[Sequence[str]], list[_Entry]]
+        self,
+        redis: SharedRedis,
+        prefix: str,
+        read: Callable[[Sequence[str]], list[_Entry]],
+        on_missed: Callable[[Sequence[_Entry]], None],
     ) -> None:
         self._redis = redis
         self._client: Any = redis.client
         self._prefix = prefix
         self._read = read
+        self._on_missed = on_missed
         self._due_key, self._key = f"{prefix}:schedule", f"{prefix}:recipients"
 
     def entries(self, key: str, limit: int | None = None) -> list[_Entry]:
@@ -143,6 +149,7 @@ class RecipientIndex(Generic[_Entry]):
                 keys = self._due_key, *(self._prefix + each.name for each in entries)
                 pairs = ((e.definition, " ".join(recipient_keys(e.schedule))) for e in entries)
                 self._redis.run(_REPAIR, keys, [text for pair in pairs for text in pair])
+                self._on_missed(entries)
             yield
         with translated(self._client):
             self._client.zadd(self._key, {_FILLED: 0})

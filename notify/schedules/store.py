@@ -46,9 +46,11 @@ from notify.intake import SendRequest
 from notify.ledger import Ledger
 from notify.ledger.admissions import admission_keys
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
+from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.durability import wait_for_fsync
 from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.ledger.template_versions import TemplateVersions
+from notify.recipients import hash_recipient
 from notify.schedules import once
 from notify.schedules.recipient_index import INDEX_FUNCTIONS, RecipientIndex, recipient_keys
 from notify.schedules.recurrence import RULES
@@ -261,7 +263,9 @@ class Schedules:
         )
         self._versions = TemplateVersions(self._shared, prefix=settings.redis.prefix)
         self.due_key = f"{self.prefix}:schedule"
-        self.by_recipient = RecipientIndex(self._shared, self.prefix, self.read)
+        self.by_recipient = RecipientIndex(
+            self._shared, self.prefix, self.read, self._remove_erased
+        )
 
     def close(self) -> None:
         self.redis.close()
@@ -550,6 +554,21 @@ class Schedules:
             template = self.templates.get(name)
             if template.version == version:
                 self._versions.keep(template.version, template.packed)
+
+    def _remove_erased(self, entries: Sequence[Entry]) -> None:
+        """Removes those that an erasure of their recipient has missed for want of the index."""
+        keys = {
+            each.name: hash_recipient(one.channel or "", one.recipient)
+            for each in entries
+            if (one := each.schedule) and one.recipient and one.origin != "file"
+        }
+        erased = ErasedAddresses(self._shared, prefix=self.settings.redis.prefix)
+        times = erased.times(keys.values())
+        self.write(
+            replace(each, score=None)
+            for each in entries
+            if (at := times.get(keys.get(each.name, ""))) and each.position.watermark <= at
+        )
 
     def _check_audience(self, schedule: Schedule) -> None:
         if schedule.for_many:

@@ -10,6 +10,7 @@ from notify.config import Settings
 from notify.ledger import Ledger, SharedRedis
 from notify.ledger.admissions import Admissions
 from notify.ledger.consent.changes import ChangeLog
+from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.consent.sync import ConsentSync
@@ -134,6 +135,11 @@ class Stores:
     def people(self) -> PersonStore:
         redis = self.settings.redis
         return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def erasures(self) -> ErasedAddresses:
+        redis = self.settings.redis
+        return ErasedAddresses(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @property
     def digests(self) -> DigestStore:

@@ -146,7 +146,7 @@ class Run:
             self.batches,
             batch,
             self.rows,
-            publish_with(self.broker, self.name),
+            publish_with(self.broker, batch),
             Options(
                 watch=self.watch,
                 stop=self.stop,

@@ -19,6 +19,7 @@ from notify.core.replies import Reply
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.digests import DigestStore
@@ -55,6 +56,7 @@ def stores(driver, redis_url):
             limits=Limits(redis, prefix=prefix),
             suppressions=SuppressionList(redis, prefix=prefix),
             people=PersonStore(redis, prefix=prefix),
+            erasures=ErasedAddresses(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
             digests=DigestStore(redis, prefix=prefix),
             versions=TemplateVersions(redis, prefix=prefix),
@@ -112,6 +114,7 @@ def fill_every_family(stores, driver):
     stores.digests.withdraw(OWNER, "second")
     stores.versions.keep(OWNER, "files", current_of=OWNER)
     schedule(stores, OWNER)
+    stores.erasures.mark([OWNER], people=[OWNER])
     stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
@@ -170,8 +173,8 @@ def dump(driver):
     read = {
         "string": driver.raw.get,
         "hash": driver.raw.hgetall,
-        "set": driver.raw.smembers,
         "zset": lambda key: driver.raw.zrange(key, 0, -1),
+        "set": driver.raw.smembers,
         "stream": driver.raw.xrange,
     }
     return {key.partition(":")[2]: read[driver.raw.type(key)](key) for key in keys}

@@ -76,6 +76,13 @@ end
 """
 )
 
+# Unlike the others: KEYS are the entry and the mark of an erasure. Returns nothing if neither
+# exists, and otherwise the time of the erasure, or "", and the entry's fields.
+STANDING: Final = Script("""
+if redis.call('EXISTS', KEYS[1], KEYS[2]) == 0 then return {} end
+return {redis.call('GET', KEYS[2]) or '', unpack(redis.call('HGETALL', KEYS[1]))}
+""")
+
 ADD: Final = Script(_PRELUDE + "return suppress(unpack(ARGV, 3))")
 
 # KEYS[7] remembers that it has run.

@@ -12,7 +12,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Se
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import islice
-from typing import Any, Final, Literal, cast
+from typing import Any, Final, Literal, NamedTuple, cast
 
 from notify.config import EndpointSettings
 from notify.core.channels import RECIPIENT_CHECKS
@@ -29,6 +29,7 @@ from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent import suppression_scripts as scripts
 from notify.ledger.consent.changes import log_key, state_key
+from notify.ledger.consent.erasures import mark_key, read_mark
 from notify.recipients import hash_recipient, mask
 
 # The reason for an endpoint that was given up after nothing but failures.
@@ -121,6 +122,16 @@ class FailureStreak:
     last: datetime
 
 
+class Standing(NamedTuple):
+    """What stops one notification to one address. ``erased`` means: after it was created."""
+
+    suppression: Suppression | None = None
+    erased: bool = False
+
+
+_UNHINDERED: Final = Standing()
+
+
 class SuppressionList:
     """The suppressions of all channels. Thread-safe. Methods raise ``LedgerUnavailable``.
 
@@ -172,7 +183,7 @@ class SuppressionList:
     def get_command(
         self, channel: str, recipient: str, stopping: Notification | None = None
     ) -> Command[Suppression | None]:
-        """Like ``get``, as a command that shares the round trip of a claim.
+        """Like ``get``, as a command that can share a round trip.
 
         With ``stopping``, the reply is None unless the suppression stops that notification.
         """
@@ -184,6 +195,25 @@ class SuppressionList:
 
         key = f"{self._suppressions}:{channel}:{name}"
         return Command("HGETALL", key, parse=parse, read_only=True)
+
+    def standing_command(self, recipient: str, notification: Notification) -> Command[Standing]:
+        """Reads the suppression and the erasure of the notification's recipient, or of a copy, with
+        one command for the claim's round trip."""
+        channel = notification.channel
+        name = hash_recipient(channel, recipient)
+
+        def parse(reply: Sequence[str]) -> Standing:
+            if not reply:
+                return _UNHINDERED
+            found = self._read(channel, name, dict(zip(reply[1::2], reply[2::2], strict=True)))
+            erased_at = read_mark(reply[0])
+            return Standing(
+                found if found and self.stops(found, notification) else None,
+                erased_at is not None and notification.created_at <= erased_at,
+            )
+
+        keys = f"{self._suppressions}:{channel}:{name}", mark_key(self._prefix, name)
+        return scripts.STANDING.command(keys, (), parse, read_only=True)
 
     def stopping(self, notification: Notification) -> Suppression | None:
         """Returns the suppression of the recipient, if it stops this notification."""

@@ -122,8 +122,8 @@ class People:
     def erase(self, id: str) -> None:
         """Erases the person, and everything that was sent to them. Also needs the archive.
 
-        Opt-outs stay, as hashes. Unlike ``notify privacy erase``, this does not read the whole
-        archive for texts that mention the person. Raises ``StoreUnavailable``.
+        What still waits for them is dropped. Opt-outs stay, as hashes. Unlike ``notify privacy
+        erase``, this searches no texts and rewrites no files. Raises ``StoreUnavailable``.
         """
         # Imported late: nothing else here needs the database's libraries.
         from notify.operations.people.privacy import PersonalData

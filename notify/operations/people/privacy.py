@@ -1,6 +1,5 @@
 """Finds, exports and erases the data of one person, wherever Notify keeps any."""
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
@@ -11,35 +10,42 @@ from typing import Any, Final, Self
 from notify.archive import Erasure, Mention, PrivacyStore
 from notify.archive.database import chunks
 from notify.archive.erasing import is_record_of
+from notify.archive.letters import ArchivedLetter
 from notify.archiver.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.consent import ERASED, Change, person_subject, suppression_subject
 from notify.core.deadletter import DeadLetter
-from notify.core.email_fields import COPY_FIELDS
+from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt
 from notify.core.record import NotificationRecord
 from notify.core.runs import PERSON
 from notify.errors import ManagementUnavailable, StoreUnavailable
 from notify.ledger import Record
 from notify.ledger.consent.suppressions import Suppression
+from notify.ledger.rewriting import rewrite_append_only_file
 from notify.ledger.stream import BATCH_SIZE
 from notify.operations.lookup.dead_letters import export_facts
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.story import copy_status
 from notify.operations.people.consent import erase_history, history
-from notify.operations.people.privacy_people import PeopleData, PeopleReport, own_runs
+from notify.operations.people.privacy_people import PeopleData, PeopleReport, Recipient, own_runs
+from notify.operations.people.privacy_schedules import (
+    erase_schedules,
+    may_name,
+    schedule_remark,
+    schedules_of,
+)
 from notify.operations.people.subject import DataSubject
 from notify.recipients import hash_recipient
-from notify.recipients.copies import without_copies
-from notify.schedules.schedule import Schedule
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
 
 UNREACHABLE: Final[Mapping[str, str]] = {
     "backups": "copies of the archive, of schedules and of Redis: restoring one brings the person"
     " back, so erase again after it",
+    "redis": "its snapshot file until the next save, and the files of its replicas",
     "logs": "recipients are masked in them; Notify cannot check other programs' logs",
     "providers": "providers and mail servers keep their own records: ask them",
     "attachments": "files attached to other people's email are not searched",
@@ -48,7 +54,6 @@ UNREACHABLE: Final[Mapping[str, str]] = {
 # person right now.
 _MAX_ROUNDS: Final = 20
 _OF_COPIED_RECORD: Final = ("id", "generation", "template", "provider", "created_at", "sent_at")
-_JSON_ESCAPE: Final = re.compile(r"\\+(?:u([0-9a-fA-F]{4})|[bfnrt])")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -127,10 +132,12 @@ class PersonReport:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ErasureResult:
     """``counts`` says how much was erased where. ``shredded`` is true if the database's files are
-    known to hold no old bytes of it. ``left`` lists what the operator has yet to do."""
+    known to hold no old bytes of it. ``redis_file`` says why Redis's append-only file still holds
+    them, or is None. ``left`` lists what the operator has yet to do."""
 
     counts: Mapping[str, int]
     shredded: bool
+    redis_file: str | None
     left: Sequence[str]
 
 
@@ -160,7 +167,7 @@ class PersonalData:
         self._stores.close()
 
     def find(self, person: DataSubject, *, search: bool = True) -> PersonReport:
-        """Reads all schedules and, with ``search``, the whole archive.
+        """With ``search``, this reads all people, all schedules and the whole archive.
 
         The report's ``person`` also has the people and addresses that belong to the given one.
         """
@@ -175,7 +182,7 @@ class PersonalData:
             name: Counter() for name in ("channel", "reason", "state")
         }
         seqs = set()
-        for row in self.archive.letters(person.keys, person.people):
+        for row in self._letters(person):
             seqs.add(row.seq)
             letters["channel"][row.letter.channel or ""] += 1
             letters["reason"][row.letter.reason] += 1
@@ -183,9 +190,7 @@ class PersonalData:
         named = self.archive.mentions(person.keys, person.is_in) if search else ()
         mentions = [each for each in named if each.seq not in seqs]
         ids |= dict.fromkeys(each.id for each in mentions if each.theirs)
-        schedules = list(self._schedules.entries())
-        files = {each.schedule.file for each in schedules if each.schedule and each.schedule.file}
-        recipients = sorted(_recipient_keys(person, addressed))
+        recipients = self._recipients(person, addressed)
         return PersonReport(
             person=person,
             notifications=notifications,
@@ -194,13 +199,7 @@ class PersonalData:
             copied_letters=self.archive.copied_letters(person.keys),
             mentions=mentions,
             texts=self.archive.texts(person.keys, person.is_in) if search else {},
-            schedules=[
-                each
-                for each in schedules
-                if _may_name(person, each)
-                or _is_only_to(person, each)
-                or _without_copy(person, each)
-            ],
+            schedules=schedules_of(person, self._schedules, search=search),
             records=[
                 found
                 for id in ids
@@ -209,7 +208,7 @@ class PersonalData:
             suppressions=[*filter(None, starmap(self._suppressions.get_by_key, recipients))],
             history=self._history(person, recipients) if search else (),
             by_id=self._people.find(person, labels),
-            files=sorted({*self.archive.files(), *files}),
+            files=self._files() if search else (),
             queues=self._waiting_messages(person) if search else None,
             erasures=self.archive.erasures(person=person.key),
             searched=search,
@@ -220,8 +219,39 @@ class PersonalData:
         keys, people = person.keys, person.people
         # The stream comes first, so that a record that is being moved is not missed.
         waiting = [each for each in self._stream if is_record_of(each, keys, people)]
-        records = _distinct(self.archive.records(keys, people) + waiting)
-        return [*records, *(row.letter for row in self.archive.letters(keys, people))]
+        records = _distinct(self._records(person) + waiting)
+        return [*records, *(row.letter for row in self._letters(person))]
+
+    def _records(self, person: DataSubject) -> list[NotificationRecord]:
+        return [
+            each
+            for each in self.archive.records([*person.keys, *person.former], person.people)
+            if each.reason == Reason.ERASED
+            or is_record_of(each, person.keys_at(each.created_at), person.people)
+        ]
+
+    def _letters(self, person: DataSubject) -> list[ArchivedLetter]:
+        rows = {row.seq: row for row in self.archive.letters(person.keys, person.people)}
+        for key, erased_at in person.former.items():
+            found = self.archive.letters([key])
+            rows |= {row.seq: row for row in found if row.letter.created_at <= erased_at}
+        return [rows[seq] for seq in sorted(rows)]
+
+    def _recipients(
+        self, person: DataSubject, addressed: Iterable[NotificationRecord | DeadLetter]
+    ) -> list[Recipient]:
+        """The channel and hash of each address, with the former and inline ones that runs used."""
+        used = []
+        for each in addressed:
+            if isinstance(each, NotificationRecord):
+                used.append((each.channel, each.recipient_key))
+            elif each.channel and each.recipient:
+                used.append((each.channel, hash_recipient(each.channel, each.recipient)))
+        return self._people.recipients(person, used)
+
+    def _files(self) -> list[str]:
+        schedules = (each.schedule for each in self._schedules.entries())
+        return sorted({*self.archive.files(), *(e.file for e in schedules if e and e.file)})
 
     def _history(self, person: DataSubject, recipients: Iterable[tuple[str, str]]) -> list[Change]:
         subjects = [*map(person_subject, person.people), *starmap(suppression_subject, recipients)]
@@ -270,9 +300,7 @@ class PersonalData:
             if (id, each.generation) in theirs and each.of_recipient
         ]
         person = report.person
-        letters = [
-            export_facts(row, True) for row in self.archive.letters(person.keys, person.people)
-        ]
+        letters = [export_facts(row, True) for row in self._letters(person)]
         for letter in letters:
             (letter["notification"] or {}).pop("bcc", None)
         return report.facts | {
@@ -311,11 +339,12 @@ class PersonalData:
         With ``mentions``, letters to others that name the person lose their content too, and cannot
         be replayed.
         """
+        if report.searched:
+            self._schedules.by_recipient.repair_all()
         person, by_id = self._people.begin_erasure(report.person, report.by_id, actor)
         theirs = {each.seq: each.id for each in report.mentions if each.theirs}
         others = [each.seq for each in report.mentions if not each.theirs]
-        schedules = self._remove_schedules(person)
-        copies = self._remove_copies_from_schedules(person)
+        schedules, copies = erase_schedules(person, self._schedules)
         self._erase_suppressions(person, actor)
         # What still waits in Redis would bring the person back, so it is moved first.
         for _ in range(0, len(self._stream), BATCH_SIZE):
@@ -341,23 +370,24 @@ class PersonalData:
         shredded = report.searched and self.archive.vacuum()
         if any(counts.values()) or not report.erasures:
             self._note_erasure(person, actor, letters, counts)
-        left = [
-            f"schedule {each.name} {schedule_remark(person, each)}"
-            for each in self._schedules.entries()
-            if _may_name(person, each)
-        ]
+        redis_file: str | None = "only notify privacy erase rewrites it"
+        left = []
+        if report.searched:
+            redis_file = rewrite_append_only_file(self._stores.redis)
+            naming = (each for each in self._schedules.entries() if may_name(person, each))
+            left = [f"schedule {each.name} {schedule_remark(person, each)}" for each in naming]
         if others and not mentions:
             numbers = ", ".join(map(str, others[:10])) + (" and more" if len(others) > 10 else "")
             left.append(
                 f"{len(others)} letters to others name them ({numbers}): --mentions erases them"
             )
-        return ErasureResult(counts=counts, shredded=shredded, left=left)
+        return ErasureResult(counts=counts, shredded=shredded, redis_file=redis_file, left=left)
 
     def _erase_suppressions(self, person: DataSubject, actor: str) -> None:
         """Also forgets failures, and the history of suppressions that were lifted."""
         for part in person.parts:
             self._ledger.holds.erase(part.channel, part.recipient)
-        for channel, key in sorted(_recipient_keys(person, self._addressed(person))):
+        for channel, key in self._recipients(person, self._addressed(person)):
             self._suppressions.erase_by_key(channel, key, by=actor)
 
     def _note_erasure(
@@ -369,34 +399,11 @@ class PersonalData:
         for key in sorted({*person.people, *addresses} - {person.key}):
             self.archive.note_erasure(key, actor, 0, {})
 
-    def _remove_schedules(self, person: DataSubject) -> int:
-        """Removes the schedules that send only to the person. A schedule that is fired or edited
-        meanwhile is read again."""
-        removed = 0
-        while theirs := [each for each in self._schedules.entries() if _is_only_to(person, each)]:
-            # Writing an entry without a score removes it.
-            removed += sum(self._schedules.write(replace(each, score=None) for each in theirs))
-            for each in theirs:
-                self._ledger.forget_admission(each.name)
-        return removed
-
-    def _remove_copies_from_schedules(self, person: DataSubject) -> int:
-        """Returns how many schedules no longer send the person a copy."""
-        changed = 0
-        while edited := [
-            replace(each, schedule=schedule)
-            for each in self._schedules.entries()
-            if (schedule := _without_copy(person, each))
-        ]:
-            changed += sum(self._schedules.write(edited))
-        return changed
-
     def _erase_addressed(self, person: DataSubject) -> tuple[int, int, int]:
         """Returns how many records of the archive, letters and ledger records were erased."""
         notifications = letters = records = 0
         for _ in range(_MAX_ROUNDS):
-            rows = [*self.archive.letters(person.keys, person.people)]
-            recorded = self.archive.records(person.keys, person.people)
+            rows, recorded = self._letters(person), self._records(person)
             if not rows and not recorded:
                 return notifications, letters, records
             ids = {row.seq: row.letter.id for row in rows}
@@ -418,62 +425,6 @@ class PersonalData:
 
 def _distinct(records: Iterable[NotificationRecord]) -> list[NotificationRecord]:
     return [*{(each.id, each.generation): each for each in records}.values()]
-
-
-def _recipient_keys(
-    person: DataSubject, addressed: Iterable[NotificationRecord | DeadLetter]
-) -> set[tuple[str, str]]:
-    """The channel and hash of each address, with the former and inline ones that runs used."""
-    found = {(each.channel, each.key) for each in person.parts}
-    for each in addressed:
-        if isinstance(each, NotificationRecord):
-            found.add((each.channel, each.recipient_key))
-        elif each.channel and each.recipient:
-            found.add((each.channel, hash_recipient(each.channel, each.recipient)))
-    return found
-
-
-def schedule_remark(person: DataSubject, entry: Entry) -> str:
-    """Tells the operator what erasing does with a schedule, or what to do about it."""
-    if _is_only_to(person, entry):
-        return "has no other recipient: erasing removes it"
-    if _without_copy(person, entry):
-        return "sends them a copy: erasing removes that copy"
-    if entry.schedule is None:
-        finding = "names them" if entry.definition else "was not searched"
-        return f"cannot be read, and {finding}: notify schedule remove {entry.name} --yes"
-    if entry.schedule.origin == "file":
-        return "names them in config/schedules: edit it there, then notify schedule apply --yes"
-    return f"names them: notify schedule edit {entry.name}, or remove it"
-
-
-def _without_copy(person: DataSubject, entry: Entry) -> Schedule | None:
-    """Returns the schedule without the person's copy, if it has one that erasing may remove."""
-    schedule = entry.schedule
-    if schedule is None or schedule.origin == "file" or not (schedule.cc or schedule.bcc):
-        return None
-    copies = {name: getattr(schedule, name) for name in COPY_FIELDS}
-    kept = without_copies(copies, person.keys)
-    changes = {name: tuple(kept.get(name, ())) for name in COPY_FIELDS}
-    return None if changes == copies else schedule.evolve(**changes)
-
-
-def _may_name(person: DataSubject, entry: Entry) -> bool:
-    """Whether a stored schedule names the person, or has no text that could be searched."""
-    # The text is JSON within JSON, and may be too damaged to parse. Its escapes are undone, or
-    # the "n" of a line break would pass for the first letter of an address that follows it.
-    text = entry.definition
-    unescaped = _JSON_ESCAPE.sub(lambda match: chr(int(match[1], 16)) if match[1] else "\n", text)
-    return not text or person.is_in(text) or person.is_in(unescaped)
-
-
-def _is_only_to(person: DataSubject, entry: Entry) -> bool:
-    """Whether erasing may remove the schedule. One from a configuration file stays: it belongs to
-    the file's author, and the next ``schedule apply`` would bring it back."""
-    schedule = entry.schedule
-    if schedule is None or schedule.recipient is None or schedule.origin == "file":
-        return False
-    return hash_recipient(schedule.channel or "", schedule.recipient) in person.keys
 
 
 def _suppression_facts(suppression: Suppression) -> dict[str, Any]:

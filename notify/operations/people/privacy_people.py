@@ -3,7 +3,6 @@ the records and dead letters."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import starmap
 from typing import Any, Final
 
 from notify.core.inbox import InboxItem
@@ -19,6 +18,8 @@ from notify.recipients import hash_recipient
 from notify.stores import Stores
 
 Labels = Mapping[str, str]
+Recipient = tuple[str, str]
+"""A channel, and the hash of an address on it."""
 # A team's endpoint says nothing about who a person is.
 _SHARED_CHANNEL: Final = "webhook"
 
@@ -62,28 +63,48 @@ class PeopleData:
 
         ``labels`` are those of the notifications to the address. An address leads to the stored
         person who has it, unless several have it, and to the people who are not stored and got a
-        message there. An address that another person has too is not added. With ``search``, all
-        people are read to find those; otherwise only webhooks count as shared.
+        message there. A webhook's URL, and an address that another person has too, are not added.
+        With ``search``, all people are read to repair the index of addresses.
         """
+        stores = self._stores
+        if search:
+            stores.people.index.repair_all()
+        else:
+            stores.consent_sync.index(stores.changes)
         if subject.channel == PERSON:
-            whole = [self._stores.people.get_whole(subject.key)]
+            whole = [stores.people.get_whole(subject.key)]
         else:
             subject, whole = self._people_at(subject, labels)
-        theirs = {each.key for each in whole}
-        addresses = {
-            hash_recipient(*each): each[0] for one in whole for each in one.addresses.items()
-        }
-        if search and addresses:
-            rest = (each for each in self._stores.people.scan() if each.key not in theirs)
-            shared = {
-                key
-                for one in rest
-                for key in starmap(hash_recipient, one.addresses.items())
-                if key in addresses
-            }
-        else:
-            shared = {key for key, channel in addresses.items() if channel == _SHARED_CHANNEL}
-        return _with_people(replace(subject, excluded=frozenset(shared)), whole)
+        return self._with_people(subject, whole)
+
+    def recipients(self, subject: DataSubject, used: Iterable[Recipient]) -> list[Recipient]:
+        """Returns the subject's addresses, and those that their runs have ``used`` and that belong
+        to nobody else."""
+        own = {(each.channel, each.key) for each in subject.parts}
+        return sorted(own | {e for e in {*used} - own if not self._is_shared(e, subject.people)})
+
+    def _is_shared(self, recipient: Recipient, people: Collection[str]) -> bool:
+        """Whether the address may belong to somebody besides the people with these hashes."""
+        if recipient[0] == _SHARED_CHANNEL:
+            return True
+        return any(each.key not in people for each in self._stores.people.having(*recipient))
+
+    def _with_people(self, subject: DataSubject, people: Sequence[Person]) -> DataSubject:
+        keys = tuple(dict.fromkeys((*subject.people, *(each.key for each in people))))
+        found = {each.key: each for each in subject.others}
+        former = dict(subject.former)
+        for person in people:
+            id = subject.recipient if person.key == subject.key else person.id
+            recipients = [*person.addresses.items(), *(("push", d.address) for d in person.devices)]
+            recipients += [(PERSON, id), ("inbox", id)] if id else []
+            found |= {hash_recipient(*each): subject_for(*each) for each in recipients}
+            former |= self._stores.erasures.former(person.key)
+        others = tuple(
+            each
+            for key, each in found.items()
+            if key != subject.key and not self._is_shared((each.channel, key), keys)
+        )
+        return replace(subject, others=others, people=keys, former=former)
 
     def _people_at(
         self, address: DataSubject, labels: Iterable[Labels]
@@ -139,15 +160,19 @@ class PeopleData:
     def begin_erasure(
         self, subject: DataSubject, report: PeopleReport, actor: str
     ) -> tuple[DataSubject, dict[str, int]]:
-        """Marks the people as erased, so that workers add nothing, then erases what is kept under
-        their ids. Returns the subject with the addresses that they have now, and the counts."""
+        """Marks the people and addresses as erased, so that workers send and add nothing, then
+        erases what is kept under their ids. Returns the subject with the addresses that they have
+        now, and the counts."""
         stores, keys = self._stores, subject.people
         # Until then, a person's addresses and opt-outs may be only in the archive.
         require_restored(stores)
         marked = [stores.people.mark_erased(key, by=actor) for key in keys]
+        subject = self._with_people(subject, marked)
+        addresses = [e.key for e in subject.parts if e.channel not in (PERSON, _SHARED_CHANNEL)]
+        stores.erasures.mark(addresses, people=keys)
         for person in report.sharing:
             stores.people.update(_without_address(person, subject), by=actor)
-        return _with_people(subject, marked), {
+        return subject, {
             "people": report.facts["people"],
             "addresses of others": len(report.sharing),
             "steps": stores.runs.erase(report.steps),
@@ -182,16 +207,3 @@ def _without_address(person: Person, subject: DataSubject) -> PersonUpdate:
 def _has_address(person: Person, subject: DataSubject) -> bool:
     channel = subject.channel
     return any(hash_recipient(channel, each) == subject.key for each in person.recipients(channel))
-
-
-def _with_people(subject: DataSubject, people: Sequence[Person]) -> DataSubject:
-    found = {each.key: each for each in subject.others}
-    for person in people:
-        id = subject.recipient if person.key == subject.key else person.id
-        recipients = [*person.addresses.items(), *(("push", d.address) for d in person.devices)]
-        recipients += [(PERSON, id), ("inbox", id)] if id else []
-        found |= {hash_recipient(*each): subject_for(*each) for each in recipients}
-    for key in (subject.key, *subject.excluded):
-        found.pop(key, None)
-    keys = dict.fromkeys((*subject.people, *(each.key for each in people)))
-    return replace(subject, others=tuple(found.values()), people=tuple(keys))

@@ -2,9 +2,10 @@
 
 import re
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import datetime
 from functools import cached_property
 from typing import Final
 from urllib.parse import urlsplit
@@ -45,8 +46,8 @@ class DataSubject:
     ``patterns`` find the recipient in a text. ``hint`` is a cheap test that comes first: a text
     without it cannot match. For a number, the hint is looked for with the separators removed.
     ``people`` are the hashes of the people who are covered as a whole, and ``sharing`` those of
-    the stored people of whom only this address is covered. ``excluded`` are the hashes of
-    the covered people's addresses that somebody else has too.
+    the stored people of whom only this address is covered. ``former`` has the hashes of
+    the addresses that an earlier erasure has taken from the covered people, with its time.
     """
 
     channel: str
@@ -56,7 +57,7 @@ class DataSubject:
     others: tuple["DataSubject", ...] = ()
     people: tuple[str, ...] = ()
     sharing: tuple[str, ...] = ()
-    excluded: frozenset[str] = frozenset()
+    former: Mapping[str, datetime] = field(default_factory=dict)
 
     @property
     def key(self) -> str:
@@ -72,6 +73,10 @@ class DataSubject:
         """The hashes of all parts and people, and those for letters whose channel is not known."""
         unknown = (hash_recipient("", each.recipient) for each in self.parts if each.patterns)
         return [*dict.fromkeys((*(each.key for each in self.parts), *self.people, *unknown))]
+
+    def keys_at(self, created_at: datetime) -> list[str]:
+        """The ``keys``, and the former addresses that were theirs when something was created."""
+        return [*self.keys, *(key for key, at in self.former.items() if created_at <= at)]
 
     def is_in(self, text: str) -> bool:
         """Whether a text names them, in any spelling."""

@@ -93,7 +93,8 @@ def get_person(
 def erase_person(id: PersonId, key: PeopleKey, services: ServicesDep) -> None:
     """Erases a person for good, with everything that any application sent to them.
 
-    Notifications that still wait for the person are dropped. Opt-outs stay, as hashes.
+    Notifications that still wait for the person are dropped. What was sent directly to a webhook's
+    URL, or to an address that another stored person has too, is left. Opt-outs stay, as hashes.
     """
     _people(key, services).erase(id)
 

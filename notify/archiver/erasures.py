@@ -1,0 +1,69 @@
+"""The archiver's job that erases the dead letters which arrive after their person's erasure.
+
+A worker drops an erased person's notification at its claim. But a dead letter may already be in
+RabbitMQ, may be made without a claim, or may come from an earlier release. This job follows the
+archive, so that storing letters needs no Redis. An erasure leaves its marks before it searches the
+archive, so each letter is found by one of the two.
+"""
+
+import logging
+from collections.abc import Mapping
+from datetime import datetime
+
+from notify.archive import PrivacyStore
+from notify.archive.consent import last_change
+from notify.archive.erasing import LetterHead
+from notify.core.deadletter import DeadLetter
+from notify.core.person import Person
+from notify.stores import Stores
+from notify.telemetry.logs import event
+
+log = logging.getLogger(__name__)
+
+
+class LateLetters:
+    """Several may run at once. Without a position in Redis, it checks the whole archive."""
+
+    def __init__(self, stores: Stores) -> None:
+        self._stores = stores
+        self._archive = PrivacyStore(stores.database)
+
+    def step(self) -> bool:
+        """Checks a page of letters, and returns whether it had any. Raises ``Unavailable``."""
+        stores = self._stores
+        heads = self._archive.heads(stores.erasures.checked())
+        if not heads or self._redis_is_behind():
+            return False
+        marks = stores.erasures.times({key for each in heads for key in each.keys})
+        people = stores.people.get_many({each.person for each in heads if each.person})
+        for head in heads:
+            person = people.get(head.person or "")
+            if (person and person.erased_at) or not marks.keys().isdisjoint(head.keys):
+                for row in stores.dead_letters.get(head.seq):
+                    self._check(head, row.letter, person, marks)
+        stores.erasures.note_checked(heads[-1].seq)
+        return True
+
+    def _redis_is_behind(self) -> bool:
+        """Whether Redis may have lost an erasure."""
+        with self._archive.reading() as connection:
+            archived = last_change(connection)
+        return self._stores.ledger.consent.state().position < archived
+
+    def _check(
+        self,
+        head: LetterHead,
+        letter: DeadLetter,
+        person: Person | None,
+        marks: Mapping[str, datetime],
+    ) -> None:
+        created_at = letter.created_at
+        erased = [key for key in head.keys if key in marks and created_at <= marks[key]]
+        stored = person and person.has(letter.channel or "", letter.recipient or "")
+        if (person and person.erased_since(created_at)) or (head.key in erased and not stored):
+            if letter.id is not None:
+                self._stores.ledger.erase(letter.id)
+            self._archive.erase([head.seq])
+            log.info("dead letter of an erased person erased", extra=event(seq=head.seq))
+        elif copies := [key for key in erased if key != head.key]:
+            self._archive.erase_copies_in_letter(copies, head.seq, letter.id)

@@ -27,7 +27,7 @@ from notify.delivery.providers import Providers
 from notify.delivery.reservation import Reservation
 from notify.errors import LedgerUnavailable
 from notify.ledger import Claim, Claimed, Command, Duplicate, NextStep, Unpublished
-from notify.ledger.consent.suppressions import Suppression
+from notify.ledger.consent.suppressions import Standing, Suppression
 from notify.telemetry.metrics import WorkerMetrics
 from tests.deployment import sms
 
@@ -166,7 +166,7 @@ class Dependencies:
         publisher = SimpleNamespace(publish=lambda *message: self.published.append(message))
         suppressions = SimpleNamespace(
             report=lambda suppression: None,
-            get_command=lambda *recipient: Command(parse=lambda answer: self.suppression),
+            standing_command=lambda *_: Command(parse=lambda answer: Standing(self.suppression)),
             success_commands=lambda notification: (),
             record_failure=lambda notification, outcome, name: self.calls.append(("learnt", name)),
         )

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 import requests
 
-from notify import Client
+from notify import Client, People
 from tests.compat.samples import RELEASES, load, missing
 from tests.waiting import eventually
 
@@ -185,3 +185,10 @@ def test_the_links_keys_and_passwords_that_the_release_gave_out_still_work(site)
     with (site.files / "late-bounce.eml").open() as bounce, patch("sys.stdin", bounce):
         site.run("receipt mail")
     site.until_state("guest-1:email", "undelivered")
+
+
+def test_an_address_leads_to_a_person_whom_the_release_has_stored(site):
+    with People(site.deployment.settings) as people:
+        person = next(each for each in people if "email" in each.addresses)
+    found = site.json(f"find {person.addresses['email']}")
+    assert person.id in [each["id"] for each in found["people"]]

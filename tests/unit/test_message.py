@@ -6,15 +6,17 @@ import os
 import random
 import uuid
 from collections.abc import Callable
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from notify.core import deadletter
-from notify.core.message import TASK, Envelope, Message, decode, encode
+from notify.core.message import TASK, Envelope, Message, decode, decode_published, encode
+from notify.core.notification import Notification
 from notify.errors import MessageError
 from tests.unit.values import CREATED, INSTANTS, VALID, make, notifications
 
@@ -238,3 +240,14 @@ def test_any_bytes_are_refused_in_one_way(body: bytes) -> None:
 )
 def test_hostile_json_is_refused_in_the_same_way(body: bytes) -> None:
     assert archived({"task": TASK}, body).reason in ("unparseable", "invalid")
+
+
+@pytest.mark.parametrize(("ahead", "age"), [(-600, 600), (5, 0), (3600, 86400)])
+def test_retries_count_from_publishing_even_if_the_publishers_clock_is_a_little_ahead(ahead, age):
+    now = datetime.now(UTC).replace(microsecond=0)
+    old = Notification(
+        channel="sms", recipient="+491701234567", body="x", created_at=now - timedelta(days=1)
+    )
+    with patch("time.time", now.timestamp):
+        envelope = decode_published({}, old.to_dict(), int(now.timestamp()) + ahead)
+    assert envelope.first_queued == now - timedelta(seconds=age)

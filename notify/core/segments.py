@@ -19,6 +19,8 @@ _BASIC: Final = frozenset(
 )
 _EXTENDED: Final = frozenset("\f^{}\\[~]|€")
 _MAX_NAMED_SIGNS: Final = 5
+# Characters that one call of C code gets. No other thread runs during such a call.
+_BLOCK: Final = 8192
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -63,20 +65,22 @@ class Segments:
 
 def count(text: str) -> Segments:
     """Counts the segments of a text. An empty text needs one."""
-    foreign = tuple(dict.fromkeys(c for c in text if c not in _BASIC and c not in _EXTENDED))
-    if foreign:
-        widths = [2 if ord(c) > 0xFFFF else 1 for c in text]
-    else:
-        widths = [2 if c in _EXTENDED else 1 for c in text]
+    distinct: dict[str, None] = {}
+    for start in range(0, len(text), _BLOCK):
+        distinct |= dict.fromkeys(text[start : start + _BLOCK])
+    foreign = tuple(c for c in distinct if c not in _BASIC and c not in _EXTENDED)
     single, joined = (70, 67) if foreign else (160, 153)
-    units = sum(widths)
+    units_of = _utf16_units if foreign else _septets
+    units = units_of(text)
     segments, left = 1, single - units
     if units > single:
-        left = joined
-        for width in widths:
-            if width > left:
-                segments, left = segments + 1, joined
-            left -= width
+        segments = start = 0
+        while start < len(text):
+            end = start + joined
+            # No character has more than two units, so this never takes away too many.
+            while (left := joined - units_of(text[start:end])) < 0:
+                end = min(end, len(text)) + left // 2
+            segments, start = segments + 1, end
     return Segments(
         encoding="ucs-2" if foreign else "gsm-7",
         segments=segments,
@@ -84,6 +88,14 @@ def count(text: str) -> Segments:
         left=left,
         forced_by=foreign,
     )
+
+
+def _utf16_units(text: str) -> int:
+    return len(text.encode("utf-16-le", "surrogatepass")) // 2
+
+
+def _septets(text: str) -> int:
+    return len(text) + sum(map(text.count, _EXTENDED))
 
 
 # Writing the same words with fewer units
@@ -124,6 +136,9 @@ TRANSLITERATIONS: Final = {c: text for text, characters in _REPLACES.items() for
 """Replacements for characters that GSM 7-bit lacks."""
 # NFC would replace these ideographs by others that look different, also in people's names.
 _LOOKALIKES: Final = re.compile("([\uf900-\ufaff\U0002f800-\U0002fa1f]+)")
+# NFC sorts a letter's marks in quadratic time, so it gets short pieces. If it can, a piece ends
+# before ASCII or a space, which are never composed with what precedes them.
+_PIECE: Final = re.compile(r".{1,128}[^\x00-\x7f\s]{0,128}", re.DOTALL)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -146,7 +161,11 @@ def prepare_text(text: str, *, transliterate: bool) -> PreparedText:
     if not transliterate or not plain.segments.forced_by:
         return plain
     replaced = [(c, TRANSLITERATIONS[c]) for c in plain.segments.forced_by if c in TRANSLITERATIONS]
-    candidate = plain.text.translate({ord(c): replacement for c, replacement in replaced})
+    if len(replaced) < len(plain.segments.forced_by):
+        return plain
+    candidate = plain.text
+    for character, replacement in replaced:
+        candidate = candidate.replace(character, replacement)
     transliterated = PreparedText(
         text=candidate, segments=count(candidate), replaced=tuple(replaced)
     )
@@ -161,7 +180,7 @@ def prepare_text(text: str, *, transliterate: bool) -> PreparedText:
 def _composed(text: str) -> PreparedText:
     """The text in NFC if that form is cheaper to send, or else unchanged."""
     parts = _LOOKALIKES.split(text)
-    parts[::2] = [unicodedata.normalize("NFC", part) for part in parts[::2]]
+    parts[::2] = map(_in_nfc, parts[::2])
     given = PreparedText(text=text, segments=count(text))
     joined = "".join(parts)
     if joined == text:
@@ -171,6 +190,12 @@ def _composed(text: str) -> PreparedText:
     became_gsm = before.forced_by and not after.forced_by
     shorter = (after.segments, after.units) < (before.segments, before.units)
     return composed if became_gsm or shorter else given
+
+
+def _in_nfc(text: str) -> str:
+    if text.isascii():
+        return text
+    return "".join(unicodedata.normalize("NFC", piece[0]) for piece in _PIECE.finditer(text))
 
 
 def character_name(character: str) -> str:

@@ -56,7 +56,7 @@ class _TextWriter(HTMLParser):
             case "a":
                 self._link = values.get("href", "").strip(), len(self.parts)
             case "br":
-                self._pending = self._pending.strip(" ") + "\n"
+                self._pending = "\n\n" if "\n" in self._pending else "\n"
             case "img":
                 self.handle_data(f" {values.get('alt', '')} ")
             case "li" if self._lists and self._lists[-1] is not None:

@@ -11,7 +11,7 @@ The stand-ins are lone surrogates, which no valid value or template file contain
 import re
 import unicodedata
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from itertools import takewhile
 from pathlib import Path
@@ -27,10 +27,20 @@ _IDEOGRAPHIC_STOPS: Final = "。｡"
 _LOOKALIKES: Final = "\u00b7\u2044\u2215"
 _PUNCTUATION: Final = f"{_FULL_STOPS}{_IDEOGRAPHIC_STOPS}{_LOOKALIKES}:/"
 _STAND_INS: Final = "".join(chr(0xD800 + index) for index in range(len(_PUNCTUATION)))
-_MARK: Final = str.maketrans(_PUNCTUATION, _STAND_INS)
-_UNMARK: Final = str.maketrans(_STAND_INS, _PUNCTUATION)
+_MARKS: Final = dict(zip(_PUNCTUATION, _STAND_INS, strict=True))
 _STAND_IN: Final = re.compile(f"[{_STAND_INS}]")
-_TRANSLITERATE: Final = str.maketrans(TRANSLITERATIONS)
+# The stand-ins that may be part of a link. Only these are examined in Python, one by one.
+_CANDIDATE: Final = re.compile(
+    r"[{all}](?:(?<=[{dot}])(?:(?={letter}{{2}}|\d{{1,3}}[:{colon}/{slash}])|(?<=[wW]{{3}}.))"
+    r"|(?<={colon})(?=[/{slash}]{{2}})|(?<={slash})(?:(?=[/{slash}])|(?<=[/{slash}].)))".format(
+        all=_STAND_INS,
+        dot="".join(_MARKS[each] for each in _FULL_STOPS + _IDEOGRAPHIC_STOPS),
+        colon=_MARKS[":"],
+        slash=_MARKS["/"],
+        letter=rf"[^\x00-@\[-`{{-\x7f{_STAND_INS}]",
+    )
+)
+_ASCII_WORD: Final = re.compile(r"[A-Za-z]*+(?![^\x00-\x7f])")
 
 # Each alternative has a bounded start, so that searching takes linear time.
 _EXPLICIT_LINK: Final = re.compile(
@@ -46,8 +56,10 @@ _HOST_START: Final = re.compile(r"localhost|[^\s/.]+\.[^\s/.]", re.IGNORECASE)
 _ALSO_LINKED: Final = frozenset(("an", "web"))
 # How much text on either side decides about a character. A label has at most 63 characters.
 _CONTEXT: Final = 80
-# A way in which a program may read a text.
-_View = Callable[[str], str]
+# Characters that are examined at once. No other thread runs during a search or a translation.
+_BLOCK: Final = 8192
+# A way in which a program may read a marked text, as a table for ``str.translate``.
+_View = Mapping[int, str]
 
 
 def contains_link(text: str) -> bool:
@@ -60,13 +72,15 @@ def contains_link(text: str) -> bool:
 
 def mark(text: str) -> str:
     """Marks the punctuation of an untrusted text. Its length stays the same."""
-    return text.translate(_MARK)
+    for character, stand_in in _MARKS.items():
+        text = text.replace(character, stand_in)
+    return text
 
 
 def unmark(value: Any) -> Any:
     """A text, or the texts in a list or mapping, as the caller passed them."""
     if isinstance(value, str):
-        return value if value.isascii() else str.translate(value, _UNMARK)
+        return value if value.isascii() else _restored(value)
     if isinstance(value, list):
         return [unmark(item) for item in value]
     if isinstance(value, tuple):
@@ -74,6 +88,13 @@ def unmark(value: Any) -> Any:
     if isinstance(value, Mapping):
         return {unmark(key): unmark(item) for key, item in value.items()}
     return value
+
+
+def _restored(text: str) -> str:
+    # Outside ASCII, ``str.translate`` takes ten times as long.
+    for character, stand_in in _MARKS.items():
+        text = str.replace(text, stand_in, character)
+    return text
 
 
 def is_marked(text: str) -> bool:
@@ -89,16 +110,20 @@ def break_links(marked: str, *, sms: bool = False) -> str:
     if not is_marked(marked):
         return marked
     text: str = unmark(marked)
-    views: list[_View] = [str] if text.isascii() else [str, _normalised]
-    if sms and not text.isascii() and prepare_text(text, transliterate=True).replaced:
-        views.append(_transliterated)
-    positions = {each for view in views for each in _link_positions(marked, text, view)}
+    characters: set[str] = set()
+    if not text.isascii():
+        for start in range(0, len(text), _BLOCK):
+            characters.update(text[start : start + _BLOCK])
+    # A browser reads a host name in NFKC, and an SMS may be transliterated.
+    views = [_view((each, unicodedata.normalize("NFKC", each)) for each in characters)]
+    if sms and characters and prepare_text(text, transliterate=True).replaced:
+        views.append(_view(TRANSLITERATIONS.items()))
+    positions = set(_link_positions(marked, views))
     # Some programs end a link at an invisible character, and others skip any number of them.
-    if invisible := {each for each in set(text) if _is_invisible(each)}:
+    if invisible := set(filter(_is_invisible, characters)):
         kept = [position for position, each in enumerate(text) if each not in invisible]
-        visible = "".join(marked[position] for position in kept)
-        for view in views:
-            positions.update(kept[each] for each in _link_positions(visible, unmark(visible), view))
+        visible = "".join([marked[position] for position in kept])
+        positions.update(kept[each] for each in _link_positions(visible, views))
     if not positions:
         return text
     broken = _broken(marked, text, positions, in_place=False)
@@ -125,37 +150,59 @@ def _broken(marked: str, text: str, positions: set[int], *, in_place: bool) -> s
     return "".join(characters)
 
 
-def _normalised(text: str) -> str:
-    """As a browser reads a host name."""
-    return unicodedata.normalize("NFKC", text)
-
-
-def _transliterated(text: str) -> str:
-    """As an SMS may be sent."""
-    return text.translate(_TRANSLITERATE)
+def _view(replacements: Iterable[tuple[str, str]]) -> _View:
+    """The table for these replacements. In it, a stand-in always becomes one stand-in."""
+    changed = {old: new for old, new in replacements if old != new}
+    marked = {_MARKS[old]: _MARKS[new] for old, new in changed.items() if old in _MARKS}
+    return {ord(old): new for old, new in (changed | marked).items()}
 
 
 def _is_invisible(character: str) -> bool:
     return unicodedata.category(character) == "Cf" or TRANSLITERATIONS.get(character) == ""
 
 
-def _link_positions(marked: str, text: str, view: _View) -> Iterator[int]:
-    """Yields the position of each character after which a space breaks a value's link."""
-    for match in _STAND_IN.finditer(marked):
+def _link_positions(marked: str, views: Iterable[_View]) -> Iterator[int]:
+    """Yields the position of each character after which a space breaks a value's link.
+
+    It reads the text as it is, and in each view.
+    """
+    for start in range(0, len(marked), _BLOCK):
+        offset = max(0, start - _CONTEXT)
+        block = marked[offset : start + _BLOCK + _CONTEXT]
+        if not is_marked(block):
+            continue
+        found = list(_links(block))
+        for viewed in {block.translate(view) for view in views if view} - {block}:
+            if in_view := list(_links(viewed)):
+                origins = dict(zip(_stand_ins(viewed), _stand_ins(block), strict=True))
+                found += [(origins[position], distance) for position, distance in in_view]
+        for position, distance in found:
+            if start <= offset + position < start + _BLOCK:
+                yield offset + position + distance
+
+
+def _stand_ins(marked: str) -> list[int]:
+    return [match.start() for match in _STAND_IN.finditer(marked)]
+
+
+def _links(marked: str) -> Iterator[tuple[int, int]]:
+    """Yields the position of each stand-in that forms a link, and its distance to the break."""
+    text = _restored(marked)
+    for match in _CANDIDATE.finditer(marked):
         position = match.start()
-        before = view(text[max(0, position - _CONTEXT) : position])
-        after = view(text[position + 1 : position + 1 + _CONTEXT])
-        character = view(text[position])
+        before = text[max(0, position - _CONTEXT) : position]
+        after = text[position + 1 : position + 1 + _CONTEXT]
+        character = text[position]
         if character == ":":
             if _begins_host(f"{before}:", after):
-                yield position + 1
+                yield position, 1
         elif character == "/":
             if _begins_host(before, f"/{after}"):
-                yield position
+                yield position, 0
             elif before.endswith("/") and _begins_host(before[:-1], f"//{after}"):
-                yield position - 1
+                yield position, -1
         elif _completes_host(before, character, after):
-            yield position
+            yield position, 0
 
 
 def _begins_host(before: str, rest: str) -> bool:
@@ -167,13 +214,22 @@ def _begins_host(before: str, rest: str) -> bool:
 
 def _completes_host(before: str, dot: str, after: str) -> bool:
     """Whether the dot between two texts makes a host name of them."""
-    if dot in _LOOKALIKES or not before or not after[:1].strip() or not _may_end_label(before[-1]):
+    if not before or not after[:1].strip() or not _may_end_label(before[-1]):
         return False
     if after[:4].lower() == "xn--" or (before[-3:].lower() == "www" and after[:1].isalnum()):
         return True
-    if _IP_END_WITH_PATH.match(after) and _IP_START.search(before):
+    if _IP_END_WITH_PATH.match(after) and _IP_START.search(before[-11:]):
         return True
+    if plain := _ASCII_WORD.match(after):
+        return _is_top_level_domain(plain[0])
     word = "".join(takewhile(lambda each: unicodedata.category(each)[0] in "LM", after))
+    composed = unicodedata.normalize("NFC", word)
+    return _begins_with_domain(dot, word) or (
+        composed != word and _begins_with_domain(dot, composed)
+    )
+
+
+def _begins_with_domain(dot: str, word: str) -> bool:
     # Scripts without spaces continue directly after a domain, and after their own full stop.
     latin = "".join(takewhile(lambda each: "LATIN" in unicodedata.name(each, ""), word))
     return _is_top_level_domain(latin) or (dot in _FULL_STOPS and _is_top_level_domain(word))

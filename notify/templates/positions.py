@@ -46,7 +46,7 @@ _IN_JSON_STRING: Final = (
 # A surrogate that precedes each value inside a rendered link, until its position is verified.
 _URL_PART: Final = "\udbff"
 _AFTER_HOST: Final = re.compile(
-    r"""=\s*(["'])https?://[\w.:\[\]-]+[/?#](?:(?!\1).)*\Z""", re.I | re.S
+    r"""(?P<origin>=\s*(?:(")|')https?://[\w.:\[\]-]+[/?#])(?(2)[^"]*+|[^']*+)\Z""", re.I
 )
 
 
@@ -80,12 +80,16 @@ def verify_links(html: str) -> str:
     ``check_positions`` sees all branches of a file at once, so it cannot tell that a condition
     left out the host.
     """
-    verified, *rest = html.split(_URL_PART)
-    for part in rest:
-        if not _AFTER_HOST.search(verified, verified.rfind("<") + 1):
+    parts = html.split(_URL_PART)
+    # What precedes the next value. Of a verified link, only its beginning is read again.
+    before = ""
+    for part in parts[:-1]:
+        before += part
+        link = _AFTER_HOST.search(before, before.rfind("<") + 1)
+        if link is None:
             raise TemplateRuntimeError("a link must begin with https://HOST/ before any value")
-        verified += part
-    return verified
+        before = link["origin"]
+    return "".join(parts)
 
 
 def _numbers(pattern: re.Pattern[str], text: str) -> set[int]:

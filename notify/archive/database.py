@@ -35,6 +35,7 @@ from sqlalchemy.dialects import postgresql
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from notify.archive import migrations
+from notify.archive.migrations import additions
 from notify.archive.schema import METADATA
 from notify.archive.sqlalchemy_internals import write_hints
 from notify.compat.archive.tables import kept_tables
@@ -116,12 +117,14 @@ class Database:
     def create(self) -> None:
         """Create or migrate the tables in one transaction. Many processes may call this at once."""
         with self.reading() as connection:
-            if migrations.version(connection) == migrations.NEWEST:
+            is_newest = migrations.version(connection) == migrations.NEWEST
+            if is_newest and not additions.missing(connection):
                 return
         with self.writing() as connection:
             # Migrating a million letters takes minutes, and other processes wait that long.
             disable_timeouts(connection)
             migrations.migrate(connection, "upgrade", migrations.NEWEST)
+            additions.add_missing(connection)
 
     def downgrade(self, schema: int) -> None:
         """Migrate back to the schema of an earlier release, in one transaction."""

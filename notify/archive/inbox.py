@@ -109,6 +109,18 @@ class InboxStore(Database):
         with self.writing() as connection:
             return connection.execute(delete(INBOX_ITEMS).where(_ITEMS.person_key == key)).rowcount
 
+    def delete(self, key: str, ids: Collection[str]) -> int:
+        """Delete these items of a person, and return how many there were."""
+        with self.writing() as connection:
+            chosen = (_ITEMS.person_key == key, among(connection, _ITEMS.id, ids))
+            return connection.execute(delete(INBOX_ITEMS).where(*chosen)).rowcount
+
+    def owners(self, id: str, *, run: str | None = None) -> list[str]:
+        """Return the hashes of the people who have an item with this id, and from this run."""
+        query = select(_ITEMS.person_key).where(_ITEMS.id == id)
+        with self.reading() as connection:
+            return [*connection.scalars(query if run is None else query.where(_ITEMS.run == run))]
+
     def remove(self, items: Iterable[NewItem]) -> None:
         """Delete these items."""
         with self.writing() as connection:

@@ -306,6 +306,7 @@ INBOX_ITEMS: Final = Table(
     # The id of the workflow run that sent the item.
     Column("run", Text),
     Index("inbox_items_at", "at"),
+    Index("inbox_items_id", "id"),
     _inbox_index("current", column("archived_at").is_(None)),
     _inbox_index("unread", column("read_at").is_(None)),
     _inbox_index("archived", column("archived_at").is_not(None)),

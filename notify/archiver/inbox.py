@@ -45,11 +45,12 @@ def inbox_jobs(stores: Stores, metrics: ArchiverMetrics, stop: threading.Event) 
 
 
 class InboxArchive:
-    """Takes inbox items from the archiver, and drops those of people who were erased since."""
+    """Takes inbox items from the archiver, and drops those that were deleted or erased since."""
 
     def __init__(self, stores: Stores, metrics: ArchiverMetrics) -> None:
         self._inbox = stores.inbox
         self._people = stores.people
+        self._deletions = stores.inbox_deletions
         self._consent = stores.ledger.consent
         self._metrics = metrics
 
@@ -59,35 +60,40 @@ class InboxArchive:
     def add(self, items: Sequence[NewItem | None]) -> int:
         """Store a batch, and return how many items were new. It may be repeated.
 
-        Raises ``StoreUnavailable``, also without Redis, which alone knows who was erased.
+        Raises ``StoreUnavailable``, also without Redis, which alone knows what must be dropped.
         """
         readable = [*filter(None, items)]
-        kept, erased = self._split_erased(readable)
+        dropped = self._to_drop(readable)
+        kept = [each for index, each in enumerate(readable) if index not in dropped]
         new = self._inbox.add(kept) if kept else 0
-        # An erasure first marks the person and then deletes the items, so one that missed this
-        # batch has left its mark by now. ``erased`` may be there from an interrupted attempt.
-        if overtaken := [*erased, *self._split_erased(kept)[1]]:
+        # An erasure or a deletion first leaves its mark and then deletes the items, so one that
+        # missed this batch has left its mark by now. A dropped item may be there from an
+        # interrupted attempt.
+        overtaken = [readable[index] for index in dropped]
+        if overtaken := overtaken + [kept[index] for index in self._to_drop(kept)]:
             self._inbox.remove(overtaken)
         for outcome, count in (
             ("stored", new),
             ("duplicate", len(kept) - new),
-            ("erased", len(erased)),
+            *((why, [*dropped.values()].count(why)) for why in ("erased", "deleted")),
             ("unreadable", len(items) - len(readable)),
         ):
             self._metrics.inbox_items.labels(outcome).inc(count)
         return new
 
-    def _split_erased(self, items: Sequence[NewItem]) -> tuple[list[NewItem], list[NewItem]]:
-        """Return the items that no erasure covers, and those that one does."""
+    def _to_drop(self, items: Sequence[NewItem]) -> dict[int, str]:
+        """Return "erased" or "deleted" by the index of each item that must not be stored."""
         try:
             if items and self._consent.state().waiting:
                 raise LedgerUnavailable("Redis has lost people, and is not restored yet")
             people = self._people.get_many({each.person_key for each in items})
+            deleted = self._deletions.cover([(each.person_key, each.item.id) for each in items])
         except LedgerUnavailable as error:
             raise StoreUnavailable(f"erasures cannot be checked: {error}") from error
-        kept: list[NewItem] = []
-        erased: list[NewItem] = []
-        for each in items:
-            covered = people[each.person_key].erased_since(each.created_at)
-            (erased if covered else kept).append(each)
-        return kept, erased
+        dropped = {}
+        for index, each in enumerate(items):
+            if people[each.person_key].erased_since(each.created_at):
+                dropped[index] = "erased"
+            elif deleted[index]:
+                dropped[index] = "deleted"
+        return dropped

@@ -309,7 +309,8 @@ class ArchiverMetrics(ProcessMetrics):
             self.receipts_unused.labels(reason)
         self.inbox_items = self._counter(
             "notify_inbox_items",
-            "Inbox items taken from RabbitMQ: stored, duplicate, erased (its person) or unreadable",
+            "Inbox items taken from RabbitMQ: stored, duplicate, deleted (by its sender), erased"
+            " (its person) or unreadable",
             "outcome",
         )
         self.callback_seconds = self._gauge(

@@ -55,6 +55,16 @@ def test_the_migrations_build_the_live_schema(empty_url):
             assert describe(connection) == live
 
 
+def test_an_archive_of_schema_13_gets_the_additions_and_keeps_its_version(store):
+    with store.writing() as connection:
+        newest = describe(connection)
+        connection.exec_driver_sql("DROP INDEX inbox_items_id")
+    store.create()
+    assert store.version() == 13
+    with store.reading() as connection:
+        assert describe(connection) == newest
+
+
 @pytest.mark.parametrize("source", SOURCES, ids=lambda path: path.name)
 def test_a_migration_imports_nothing_that_follows_the_live_schema(source):
     imported = set()

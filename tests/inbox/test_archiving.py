@@ -52,7 +52,7 @@ def test_items_from_before_an_erasure_are_dropped_and_counted(stores):
     assert stored(stores) == ["later"]
     (family,) = metrics.inbox_items.collect()
     counts = {s.labels["outcome"]: s.value for s in family.samples if s.name.endswith("_total")}
-    assert counts == {"stored": 2, "duplicate": 1, "erased": 1, "unreadable": 1}
+    assert counts == {"stored": 2, "duplicate": 1, "erased": 1, "deleted": 0, "unreadable": 1}
 
 
 def test_an_erasure_between_the_check_and_the_insert_still_removes_the_item(stores, monkeypatch):
@@ -66,6 +66,19 @@ def test_an_erasure_between_the_check_and_the_insert_still_removes_the_item(stor
     monkeypatch.setattr(stores.inbox, "add", erase_then_insert)
     InboxArchive(stores, ArchiverMetrics()).add([new_item("overtaken", age=60)])
     assert stored(stores) == []
+
+
+def test_a_deletion_between_the_check_and_the_insert_still_removes_the_item(stores, monkeypatch):
+    insert = stores.inbox.add
+
+    def delete_then_insert(items):
+        with closing(Inbox(stores.settings)) as inbox:
+            assert inbox.delete("ada", ["overtaken"]) == 0
+        return insert(items)
+
+    monkeypatch.setattr(stores.inbox, "add", delete_then_insert)
+    InboxArchive(stores, ArchiverMetrics()).add([new_item("overtaken"), new_item("other")])
+    assert stored(stores) == ["other"]
 
 
 def test_items_wait_while_redis_cannot_tell_who_was_erased(without_redis):

@@ -279,3 +279,26 @@ def test_erasing_a_person_shows_and_removes_their_items(site, inbox, person):
     assert "inbox" in site.cli("privacy", "show", f"person:{person}").stdout
     assert site.cli("privacy", "erase", f"person:{person}", "--yes").returncode == 0
     assert inbox.list(person).items == ()
+
+
+@pytest.mark.parametrize("depth", [254, 256, 299, 300])
+@pytest.mark.parametrize("level", ["[{}]", '{{"a":{}}}'])
+def test_whatever_is_accepted_is_listed(site, inbox, person, level, depth):
+    text = '[1e308,123456789012345678901234567890,"\\u0000😎"]'
+    for _ in range(depth - 1):
+        text = level.format(text)
+    data, shop = json.loads(text), Application(site.api_url, site.keys["shop"])
+    sent = shop.send(channel="inbox", recipient=person, data=data)
+    assert sent.status_code == 202
+    eventually(lambda: inbox.list(person).items, "the item")
+    with notify_client.Client(site.api_url, site.keys["shop"]) as client:
+        for each in (inbox, client.inbox):
+            assert [item.data for item in each.list(person).items] == [data]
+    assert call(inbox.url(person)).json()["items"][0]["data"] == data
+    for path in (f"notifications/{sent.json()['id']}", f"people/{person_key(person)}"):
+        assert call(f"{site.console_url}/{path}").status_code == 200
+
+
+def test_a_stored_item_is_listed_even_if_it_is_not_valid_unicode(site, inbox, person):
+    fill(site, person, "odd", data=["\ud800"])
+    assert call(inbox.url(person)).json()["items"][0]["data"] == ["\ud800"]

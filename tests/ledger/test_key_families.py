@@ -23,6 +23,7 @@ from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.digests import DigestStore
+from notify.ledger.inbox_deletions import InboxDeletions
 from notify.ledger.key_uses import KeyUses
 from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.sessions import Sessions
@@ -60,6 +61,7 @@ def stores(driver, redis_url):
             runs=Runs(redis, prefix=prefix),
             digests=DigestStore(redis, prefix=prefix),
             versions=TemplateVersions(redis, prefix=prefix),
+            inbox_deletions=InboxDeletions(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
@@ -101,6 +103,7 @@ def fill_every_family(stores, driver):
     stores.admissions.take_tokens(OWNER, 1, rate=0.001, burst=1)
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     stores.key_uses.write(OWNER)
+    stores.inbox_deletions.add(OWNER, [OWNER], keep=600)
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)
     stores.runs.fix(

@@ -3,7 +3,8 @@
 A change to a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``, and raises
 ``NEWEST``. The file spells out its changes and imports nothing from the rest of ``archive``, which
 later releases will change. It also has a ``downgrade`` that keeps the rows, which ops/rollback
-runs. A released migration never changes.
+runs. A released migration never changes. What an earlier release can ignore, such as an index, goes
+into ``additions`` instead.
 
 The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 4202b41, whose
 schema 7 is converted to 1 by ``from_schema_7``. There is no way back to it.

@@ -1,4 +1,4 @@
-"""``Inbox``: lists and marks the items in people's inboxes."""
+"""``Inbox``: lists, marks and deletes the items in people's inboxes."""
 
 import time
 from collections.abc import Iterable, Mapping
@@ -6,14 +6,18 @@ from datetime import UTC, datetime
 from typing import Final, Self
 
 from notify.config import Settings
-from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage
+from notify.core.inbox import DEFAULT_PAGE_SIZE, INBOX_CHANNEL, MAX_PAGE_SIZE, InboxPage
 from notify.core.notification import ID_PATTERN
 from notify.core.person import person_key
 from notify.core.recipient_syntax import person_id_problem
+from notify.core.runs import PERSON, message_id, message_ids
 from notify.errors import ConfigError, InvalidInput
+from notify.ledger.inbox_deletions import ANYBODY
+from notify.operations.lookup.story import Story
 from notify.stores import Stores
 
 _MARKED_AT_ONCE: Final = 1000
+_DELETION_KEPT: Final = 30 * 86400
 
 
 class PersonInbox:
@@ -39,11 +43,14 @@ class PersonInbox:
         return self._stores.inbox.page(self._key, "unread", limit=0).unread
 
     def mark(self, ids: Iterable[str], *, archive: bool = False) -> int:
-        wanted = [ids] if isinstance(ids, str) else list(ids)
-        if not all(isinstance(each, str) for each in wanted):
-            raise InvalidInput("ids: must be a list of strings")
-        found = self._stores.inbox.runs_of(self._key, [*filter(ID_PATTERN.fullmatch, wanted)])
+        found = self._stores.inbox.runs_of(self._key, _possible_ids(ids))
         return self._mark(found, archive=archive)
+
+    def delete(self, ids: Iterable[str]) -> int:
+        wanted = _possible_ids(ids)
+        # The note comes first: the archiver looks for it again after it has stored an item.
+        self._stores.inbox_deletions.add(self._key, wanted, keep=_kept(self._stores.settings))
+        return self._stores.inbox.delete(self._key, wanted) if wanted else 0
 
     def mark_all_read(self) -> int:
         total = 0
@@ -111,6 +118,13 @@ class Inbox:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
         return self._of(person).mark(ids, archive=True)
 
+    def delete(self, person: str, ids: Iterable[str]) -> int:
+        """Deletes items for good, and returns how many of them the inbox had.
+
+        An item that is still on its way is not counted, and is dropped when it arrives.
+        """
+        return self._of(person).delete(ids)
+
     def url(self, person: str) -> str:
         """Returns the URL at which the person's browser can use the inbox for a limited time.
 
@@ -143,3 +157,37 @@ def inbox_key(person: str) -> str:
     if problem:
         raise InvalidInput(f"person: {problem}")
     return person_key(person)
+
+
+def withdraw_item(stores: Stores, story: Story, *, dry_run: bool) -> bool:
+    """Deletes the inbox item that a notification is, or that a run has sent, from any inbox.
+
+    Returns whether there is or was such an item. Cancel the notification first, so that it sends
+    none later. Raises ``Unavailable``.
+    """
+    channel, of_run = story.details.channel, message_id(story.id, INBOX_CHANNEL)
+    id = {INBOX_CHANNEL: story.id, PERSON: of_run}.get(channel or "")
+    if id and not dry_run:
+        stores.inbox_deletions.add(ANYBODY, [id], keep=_kept(stores.settings))
+    # An item is usually kept for longer than its notification's record.
+    stored = [(key, story.id) for key in stores.inbox.owners(story.id)]
+    stored += [(key, of_run) for key in stores.inbox.owners(of_run, run=story.id)]
+    for key, item in () if dry_run else stored:
+        PersonInbox(stores, key).delete(item)
+    if stored or channel == INBOX_CHANNEL:
+        return True
+    return channel == PERSON and bool(
+        of_run in message_ids(story.history) or stores.ledger.record(of_run)
+    )
+
+
+def _possible_ids(ids: Iterable[str]) -> list[str]:
+    wanted = [ids] if isinstance(ids, str) else list(ids)
+    if not all(isinstance(each, str) for each in wanted):
+        raise InvalidInput("ids: must be a list of strings")
+    return [*filter(ID_PATTERN.fullmatch, wanted)]
+
+
+def _kept(settings: Settings) -> float:
+    """For how many seconds a deletion is remembered: as long as the item could be listed."""
+    return max(_DELETION_KEPT, settings.inbox.keep)

@@ -7,7 +7,7 @@ from pydantic import BaseModel
 from notify.config import Settings
 from notify.web.api.alert_texts import MAX_ALERTS, AlertGroup
 from notify.web.api.bodies import BodyLimits, RowLimits
-from notify.web.api.inbox_models import ItemsToArchive, ItemsToRead
+from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRead
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
 from notify.web.api.people_models import PreferenceChanges
 
@@ -33,7 +33,8 @@ def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     if model is AlertGroup:
         rows = RowLimits(field="alerts", count=MAX_ALERTS, each=_notification_limits(settings))
         return BodyLimits(size=MAX_BODY, values=_ALERT_VALUES, rows=rows)
-    return _SMALL_LISTS if model in (PreferenceChanges, ItemsToRead, ItemsToArchive) else _SMALL
+    with_lists = (PreferenceChanges, ItemsToRead, ItemsToArchive, ItemsToDelete)
+    return _SMALL_LISTS if model in with_lists else _SMALL
 
 
 def _notification_limits(settings: Settings) -> BodyLimits:

@@ -1,9 +1,11 @@
 """The inbox over HTTP: for an application's server with its API key, and for a person's browser.
 
-Both get the same three operations. A browser has the token of a link in place of a key.
+Both can list, read and archive; only the sender can delete. A browser has the token of a link in
+place of a key.
 """
 
 import hashlib
+import json
 import time
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any, Final
@@ -23,6 +25,7 @@ from notify.web.api.inbox_models import (
     InboxListing,
     InboxQuery,
     ItemsToArchive,
+    ItemsToDelete,
     ItemsToRead,
 )
 from notify.web.api.people import PersonId
@@ -55,9 +58,19 @@ def _require_inbox(settings: Settings) -> None:
         raise ProblemError("not-found", "The channel inbox is not configured")
 
 
+def _as_json(page: InboxPage) -> bytes:
+    """``data`` bypasses pydantic, which writes at most 255 levels; an item may have 300."""
+    without_data = {"items": {"__all__": {"data"}}}
+    listing = InboxListing.model_validate(page).model_dump(mode="json", exclude=without_data)
+    for listed, item in zip(listing["items"], page.items, strict=True):
+        listed["data"] = item.data
+    text = json.dumps(listing, ensure_ascii=False, separators=(",", ":"))
+    return text.encode(errors="backslashreplace")
+
+
 def _listing(page: InboxPage, known_tags: str | None) -> Response:
     """The ETag is a hash of the body, so it also changes when items are purged or erased."""
-    body = InboxListing.model_validate(page).model_dump_json().encode()
+    body = _as_json(page)
     tag = f'"{hashlib.sha256(body).hexdigest()[:32]}"'
     headers = {**_HEADERS, "ETag": tag}
     # A proxy that compresses the response makes its tag weak.
@@ -120,6 +133,20 @@ def archive_inbox_items(
 ) -> InboxChange:
     """Marks items as read, and moves them to the archived list."""
     return _mark_with_key(services, key, id, request.ids, archive=True)
+
+
+@router.post("/delete", response_description="The items are deleted.", responses=_CHANGE_PROBLEMS)
+def delete_inbox_items(
+    id: PersonId, request: ItemsToDelete, key: PeopleKey, services: ServicesDep
+) -> InboxChange:
+    """Deletes items that this application has sent. They leave both lists and the unread count.
+
+    An item that is still on its way is not counted as changed, and is dropped when it arrives.
+    """
+    inbox = PersonInbox(services.stores, person_key(id))
+    own = [id_from_text(key, each) for each in request.ids if each.isprintable()]
+    changed = 0 if key.test else inbox.delete(own)
+    return InboxChange(changed=changed, unread=0 if key.isolated else inbox.unread_count())
 
 
 def _mark_with_key(

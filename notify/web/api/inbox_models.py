@@ -63,6 +63,11 @@ class ItemsToArchive(_Request):
     """Ids that the inbox does not have are ignored."""
 
 
+class ItemsToDelete(_Request):
+    ids: _Ids
+    """With or without the application's name. Other applications' items are not deleted."""
+
+
 class ItemsToRead(_Request):
     """Has either `ids` or `all`."""
 

@@ -39,7 +39,7 @@ class Client:
 
     @property
     def inbox(self) -> Inbox:
-        """Lists and marks the items in people's inboxes."""
+        """Lists, marks and deletes the items in people's inboxes."""
         return Inbox(self._transport)
 
     def send(self, channel: str, recipient: str, **fields: Unpack[Fields]) -> Accepted:
@@ -79,9 +79,12 @@ class Client:
         """Returns a notification's status, attempts and receipt. Raises ``NotFound``."""
         return Status.from_json(self._call("GET", _path(id)))
 
-    def cancel(self, id: str) -> None:
-        """Returns if the notification will not be sent. Raises ``TooLate`` and ``NotFound``."""
-        self._call("DELETE", _path(id))
+    def cancel(self, id: str, *, withdraw: bool = False) -> None:
+        """Returns if the notification will not be sent. Raises ``TooLate`` and ``NotFound``.
+
+        ``withdraw`` also deletes its inbox item, for which it is never too late.
+        """
+        self._call("DELETE", _path(id), query={"withdraw": "true"} if withdraw else None)
 
     def notifications(
         self,

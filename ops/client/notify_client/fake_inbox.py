@@ -1,7 +1,7 @@
 """The inboxes of ``FakeClient``."""
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
 from hashlib import sha256
 from typing import Any
@@ -15,23 +15,28 @@ class FakeInbox:
     def __init__(self, full_id: Callable[[str], str]) -> None:
         self._full_id = full_id
         self._items: dict[str, list[dict[str, Any]]] = {}
+        self._numbers: dict[str, int] = {}
+        self._deleted: set[tuple[str, str]] = set()
 
     def add(self, id: str, new: Mapping[str, Any]) -> None:
         """Stores a notification at once. Its template, if it has one, is not rendered."""
+        if (new["recipient"], id) in self._deleted:
+            return
         item = {"id": id, "at": datetime.now(UTC).isoformat(), "title": new.get("subject")}
         item |= {"body": new.get("body", ""), "link": new.get("link"), "data": new.get("data")}
+        self._numbers[id] = len(self._numbers)
         marks = {"read_at": None, "archived_at": None}
         self._items.setdefault(new["recipient"], []).insert(0, item | marks)
 
     def page(self, person: str, query: Mapping[str, Any], etag: str) -> Reply:
         items, limit = self._items.get(person, []), query["limit"]
-        # A cursor is the id of the previous page's last item.
-        ids = [each["id"] for each in items]
-        start = ids.index(query["cursor"]) + 1 if query.get("cursor") in ids else 0
+        # A cursor is the id of the previous page's last item, which may be deleted by now.
+        before = self._numbers.get(query.get("cursor") or "", len(self._numbers))
         found = [
             each
-            for each in items[start:]
-            if bool(each["archived_at"]) == bool(query.get("archived"))
+            for each in items
+            if self._numbers[each["id"]] < before
+            and bool(each["archived_at"]) == bool(query.get("archived"))
             and not (query.get("unread") and each["read_at"])
         ]
         page = {
@@ -53,6 +58,12 @@ class FakeInbox:
         for each in changed:
             each.update({"read_at": each["read_at"] or now, mark: now})
         return {"changed": len(changed)}
+
+    def delete(self, person: str, ids: Iterable[str]) -> dict[str, int]:
+        self._deleted.update((person, self._full_id(id)) for id in ids)
+        items = self._items.get(person, [])
+        self._items[person] = [each for each in items if (person, each["id"]) not in self._deleted]
+        return {"changed": len(items) - len(self._items[person])}
 
     def erase(self, person: str) -> None:
         self._items.pop(person, None)

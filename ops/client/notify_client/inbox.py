@@ -84,6 +84,13 @@ class Inbox:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
         return self._mark_each(person, "archive", ids)
 
+    def delete(self, person: str, ids: Iterable[str]) -> int:
+        """Deletes items that this application has sent, and returns how many the inbox had.
+
+        An item that is still on its way is not counted, and is dropped when it arrives.
+        """
+        return self._mark_each(person, "delete", ids)
+
     def url(self, person: str) -> str:
         """Returns the URL at which the person's browser can use the inbox for a limited time."""
         url: str | None = self._call("POST", person, "links").json.get("inbox_url")

@@ -113,7 +113,7 @@ class _FakeServer(Transport):
             case "GET", ["notifications", id]:
                 result = self.find(unquote(id))
             case "DELETE", ["notifications", id]:
-                self._cancel(self.find(unquote(id)))
+                self._cancel(self.find(unquote(id)), withdraw="withdraw" in (query or {}))
             case "POST", ["suppressions"]:
                 self._suppress(content)
             case ("POST", ["suppressions", "search"]) | ("GET", ["suppressions"]):
@@ -122,6 +122,8 @@ class _FakeServer(Transport):
                 self._unsuppress(id)
             case "GET", ["people", id, "inbox"]:
                 return self._inbox.page(unquote(id), query or {}, etag)
+            case "POST", ["people", id, "inbox", "delete"]:
+                result = self._inbox.delete(unquote(id), content["ids"])
             case "POST", ["people", id, "inbox", action]:
                 result = self._inbox.mark(unquote(id), action, content)
             case "POST", ["people", id, "links"]:
@@ -195,7 +197,11 @@ class _FakeServer(Transport):
             raise from_problem(_problem(403, "not-allowed", "It is a STOP or a complaint"))
         del self._suppressions[key]
 
-    def _cancel(self, status: Mapping[str, Any]) -> None:
+    def _cancel(self, status: Mapping[str, Any], *, withdraw: bool) -> None:
+        if withdraw and status["channel"] == "inbox":
+            self._inbox.delete(status["recipient"], [status["id"]])
+            if status["state"] not in _CANCELLABLE:
+                return
         if status["state"] not in _CANCELLABLE:
             raise from_problem(_problem(409, "too-late", f"Its state is {status['state']}"))
         self.change(status["id"], state="cancelled")

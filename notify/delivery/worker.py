@@ -29,6 +29,7 @@ from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
 from notify.loop import Flag
 from notify.stores.provision import check_services
 from notify.telemetry.logs import event, set_up_logging
+from notify.telemetry.loop_lag import watch_lag
 from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.metrics import WorkerMetrics
 from notify.telemetry.reloading import Reloader, adopt_log
@@ -91,6 +92,8 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
 
     name = "-".join(process) + (f".{number}" if number else "")
     worker = make_celery_worker(settings, name, queues, probe, stopping, watchdog.tell_ready)
+    loop, lag = worker.pool.loop, factory.metrics.loop_lag_seconds.labels("worker")
+    loop.call_soon(lambda: watch_lag(loop.call_later, lag.observe))
     worker.start()
     log.info("stopped", extra=event(queue=", ".join(queue.name for queue in queues)))
     factory.close()

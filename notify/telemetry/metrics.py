@@ -88,6 +88,14 @@ class ProcessMetrics:
         except OSError as error:
             log.warning("no metrics", extra=event(port=port, why=error.strerror))
 
+    def _loop_lag(self) -> Histogram:
+        return self._histogram(
+            "notify_loop_lag_seconds",
+            "How late a timer fired on an event loop (worker, api or console), four times a second",
+            "loop",
+            buckets=_UP_TO_A_MINUTE,
+        )
+
     def _counter(self, name: str, description: str, *labels: str) -> Counter:
         return CachedCounter(name, description, labels, registry=self.registry)
 
@@ -171,6 +179,8 @@ class WorkerMetrics(ProcessMetrics):
             buckets=_RESERVATION,
         )
 
+        self.loop_lag_seconds = self._loop_lag()
+
         self.sending = self._gauge("notify_sending", "Sends in flight", *_QUEUE)
         self.held = self._gauge(
             "notify_held",
@@ -224,6 +234,7 @@ class WebMetrics(ProcessMetrics):
             "route",
             buckets=_COMMIT,
         )
+        self.loop_lag_seconds = self._loop_lag()
         self.receipt_requests = self._counter(
             "notify_receipt_requests",
             "Requests to /receipts, by result: taken, or the reason for rejection",

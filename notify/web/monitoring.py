@@ -1,5 +1,6 @@
-"""Counts, times and logs requests."""
+"""Counts, times and logs requests, and measures the lag of the loop that serves them."""
 
+import asyncio
 import logging
 import time
 from http import HTTPMethod
@@ -9,6 +10,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from notify.telemetry.logs import event, recurring
+from notify.telemetry.loop_lag import watch_lag
 from notify.telemetry.metrics import OTHER, WebMetrics, bounded_label
 
 log = logging.getLogger(__name__)
@@ -32,6 +34,9 @@ class RequestMonitor:
         self._metrics = metrics
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan":
+            lag = self._metrics.loop_lag_seconds.labels(self._name)
+            watch_lag(asyncio.get_running_loop().call_later, lag.observe)
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return

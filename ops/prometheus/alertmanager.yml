@@ -41,7 +41,7 @@ inhibit_rules:
     target_matchers:
       - alertname=~"Notify(HeartbeatSilent|UrgentLate|QueueOld|QueueGrows|OutcomesHeld|ScheduleLate)"
   - source_matchers: [cause=~"Notify(RedisDown|BrokerDown)"]
-    target_matchers: [alertname=~"Notify(NoConsumer|NoLeader|ProcessDown|ProcessRestarts)"]
+    target_matchers: [alertname=~"Notify(NoConsumer|NoLeader|ArchiverStopped|ProcessDown|ProcessRestarts)"]
   - source_matchers: [cause="NotifyRedisDown"]
     target_matchers: [alertname="NotifyWorkerPaused"]
   - source_matchers: [cause=~"Notify(BrokerDown|BrokerAlarm|QueueMissing)"]
@@ -54,6 +54,8 @@ inhibit_rules:
     target_matchers: [alertname=~"Notify(HeartbeatSilent|QueueOld|QueueGrows)", priority!="urgent"]
   - source_matchers: [cause="NotifyArchiveAway"]
     target_matchers: [alertname=~"Notify(ArchiverLate|ArchiverStopped|RecordsWait)"]
+  - source_matchers: [cause="NotifyArchiverStopped"]
+    target_matchers: [alertname=~"Notify(ArchiverLate|RecordsWait|ReceiptsSilent)"]
   - source_matchers:
       - cause=~"Notify(RedisDown|BrokerDown|BrokerAlarm|QueueMissing|PublishingFails|ArchiveAway)"
     target_matchers: [alertname=~"Notify(ApiErrors|ApiSlow)"]
@@ -79,6 +81,8 @@ inhibit_rules:
     target_matchers: [alertname="NotifyProcessDown", process=~"worker.*"]
   - source_matchers: [cause="NotifyNoLeader"]
     target_matchers: [alertname="NotifyProcessDown", process="beat"]
+  - source_matchers: [cause="NotifyArchiverStopped"]
+    target_matchers: [alertname="NotifyProcessDown", process="archiver"]
   - source_matchers: [cause="NotifyApiDown"]
     target_matchers: [alertname="NotifyProcessDown", process="api"]
 

@@ -162,20 +162,35 @@ groups:
             may have arrived. The channel's send.unknown setting decides what happens next.
           runbook_url: "{{ $externalURL }}/user/notify/unknown-outcomes.md"
 
+      # A template's series begins with its first failure, in which increase() sees nothing.
+      - alert: NotifyTemplateUnreadable
+        expr: >-
+          sum by (template) (increase(notify_unreadable_templates_total[15m])) > 0
+          or sum by (template) (notify_unreadable_templates_total
+          unless last_over_time(notify_unreadable_templates_total[1h] offset 15m)) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "a worker cannot read the template {{ $labels.template }}"
+          description: >-
+            Its files are invalid on a worker's host. Runs are sent with an earlier version, so the
+            latest edit has no effect.
+          runbook_url: "{{ $externalURL }}/user/notify/template-is-refused.md"
+
   - name: notify-dead-letters
     rules:
+      # A page, because nobody is suppressed for a bounce or a complaint meanwhile.
       - alert: NotifyArchiverStopped
         expr: >-
-          min(max by (role) (notify_queue_consumers{role=~"dead|inbox"})) == 0
+          min(max by (role) (notify_queue_consumers{role=~"dead|receipts|inbox"})) == 0
           unless on () max(notify_archive_up) == 0
-        for: 5m
-        labels: {severity: ticket}
+        for: 3m
+        labels: {severity: page}
         annotations:
           summary: "no archiver is running"
           description: >-
-            The queue notify.dead or notify.inbox has no consumer. Without an archiver, dead letters,
-            receipts and inbox items wait in RabbitMQ, callbacks are stalled, and records are dropped
-            beyond archive.max_backlog.
+            The queue notify.dead, notify.receipts or notify.inbox has no consumer. Without an archiver,
+            bounces and complaints suppress nobody, workflows fall back as if nothing was delivered,
+            inbox items and callbacks wait, and records are dropped beyond archive.max_backlog.
           runbook_url: "{{ $externalURL }}/user/notify/archiver-stopped.md"
 
       - alert: NotifyArchiveAway
@@ -604,6 +619,20 @@ groups:
             It has restarted {{ $value }} times in 15 minutes. Its log shows whether it crashed or
             exited because it could not send.
           runbook_url: "{{ $externalURL }}/user/notify/process-restarts.md"
+
+      # Either long stalls, or so many short ones that they add up.
+      - alert: NotifyLoopLag
+        expr: >-
+          increase(notify_loop_lag_seconds_count[10m])
+          - ignoring (le) increase(notify_loop_lag_seconds_bucket{le="1.0"}[10m]) > 2.5
+          or rate(notify_loop_lag_seconds_sum[5m]) > 0.25
+        labels: {severity: ticket}
+        annotations:
+          summary: "the {{ $labels.loop }} loop of {{ $labels.process }} on {{ $labels.instance }} stalls"
+          description: >-
+            Its event loop was repeatedly late by more than a second, or was late for a quarter of the
+            time. All sends or requests of that loop wait meanwhile.
+          runbook_url: "{{ $externalURL }}/user/notify/loop-lag.md"
 
       # A rolling deployment finishes within half an hour.
       - alert: NotifyVersionsDiffer

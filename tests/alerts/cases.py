@@ -69,7 +69,24 @@ def _ticket(**labels: str) -> dict[str, str]:
     return labels | {"severity": "ticket"}
 
 
+LAGGING = _ticket(job="notify", instance="h:9464", process="worker-sms-urgent", loop="worker")
+UNREADABLE = f'notify_unreadable_templates_total{{{TARGET},template="shipped"}}'
+
+
+def _lag(stalls: str, seconds: str = "0x20") -> dict[str, str]:
+    """A loop's lag, with only those measurements that were above a second."""
+    loop = f'{TARGET},loop="worker"'
+    return {
+        f"notify_loop_lag_seconds_count{{{loop}}}": stalls,
+        f'notify_loop_lag_seconds_bucket{{{loop},le="1.0"}}': "0x20",
+        f"notify_loop_lag_seconds_sum{{{loop}}}": seconds,
+    }
+
+
 _PAIRS: dict[str, Pair] = {
+    "NotifyTemplateUnreadable": Pair(
+        series=UNREADABLE, fires="1x10 2x9", silent="3x20", labels=_ticket(template="shipped")
+    ),
     "NotifyWorkerPaused": Pair(
         series=f"notify_paused{{{SMS}}}", fires="1x20", silent="1x3 0x16", labels=URGENT_PAGE
     ),
@@ -420,7 +437,7 @@ def _more() -> list[Case]:
             "NotifyArchiverStopped",
             "fires",
             {f"notify_queue_consumers{{{DEAD}}}": "0x20"},
-            _ticket(),
+            _page(),
         ),
         case(
             "NotifyArchiverStopped",
@@ -429,7 +446,26 @@ def _more() -> list[Case]:
                 f"notify_queue_consumers{{{DEAD}}}": "1x20",
                 'notify_queue_consumers{queue="notify.inbox",role="inbox"}': "0x20",
             },
-            _ticket(),
+            _page(),
+        ),
+        case(
+            "NotifyArchiverStopped",
+            "fires if only receipts are not taken",
+            {
+                f"notify_queue_consumers{{{DEAD}}}": "1x20",
+                'notify_queue_consumers{queue="notify.receipts",role="receipts"}': "0x20",
+            },
+            _page(),
+        ),
+        case("NotifyLoopLag", "fires for three long stalls", _lag("0x13 1 2 3x4"), LAGGING),
+        case("NotifyLoopLag", "fires for constant lag", _lag("0x20", "0+20x20"), LAGGING),
+        case("NotifyLoopLag", "is silent for one long stall", _lag("0x16 1x3", "0x16 5x3")),
+        case("NotifyLoopLag", "is silent for a busy loop", _lag("0x20", "0+6x20")),
+        case(
+            "NotifyTemplateUnreadable",
+            "fires for the first failure",
+            {UNREADABLE: "_x15 1x5"},
+            _ticket(template="shipped"),
         ),
         case(
             "NotifyArchiverStopped",

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.alerts.alertmanager import running_alertmanager
-from tests.alerts.cases import API_FAILURES, API_UP, BULK, HEARTBEAT, SMS, TARGET, WORK
+from tests.alerts.cases import API_FAILURES, API_UP, BULK, DEAD, HEARTBEAT, SMS, TARGET, WORK
 from tests.alerts.promtool import RULES, alerts_of, promtool
 
 MINUTES = 25
@@ -39,14 +39,19 @@ UNPUBLISHED = HELD | {
     API_FAILURES: "0x4 9+9x9 90x10",
 }
 UNSEEN = {"notify_beat_leading": GONE, LOOKED: "0+60x4 stale _x9 900+60x10"}
+UNARCHIVED = {f"notify_queue_consumers{{{DEAD}}}": DOWN}
 OUTAGES = {
     "NotifyWorkerPaused": PAUSED | {'notify_breaker_open{channel="sms",provider="a"}': RAISED},
-    "NotifyRedisDown": PAUSED | HELD | {"notify_redis_up": DOWN, "notify_beat_leading": DOWN},
+    "NotifyRedisDown": PAUSED
+    | HELD
+    | UNARCHIVED
+    | {"notify_redis_up": DOWN, "notify_beat_leading": DOWN},
     "NotifyBrokerDown": STALLED | UNPUBLISHED | {"notify_broker_up": DOWN},
     "NotifyBrokerAlarm": STALLED | UNPUBLISHED | {"notify_broker_alarm": RAISED},
     "NotifyQueueMissing": UNCONSUMED | UNPUBLISHED | {f"notify_queue_missing{{{WORK}}}": RAISED},
     "NotifyNoConsumer": UNCONSUMED | {UP: DOWN},
     "NotifyExporterBlind": UNSEEN | {UP: DOWN, API_UP: DOWN},
+    "NotifyArchiverStopped": UNARCHIVED | {'up{job="notify",process="archiver"}': DOWN},
     "NotifyApiDown": {API_UP: DOWN},
     "NotifyNothingScraped": UNSEEN | {UP: GONE},
 }

@@ -76,9 +76,7 @@ def everything(inbox, person):
 def test_a_deleted_item_leaves_both_lists_and_the_count(site, client, inbox, person, way):
     sender = FakeClient("shop") if way == "fake" else client
     box = inbox if way == "notify" else sender.inbox
-    a, b, c, d = (
-        listed(box, person, sender.send("inbox", person, body="Hi").id) for _ in range(4)
-    )
+    a, b, c, d = (listed(box, person, sender.send("inbox", person, body="Hi").id) for _ in range(4))
     box.archive(person, a)
     cursor = box.list(person, limit=1).next
     assert box.delete("somebody-else", [b]) == 0

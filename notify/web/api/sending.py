@@ -74,7 +74,7 @@ async def send_notification(new: NewNotification, request: Request) -> Response:
         if new.id is not None and full_id(key, new.id) != id:
             raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
         new.id = id
-    if had_large_body(request):
+    if new.template is not None or had_large_body(request):
         submission = await run_in_threadpool(submit_new, state.services, key, new)
     else:
         submission = submit_new(state.services, key, new)

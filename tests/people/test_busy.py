@@ -1,0 +1,99 @@
+"""A worker with heavy digests, and without an archiver: what must work all the same."""
+
+import signal
+import time
+
+import pytest
+import requests
+
+from notify.config.receipts import ReceiptScope
+from notify.testing.sandbox import SandboxClient
+from tests.deployment import sms
+from tests.metrics.scrapes import samples, value
+from tests.people.site import people_site
+from tests.ports import first_of
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.broker, pytest.mark.redis]
+
+EACH = "{%% for item in items %%}%s{%% endfor %%}"
+COMMENTS = {
+    "template.toml": 'description = "Comments"\nvariables.code = { type = "text", sample = "1" }',
+    "subject.txt": "{{ count }} comments",
+    "text.txt": EACH % "{{ item.code }}\n",
+    "html.html": EACH % "<p>{{ item.code }}</p>",
+}
+LAG = "notify_loop_lag_seconds"
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory, servers):
+    with people_site(tmp_path_factory.mktemp("busy"), servers, metrics=first_of(12)) as site:
+        site.worker, site.api = site.start_worker(), site.deployment.api(console=True)
+        yield site
+
+
+@pytest.mark.promise
+@pytest.mark.slow
+def test_sms_keep_flowing_while_eight_large_digests_are_due(site):
+    rule = 'digest = { wait = "15s", max_items = 50 }\nsteps = [{ send = ["email"] }]'
+    workflow = site.workflow(rule, files=COMMENTS)
+    people = [site.someone("email") for _ in range(8)]
+    for who in people * 50:
+        site.client.send_to(who.id, workflow, {"code": "a." * 5000})
+    texts = []
+
+    def all_mailed():
+        texts.append(site.client.send(sms()))
+        return all(site.accepted(who.email) for who in people)
+
+    eventually(all_mailed, "eight digests", 120)
+    assert {site.deployment.until_settled(id).state for id in texts} == {"sent"}
+    assert site.worker.popen.poll() is None
+
+
+@pytest.mark.parametrize(
+    ("name", "process", "loops"),
+    [("worker", "normal", ["worker"]), ("api", "api", ["api", "console"])],
+)
+def test_a_stalled_loop_shows_in_its_metric(site, name, process, loops):
+    port, popen = site.settings.metrics.port(process), getattr(site, name).popen
+
+    def stalls(loop):
+        found = samples(port)
+        quick = value(found, f"{LAG}_bucket", loop=loop, le="0.25")
+        return value(found, f"{LAG}_count", loop=loop) - quick
+
+    eventually(lambda: all(value(samples(port), f"{LAG}_count", loop=x) for x in loops), "a lag")
+    before = {loop: stalls(loop) for loop in loops}
+    popen.send_signal(signal.SIGSTOP)
+    time.sleep(0.7)
+    popen.send_signal(signal.SIGCONT)
+    eventually(lambda: all(stalls(loop) > before[loop] for loop in loops), "the stall")
+
+
+@pytest.mark.promise
+def test_a_stop_reply_stops_sends_while_no_archiver_runs(site):
+    who, first, second = site.someone(), *(sms() for _ in range(2))
+    site.until_state(site.client.send(first.evolve(recipient=who.sms)), "sent")
+    site.sandbox.post_replies_to(site.settings.receipts.address(ReceiptScope("sms", "texts")).url)
+    SandboxClient(site.sandbox.http_url).reply(who.sms, "STOP")
+    refused = site.until_state(site.client.send(second.evolve(recipient=who.sms)), "dead", "sent")
+    assert (refused.state, refused.attempts[-1]["reason"]) == ("dead", "suppressed")
+    assert len(site.accepted(who.sms)) == 1
+    assert not site.stores.records.get(first.id)
+
+
+@pytest.mark.promise
+def test_an_unsubscribe_link_stops_sends_while_no_archiver_runs(site):
+    who, workflow = site.someone(), site.workflow('steps = [{ send = ["email"] }]')
+    site.send(who, workflow)
+    (sent,) = eventually(lambda: site.accepted(who.email), "the email", 60)
+    header = next(text for name, text in sent.headers.items() if name.lower() == "list-unsubscribe")
+    token = header.strip("<> ").rpartition("/")[2]
+    url = f"{site.deployment.api_url}/p/{token}"
+    assert requests.post(url, data={"List-Unsubscribe": "One-Click"}, timeout=60).status_code == 200
+    later = site.client.send_to(who.id, workflow, {"code": "8"})
+    assert site.until_state(later, "skipped", "routed").state == "skipped"
+    assert len(site.accepted(who.email)) == 1
+    assert not site.stores.records.get(who.run)

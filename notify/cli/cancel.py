@@ -25,6 +25,7 @@ from notify.ledger.cancellations import BATCH, ID, LABEL, REPLAY, SCHEDULE, TEMP
 from notify.operations import cancel as cancelling
 from notify.operations.cancel import CancelReport, CancelRequest
 from notify.operations.lookup.short_ids import look_up_prefixed
+from notify.operations.withdraw import withdraw_item
 from notify.schedules.store import Schedules
 
 _REACHED: Final = {
@@ -73,6 +74,7 @@ _TOO_LATE: Final = {
 @click.option(
     "--keep-scheduled", is_flag=True, help="Do not cancel notifications stored with send --at."
 )
+@click.option("--withdraw", is_flag=True, help="Also delete the inbox item of this ID, for good.")
 @click.option("--list", "listing", is_flag=True, help="List the active cancellations.")
 @click.option("--lift", is_flag=True, help="Undo this cancellation.")
 @yes_option
@@ -85,6 +87,7 @@ def cancel(
     id: str | None,
     ahead: str | None,
     keep_scheduled: bool,
+    withdraw: bool,
     listing: bool,
     lift: bool,
     yes: bool,
@@ -107,6 +110,8 @@ def cancel(
     given += [] if id is None else [(ID, id)]
     if len(given) + listing != 1 or (listing and lift):
         raise UsageError("give exactly one of ID, --batch, --label, --template, --schedule, --list")
+    if withdraw and (id is None or lift):
+        raise UsageError("--withdraw: needs an ID, and cannot be combined with --lift")
     if listing:
         rows = [
             asdict(each) | {"cancelled": each.selector, "if_accepted_before": utc(each.before)}
@@ -133,9 +138,17 @@ def cancel(
     else:
         with Schedules(context.settings) as schedules:
             report = cancelling.cancel(context.stores, schedules, request, dry_run=not yes)
+            withdrawn = withdraw and withdraw_item(
+                context.stores, schedules, value, dry_run=not yes
+            )
+        if withdrawn:
+            report.notes.append(f"Its inbox item {'is' if yes else 'would be'} deleted.")
+        elif withdraw:
+            report.notes.append("It has no inbox item.")
         if kind == ID and not report.counts:
             report.notes += _prefix_notes(context, value)
-        facts, lines = asdict(report) | {"counts": dict(report.counts)}, [*_report_lines(report)]
+        facts = asdict(report) | {"counts": dict(report.counts), "withdrawn": withdrawn}
+        lines = [*_report_lines(report)]
     if not yes:
         lines.append("This was a dry run; --yes does it.")
     show(facts, "\n".join(lines), as_json=as_json)

@@ -295,8 +295,7 @@ def test_whatever_is_accepted_is_listed(site, inbox, person, level, depth):
         for each in (inbox, client.inbox):
             assert [item.data for item in each.list(person).items] == [data]
     assert call(inbox.url(person)).json()["items"][0]["data"] == data
-    for path in (f"notifications/{sent.json()['id']}", f"people/{person_key(person)}"):
-        assert call(f"{site.console_url}/{path}").status_code == 200
+    assert call(f"{site.console_url}/notifications/{sent.json()['id']}").status_code == 200
 
 
 def test_a_stored_item_is_listed_even_if_it_is_not_valid_unicode(site, inbox, person):

@@ -6,14 +6,11 @@ from datetime import UTC, datetime
 from typing import Final, Self
 
 from notify.config import Settings
-from notify.core.inbox import DEFAULT_PAGE_SIZE, INBOX_CHANNEL, MAX_PAGE_SIZE, InboxPage
+from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage
 from notify.core.notification import ID_PATTERN
 from notify.core.person import person_key
 from notify.core.recipient_syntax import person_id_problem
-from notify.core.runs import PERSON, message_id, message_ids
 from notify.errors import ConfigError, InvalidInput
-from notify.ledger.inbox_deletions import ANYBODY
-from notify.operations.lookup.story import Story
 from notify.stores import Stores
 
 _MARKED_AT_ONCE: Final = 1000
@@ -49,7 +46,9 @@ class PersonInbox:
     def delete(self, ids: Iterable[str]) -> int:
         wanted = _possible_ids(ids)
         # The note comes first: the archiver looks for it again after it has stored an item.
-        self._stores.inbox_deletions.add(self._key, wanted, keep=_kept(self._stores.settings))
+        self._stores.inbox_deletions.add(
+            self._key, wanted, keep=deletion_kept(self._stores.settings)
+        )
         return self._stores.inbox.delete(self._key, wanted) if wanted else 0
 
     def mark_all_read(self) -> int:
@@ -159,28 +158,6 @@ def inbox_key(person: str) -> str:
     return person_key(person)
 
 
-def withdraw_item(stores: Stores, story: Story, *, dry_run: bool) -> bool:
-    """Deletes the inbox item that a notification is, or that a run has sent, from any inbox.
-
-    Returns whether there is or was such an item. Cancel the notification first, so that it sends
-    none later. Raises ``Unavailable``.
-    """
-    channel, of_run = story.details.channel, message_id(story.id, INBOX_CHANNEL)
-    id = {INBOX_CHANNEL: story.id, PERSON: of_run}.get(channel or "")
-    if id and not dry_run:
-        stores.inbox_deletions.add(ANYBODY, [id], keep=_kept(stores.settings))
-    # An item is usually kept for longer than its notification's record.
-    stored = [(key, story.id) for key in stores.inbox.owners(story.id)]
-    stored += [(key, of_run) for key in stores.inbox.owners(of_run, run=story.id)]
-    for key, item in () if dry_run else stored:
-        PersonInbox(stores, key).delete(item)
-    if stored or channel == INBOX_CHANNEL:
-        return True
-    return channel == PERSON and bool(
-        of_run in message_ids(story.history) or stores.ledger.record(of_run)
-    )
-
-
 def _possible_ids(ids: Iterable[str]) -> list[str]:
     wanted = [ids] if isinstance(ids, str) else list(ids)
     if not all(isinstance(each, str) for each in wanted):
@@ -188,6 +165,6 @@ def _possible_ids(ids: Iterable[str]) -> list[str]:
     return [*filter(ID_PATTERN.fullmatch, wanted)]
 
 
-def _kept(settings: Settings) -> float:
+def deletion_kept(settings: Settings) -> float:
     """For how many seconds a deletion is remembered: as long as the item could be listed."""
     return max(_DELETION_KEPT, settings.inbox.keep)

@@ -19,6 +19,7 @@ from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
+from notify.operations.withdraw import withdraw_item
 from notify.providers.explanations import explain
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
 from notify.web.api.models import (
@@ -152,16 +153,36 @@ def get_notification(
 @router.delete(
     "/{id:notification_id}",
     status_code=204,
-    response_description="It will not be sent.",
+    response_description="It will not be sent, or its inbox item is withdrawn.",
     responses=documented([*_LOOKUP_PROBLEMS, "too-late"]),
 )
-def cancel_notification(id: NotificationId, key: SendKey, services: ServicesDep) -> None:
+def cancel_notification(
+    id: NotificationId,
+    key: SendKey,
+    services: ServicesDep,
+    withdraw: Annotated[
+        bool,
+        Query(description="Also deletes its inbox item, for which it is never too late."),
+    ] = False,
+) -> None:
     """Cancels a notification that is scheduled, queued or waiting, or is in an open digest.
 
     Its id stays used.
     """
     _hide_from_isolated(key)
-    id, ledger = id_from_text(key, id), services.stores.ledger
+    id, refusal = id_from_text(key, id), None
+    try:
+        _cancel(services, key, id)
+    except ProblemError as error:
+        refusal = error
+    if withdraw and withdraw_item(services.stores, services.schedules, id, dry_run=key.test):
+        return
+    if refusal:
+        raise refusal
+
+
+def _cancel(services: Services, key: ApiKey, id: str) -> None:
+    ledger = services.stores.ledger
     with suppress(NotFound):
         if cancel_one(id, ledger, services.schedules, by=f"API key {key.name}", dry_run=key.test):
             return

@@ -25,6 +25,7 @@ import requests
 from notify.broker import Publisher
 from notify.broker.topology import RECEIPTS
 from notify.client import Client
+from notify.config import load_settings
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.receipts import DeliveryReceipt, ReceiptState, encode_receipt
@@ -37,6 +38,7 @@ from tests.amqpclient import connect, drop
 from tests.broker.node import alarm
 from tests.deployment import Deployment, Process, sms
 from tests.metrics.scrapes import samples, until_shown, value
+from tests.people.site import CATEGORIES, write_workflow
 from tests.ports import first_of
 from tests.waiting import eventually
 
@@ -69,6 +71,8 @@ OFFSETS = {
     "worker-webhook-urgent": 9,
     "worker-webhook-normal": 10,
     "api": 11,
+    "worker-person-urgent": 12,
+    "worker-person-normal": 13,
 }
 QUICK = """
 look_every = "0.5s"
@@ -183,7 +187,7 @@ def stage(tmp_path: Path) -> Iterator[Stage]:
             prefix="drill",
             options={
                 "metrics": f"{first}{QUICK}",
-                "providers": {"sms": SMS, "webhook": HOOKS, "email": None},
+                "providers": {"sms": SMS, "webhook": HOOKS, "email": None, "person": "\n"},
                 "give_up_after": "600s",
             },
         )
@@ -210,6 +214,8 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
     for name in OFFSETS:
         stage.start(name)
     healthy(stage)
+    a_template_breaks(stage)
+    a_worker_stalls(stage)
     somebody_opts_out(stage)
     the_last_receipts_come(stage)
     a_callback_has_no_application(stage)
@@ -261,6 +267,28 @@ class Calm:
         if self._witness.look():
             self._since = time.monotonic()
         return time.monotonic() - self._since
+
+
+def a_template_breaks(stage: Stage) -> None:
+    """An application has read the workflow before it broke, and goes on sending it."""
+    config = stage.deployment.directory / "config"
+    (config / "categories.toml").write_text(CATEGORIES)
+    write_workflow(config, "code", 'steps = [{ send = ["sms"] }]')
+    with Client(load_settings(environ=stage.deployment.environ)) as client:
+        run = client.render("code", {"code": "7"}, channel="person", recipient="nobody")
+        (config / "templates" / "code" / "sms.txt").write_text("{{")
+        client.send(run)
+    stage.witness.until("NotifyTemplateUnreadable", seconds=60)
+
+
+def a_worker_stalls(stage: Stage) -> None:
+    process = stage.processes["worker-person-normal"].popen
+    for _ in range(4):
+        process.send_signal(signal.SIGSTOP)
+        time.sleep(1.5)
+        process.send_signal(signal.SIGCONT)
+        time.sleep(1)
+    stage.witness.until("NotifyLoopLag", seconds=60)
 
 
 def somebody_opts_out(stage: Stage) -> None:

@@ -23,7 +23,7 @@ ALERTS = {
     "version": "4",
     "groupKey": "a",
     "status": "firing",
-    "alerts": [{"status": "firing", "labels": {"alertname": "Down"}}],
+    "alerts": [{"status": "firing", "labels": {"alertname": "Down"}, "startsAt": LATER}],
 }
 PAGE = {
     "template.toml": 'description = "A page"\nvariables.status = { type = "line", sample = "a" }',
@@ -40,7 +40,8 @@ def clients(tmp_path_factory, servers):
         for name, text in PAGE.items():
             (templates / "page" / name).write_text(text)
         with (site.config / "notify.toml").open("a") as file:
-            file.write(f'[alertmanager.pager]\ntemplate = "page"\nto = ["sms:{NUMBER}"]\n')
+            file.write('[alertmanager.pager]\ntemplate = "page"\n')
+            file.write(f'to = [{{ channel = "sms", recipient = "{NUMBER}" }}]\n')
         _, key = create_key(site.config, name="shop", scopes=["send", "read"])
         with open_services(load_settings(environ=site.deployment.environ)) as services:
             headers = {"Authorization": f"Bearer {key}"}

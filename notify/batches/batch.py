@@ -111,6 +111,11 @@ class Batch:
         return self.state in (PUBLISHED, FINISHED)
 
     @property
+    def is_complete(self) -> bool:
+        """Whether no row is left to publish."""
+        return self.is_published and not self.failed
+
+    @property
     def is_replay(self) -> bool:
         return "replay" in self.source
 

@@ -3,17 +3,19 @@
 import hashlib
 import json
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field
 from typing import Any, BinaryIO, Final
 
 from notify.batches.batch import Batch, Row
 from notify.batches.columns import RowBuilder, file_columns
+from notify.batches.kept_templates import keep_template, use_version
 from notify.compat.batches.fingerprints import earlier_fingerprints
 from notify.config import Settings
-from notify.errors import InvalidInput
+from notify.errors import ConfigError, InvalidInput, InvalidNotification, LedgerUnavailable
+from notify.ledger.template_versions import TemplateVersions
 from notify.tables import Layout, Notation, Table, csv_table, seekable_copy
-from notify.templates import Templates
+from notify.templates import Template, Templates
 
 STDIN: Final = "-"
 _ALWAYS_STORED: Final = ("path", "encoding", "defaults")
@@ -56,17 +58,68 @@ class RecipientFile:
         self._table = Table(
             file, self.name, columns, encoding=file_format.encoding, sheet=file_format.sheet
         )
-        self.fingerprints = self._fingerprints()
-        self.fingerprint = self.fingerprints[0]
+        self._content = hashlib.sha256()
+        for chunk in self._table.chunks():
+            self._content.update(chunk)
+        self.notice = ""
+        """Says so if a batch continues with an earlier version of its template."""
+
+    @property
+    def template(self) -> Template | None:
+        """That of all rows. Raises ``InvalidNotification`` and ``ConfigError``."""
+        name = self._format.defaults.get("template")
+        return self._templates.get(name) if name else None
+
+    @property
+    def fingerprint(self) -> str:
+        """Raises as ``template`` does."""
+        return self._fingerprint(self.template.version if self.template else "")
+
+    @property
+    def fingerprints(self) -> tuple[str, ...]:
+        """Raises as ``template`` does."""
+        if self._reading_options():
+            return (self.fingerprint,)
+        content, texts = self._content.hexdigest(), self.template.texts if self.template else {}
+        earlier = earlier_fingerprints(content, self._table.encoding, self._format.defaults, texts)
+        return self.fingerprint, *earlier
 
     @property
     def layout(self) -> Layout:
         """Where the rows were found, once they have been read."""
         return self._table.layout
 
-    def check_same(self, batch: Batch) -> None:
-        """Raises ``InvalidInput`` if these are not the rows that the batch began with."""
-        if batch.fingerprint not in self.fingerprints:
+    def keep_template(self, versions: TemplateVersions) -> None:
+        """Keeps the template for a new batch of this file."""
+        if self.template:
+            keep_template(versions, self.template, self._fingerprint(""))
+
+    def kept_versions(self, versions: TemplateVersions) -> dict[str, str]:
+        """The template's versions with which this file was sent, by their batches' fingerprints."""
+        if self._format.defaults.get("template"):
+            with suppress(LedgerUnavailable):
+                kept = versions.of_file(self._fingerprint(""))
+                return {self._fingerprint(version): version for version in kept}
+        return {}
+
+    def continues(self, batch: Batch, versions: TemplateVersions) -> bool:
+        """Whether these are the rows that the batch began with.
+
+        If only the template has changed since, they are rendered with the batch's version from now
+        on. Raises ``LedgerUnavailable``, and as ``template`` does.
+        """
+        with suppress(ConfigError, InvalidNotification):
+            if batch.fingerprint in self.fingerprints:
+                return True
+        if version := self.kept_versions(versions).get(batch.fingerprint):
+            name = self._format.defaults["template"]
+            use_version(versions, self._templates, name, version)
+            self.notice = f"the template {name} has changed; the batch keeps its version {version}"
+        return batch.fingerprint in self.fingerprints
+
+    def check_same(self, batch: Batch, versions: TemplateVersions) -> None:
+        """Like ``continues``, but raises ``InvalidInput`` for other rows."""
+        if not self.continues(batch, versions):
             raise InvalidInput(f"{self.name}: it or its template has changed since the batch began")
 
     def rows(self, batch: str, after: int = 0) -> Iterator[Row]:
@@ -83,31 +136,25 @@ class RecipientFile:
         )
         yield from map(builder.row, self._table.rows(after))
 
-    def _fingerprints(self) -> tuple[str, ...]:
+    def _fingerprint(self, version: str) -> str:
         """A fingerprint is a stored format: an option counts only if it is given.
 
         ``ignore_extra_columns`` never counts. It changes no row that is valid without it, and
         adding it must not send a file again.
         """
-        given, encoding = self._format, self._table.encoding
-        hashed = hashlib.sha256()
-        for chunk in self._table.chunks():
-            hashed.update(chunk)
-        name = given.defaults.get("template")
-        template = self._templates.get(name) if name else None
-        reading = _set_only(
-            {"sheet": given.sheet, "decimal": given.decimal, "date_order": given.date_order}
-        )
-        options = [encoding, _set_only(given.defaults), template.version if template else ""]
-        earlier = []
-        if reading:
+        options: list[object] = [self._table.encoding, _set_only(self._format.defaults), version]
+        if reading := self._reading_options():
             options.append(reading)
-        else:
-            texts = template.texts if template else {}
-            earlier = earlier_fingerprints(hashed.hexdigest(), encoding, given.defaults, texts)
+        hashed = self._content.copy()
         if any(options):
             hashed.update(json.dumps(options, sort_keys=True).encode())
-        return hashed.hexdigest(), *earlier
+        return hashed.hexdigest()
+
+    def _reading_options(self) -> dict[str, str]:
+        given = self._format
+        return _set_only(
+            {"sheet": given.sheet, "decimal": given.decimal, "date_order": given.date_order}
+        )
 
 
 def _set_only(values: Mapping[str, str]) -> dict[str, str]:

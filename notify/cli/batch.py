@@ -193,7 +193,7 @@ def _reopen_file(context: Context, batch: Batch, path: str | None) -> Iterator[R
         source as opened,
         open_recipient_file(file_format, opened, context.settings, context.templates) as file,
     ):
-        file.check_same(batch)
+        file.check_same(batch, context.stores.template_versions)
         yield file
 
 
@@ -303,8 +303,10 @@ def publish_and_report(
     settings: Settings, batches: BatchStore, batch: Batch, file: RecipientFile, *, as_json: bool
 ) -> int:
     """Publishes the remaining rows and prints the result; returns the exit code."""
-    if batch.is_published and not batch.failed:
+    if batch.is_complete:
         echo(f"batch {batch.name} was published before", err=True)
+    elif file.notice:
+        echo(f"notify: {file.notice}", err=True)
     batch = run_watched(batch, partial(publish_file, settings, batches, batch.name, file))
     return report(batches, batch, as_json=as_json)
 

@@ -3,7 +3,7 @@
 import csv
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,13 +14,15 @@ from notify.batches import Batch, Row, check_name, open_batches
 from notify.batches.batch import CANCELLED, PAUSED
 from notify.batches.preview import BatchPreview, preview
 from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open_recipient_file
+from notify.batches.store import BatchStore
 from notify.cli.batch import open_named, publish_and_report
 from notify.cli.caller import Caller
 from notify.cli.context import FAILED, PARTLY, Context, echo, show
 from notify.cli.file_preview import preview_facts, preview_text
 from notify.cli.progress import progress
 from notify.cli.send_options import FileOptions
-from notify.errors import InvalidInput, UsageError
+from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
+from notify.ledger.template_versions import TemplateVersions
 from notify.operations.spreadsheets import csv_cell
 
 
@@ -34,10 +36,11 @@ def send_file(
     if given.on_error == "skip" and given.rejects is None:
         raise UsageError("--on-error skip of standard input needs --rejects")
     with _open(context, file_format, given) as file, open_batches(context.settings) as batches:
-        names = _names(file, given)
-        batch = next(filter(None, map(batches.find, names)), None)
+        versions = context.stores.template_versions
+        batch = _find_batch(batches, versions, file, given)
         if batch is None:
-            summary = _check_rows(context, file, names[0], given)
+            name = _names(file, given)[0]
+            summary = _check_rows(context, file, name, given)
             _report_invalid(summary, file, given)
             if not _confirm(context, summary, file, given, as_json=as_json):
                 echo("nothing was published")
@@ -46,15 +49,16 @@ def send_file(
                 path = context.caller.absolute(Path(file_format.path))
                 file_format = replace(file_format, path=str(path))
             batch = Batch(
-                name=names[0],
+                name=name,
                 source=file_format.to_dict(),
                 fingerprint=file.fingerprint,
                 rate=given.rate,
                 total=summary.rows,
                 actor=context.by,
             )
+            file.keep_template(versions)
             batches.add(batch)
-        elif batch.fingerprint not in file.fingerprints:
+        elif not file.continues(batch, versions) or (batch.is_complete and file.notice):
             raise InvalidInput(
                 f"batch {batch.name} exists with another file, other options or another version of"
                 " the template; use another --name"
@@ -89,7 +93,29 @@ def _open(context: Context, file_format: FileFormat, given: FileOptions) -> Iter
 
 def _names(file: RecipientFile, given: FileOptions) -> list[str]:
     """The name for a new batch, followed by those that earlier releases gave to this file."""
-    return [given.name] if given.name else [f"file-{each[:16]}" for each in file.fingerprints]
+    fingerprints = file.fingerprints  # also with a name, to report a template that is invalid
+    return [given.name] if given.name else [*map(_name_of, fingerprints)]
+
+
+def _name_of(fingerprint: str) -> str:
+    return f"file-{fingerprint[:16]}"
+
+
+def _find_batch(
+    batches: BatchStore, versions: TemplateVersions, file: RecipientFile, given: FileOptions
+) -> Batch | None:
+    """Returns the batch that the command repeats.
+
+    A batch that has rows left counts even if its template has changed: a new one would send the
+    first rows again.
+    """
+    if given.name:
+        return batches.find(given.name)
+    with suppress(ConfigError, InvalidNotification):
+        if same := next(filter(None, map(batches.find, _names(file, given))), None):
+            return same
+    earlier = filter(None, (batches.find(_name_of(each)) for each in file.kept_versions(versions)))
+    return next((b for b in earlier if not b.is_complete and b.state != CANCELLED), None)
 
 
 def _check_rows(

@@ -1,7 +1,8 @@
-"""The files of workflows, so that a waiting run can be rendered after its template has changed.
+"""The files of templates, so that a waiting run or a batch can be rendered after they changed.
 
     template:VERSION         the packed files of one version
     template-history:NAME    the versions that workers have read, by when they last were current
+    template-file:HASH       the versions with which a file of recipients was sent
 
 A publisher can supply a version's files, but only workers add to a history. A version that only a
 publisher has therefore renders nothing but the runs that name it.
@@ -48,6 +49,23 @@ class TemplateVersions:
         versions: Command[list[str]] = Command("ZREVRANGE", key, 0, -1, read_only=True)
         self._redis.execute(versions)
         return versions.reply
+
+    def note_file(self, file_hash: str, version: str) -> None:
+        """Notes that a batch of this file has begun with this version."""
+        key = self._file_key(file_hash)
+        commands = Command[int]("SADD", key, version), Command[int]("EXPIRE", key, _KEPT)
+        self._replication.confirm(self._prefix, *commands)
+
+    def of_file(self, file_hash: str) -> list[str]:
+        """Returns the versions with which batches of this file have begun."""
+        versions: Command[list[str]] = Command(
+            "SMEMBERS", self._file_key(file_hash), read_only=True
+        )
+        self._redis.execute(versions)
+        return sorted(versions.reply)
+
+    def _file_key(self, file_hash: str) -> str:
+        return f"{self._prefix}:template-file:{file_hash}"
 
     def _key(self, version: str) -> str:
         return f"{self._prefix}:template:{version}"

@@ -45,7 +45,7 @@ def resume_batch(stores: Stores, batch: Batch, options: Options) -> Batch:
         open_stored(Path(file_format.path)) as opened,
         open_recipient_file(file_format, opened, settings, templates) as file,
     ):
-        file.check_same(batch)
+        file.check_same(batch, stores.template_versions)
         return publish_file(settings, BatchStore(stores.database), batch.name, file, options)
 
 

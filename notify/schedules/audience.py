@@ -19,15 +19,17 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any, BinaryIO, Final, cast
 
-from notify.batches import Batch, Options, Row, open_batches
+from notify.batches import Batch, Options, Row
 from notify.batches.batch import CANCELLED, RUNNING
 from notify.batches.email_cells import email_cells
 from notify.batches.engine import run
+from notify.batches.kept_templates import keep_template, use_version
 from notify.batches.person_cells import to_cells
 from notify.batches.preview import preview
 from notify.batches.provider_template_cells import provider_template_cells
 from notify.batches.publishing import publish_with
 from notify.batches.recipient_file import FileFormat, RecipientFile
+from notify.batches.store import BatchStore
 from notify.client import InternalClient
 from notify.compat.schedules.audiences import needs_no_fingerprint
 from notify.config import Settings, state_directory
@@ -42,6 +44,7 @@ from notify.schedules.schedule import (
     firing_labels,
     template_texts,
 )
+from notify.stores import Stores
 from notify.templates import Templates
 
 _CHECKED_ROWS: Final = 20
@@ -74,9 +77,14 @@ class Audience(RecipientFile):
     """
 
     def __init__(
-        self, settings: Settings, schedule: Schedule, planned: datetime, file: BinaryIO
+        self,
+        settings: Settings,
+        schedule: Schedule,
+        planned: datetime,
+        file: BinaryIO,
+        templates: Templates | None = None,
     ) -> None:
-        templates = Templates(settings.templates)
+        templates = templates or Templates(settings.templates)
         given = {name: getattr(schedule, name) for name in _CELLS}
         cells = {name: str(value) for name, value in given.items() if value is not None}
         cells |= email_cells({name: getattr(schedule, name) for name in EMAIL_FIELDS})
@@ -133,7 +141,8 @@ def run_audience(
     """
     name = batch_name(schedule.name, planned)
     snapshot = _snapshot_path(settings, name)
-    with open_batches(settings) as batches, InternalClient(settings) as client:
+    with Stores(settings) as stores, InternalClient(settings) as client:
+        batches, versions = BatchStore(stores.database), stores.template_versions
         batches.purge(datetime.now(UTC) - _RETENTION)
         batch = batches.find(name)
         if batch is not None:
@@ -145,7 +154,8 @@ def run_audience(
         if not snapshot.exists():
             _take_snapshot(schedule, planned, snapshot)
         with _open_file(snapshot) as file:
-            audience = Audience(settings, schedule, planned, file)
+            templates = _templates_of(stores, schedule, batch)
+            audience = Audience(settings, schedule, planned, file, templates)
             if batch is None:
                 try:
                     total = sum(1 for _ in audience.rows(name))
@@ -154,6 +164,9 @@ def run_audience(
                     snapshot.unlink()
                     raise
                 source = {"schedule": schedule.name, "planned": planned.isoformat()}
+                if template := audience.template:
+                    keep_template(versions, template)
+                    source["template_version"] = template.version
                 batch = Batch(
                     name=name,
                     source=source | {"definition": schedule.model_dump_json(exclude_defaults=True)},
@@ -164,7 +177,7 @@ def run_audience(
                 )
                 batches.add(batch)
             if not unchecked:
-                audience.check_same(batch)
+                audience.check_same(batch, versions)
             rows = partial(audience.rows, name)
             batch = run(batches, name, rows, publish_with(client, batches.get(name)), options)
     if _has_ended(batch):
@@ -172,8 +185,16 @@ def run_audience(
     return batch
 
 
+def _templates_of(stores: Stores, schedule: Schedule, batch: Batch | None) -> Templates:
+    """The templates, with the schedule's in the version that its batch began with."""
+    templates = Templates(stores.settings.templates)
+    if batch and schedule.template and (version := batch.source.get("template_version")):
+        use_version(stores.template_versions, templates, schedule.template, version)
+    return templates
+
+
 def _has_ended(batch: Batch) -> bool:
-    return batch.state == CANCELLED or (batch.is_published and not batch.failed)
+    return batch.state == CANCELLED or batch.is_complete
 
 
 def firing_of(batch: Batch) -> tuple[Schedule, datetime]:
@@ -198,9 +219,11 @@ def open_audience(settings: Settings, batch: Batch) -> Iterator[Audience]:
             file = cast(BinaryIO, stack.enter_context(TemporaryFile()))
             _write_audience(schedule, planned, file)
             file.flush()
-        audience = Audience(settings, schedule, planned, file)
+        stores = stack.enter_context(Stores(settings))
+        templates = _templates_of(stores, schedule, batch)
+        audience = Audience(settings, schedule, planned, file, templates)
         if not unchecked:
-            audience.check_same(batch)
+            audience.check_same(batch, stores.template_versions)
         yield audience
 
 

@@ -341,6 +341,10 @@ class Templates:
             self._loaded[name] = Template(self._directory / name)
         return self._loaded[name]
 
+    def replace(self, name: str, texts: Mapping[str, str]) -> None:
+        """Makes ``get`` return the version with these files. Raises ``ConfigError``."""
+        self._loaded[name] = Template(self._directory / name, texts)
+
 
 def check_templates(directory: Path) -> list[str]:
     """Load every template, render it with its samples, and return all problems."""

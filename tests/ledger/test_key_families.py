@@ -103,6 +103,7 @@ def fill_every_family(stores, driver):
     stores.admissions.take_tokens(OWNER, 1, rate=0.001, burst=1)
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     stores.key_uses.write(OWNER)
+    stores.versions.note_file(OWNER, OWNER)
     stores.inbox_deletions.add(OWNER, [OWNER], keep=600)
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)

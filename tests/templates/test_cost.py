@@ -105,7 +105,7 @@ def test_many_line_breaks_become_one_empty_line():
     assert html_to_text("a" + "<br> " * 5000 + "b") == "a\n\nb"
 
 
-@pytest.mark.parametrize("link", ["evil.com", "ev\u200bil.\u200bｃｏｍ", "a://b", " //a.b"])  # noqa: RUF001
+@pytest.mark.parametrize("link", ["evil.com", "ev\u200bil.\u200bｃｏｍ", "a://b", " //a.b"])
 def test_a_link_is_broken_wherever_it_lies_in_a_long_text(link):
     alone = links.break_links(links.mark(link))
     assert alone != link

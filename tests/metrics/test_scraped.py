@@ -137,6 +137,8 @@ def test_nothing_is_counted_by_what_is_not_known_before() -> None:
     """Whatever else a label may hold would be a recipient one day."""
     labels = {label for names in declared().values() for label in names}
     assert labels <= {
+        "loop",
+        "template",  # only the name of a folder on the worker's host
         *("channel", "priority", "provider", "outcome", "reason", "done", "why", "state"),
         *("queue", "role", "node", "kind", "version", "config", "rule"),
         *("app", "method", "route", "status", "application", "result"),

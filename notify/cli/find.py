@@ -1,5 +1,7 @@
 """``notify find``: what was sent to somebody, or under a label."""
 
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import click
@@ -7,9 +9,18 @@ import click
 from notify.archive.records import STATES
 from notify.cli.context import FAILED, Context, echo, json_option, pass_context, print_json, warn
 from notify.cli.tables import show_rows
+from notify.core.record import State
+from notify.core.runs import PERSON
+from notify.core.times import utc
+from notify.errors import LedgerUnavailable
 from notify.operations.lookup import find as finding
-from notify.operations.lookup.status_report import summary_facts
+from notify.operations.lookup.advice import Advice
+from notify.operations.lookup.listing import recurring_for
+from notify.operations.lookup.status import look_up_many
+from notify.operations.lookup.status_report import explained_facts, summary_facts
+from notify.operations.lookup.timeline import join_lines
 from notify.schedules.store import Schedules
+from notify.stores import Stores
 
 _COLUMNS: Final = ("created_at", "id", "recipient", "template", "state", "provider", "reason")
 _HELD: Final = ("held_until",)
@@ -44,16 +55,29 @@ def find(
 
     Give a phone number in any format, an address, a URL, an id with or without its application's
     prefix, a provider's id, or a label as NAME=VALUE. person:ID lists a person's runs, each with
-    its messages. An address or device also finds the stored people who have it, and their runs.
+    its messages, and says why it waits or what has become of it. An address or device also finds
+    the stored people who have it, and their runs.
     Recipients are masked. The exit code is 1 if nothing is found.
     """
     settings, text = context.settings, " ".join(words)
     with Schedules(settings) as schedules:
         narrowed: dict[str, Any] = {"state": state, "limit": limit, "cursor": cursor}
         found = finding.search(text, context.stores, schedules, **narrowed)
+        explained: dict[str, dict[str, Any]] = {}
+        recurring: list[dict[str, Any]] = []
+        if not found.without_redis:
+            with suppress(LedgerUnavailable):
+                explained = _explain(found, context.stores, schedules)
+                recurring = [] if cursor or state else _recurring(text, found, schedules, limit)
     if found.without_redis:
         warn("Redis is down, so scheduled and queued notifications are not found")
-    page, unrecorded = found.page, [*map(summary_facts, found.unrecorded)]
+    page = found.page
+    unrecorded = [
+        summary_facts(each)
+        | explained_facts(each)
+        | {"send_at": each.scheduled and each.scheduled["at"]}
+        for each in found.unrecorded
+    ]
     receipts = context.stores.records.receipts([record.id for record in page.records])
     rows = []
     for record in page.records:
@@ -63,30 +87,67 @@ def find(
             for each in receipts.get(record.id, ())
             if (each.generation, each.receipt.state.value) == (record.generation, record.state)
         )
-        rows.append(finding.record_facts(record) | next(deciding, dict.fromkeys(_RECEIPT)))
+        facts = finding.record_facts(record) | explained.get(record.id, {})
+        rows.append(facts | next(deciding, dict.fromkeys(_RECEIPT)))
     people = [{"id": each.id, "key": each.key} for each in found.people]
     if as_json:
         kept = settings.archive.keep_sent
         facts = {"notifications": rows, "next": page.next, "keep_sent_seconds": kept}
-        print_json(facts | {"unrecorded": unrecorded, "people": people})
+        print_json(facts | {"unrecorded": unrecorded, "people": people, "schedules": recurring})
     else:
         for each in people:
             echo(f"A stored person has this address: notify person show {each['id']}")
         if rows or unrecorded:
             held = _HELD if any("held_until" in each for each in unrecorded) else ()
             run = ("run",) if any(each["run"] for each in rows) else ()
-            columns = _COLUMNS + run + held + (_RECEIPT if receipts else ())
+            planned = ("send_at",) if any(each["send_at"] for each in unrecorded) else ()
+            columns = _COLUMNS + run + planned + held + (_RECEIPT if receipts else ())
             blank = dict.fromkeys(columns)
             shown = [blank | each for each in (*unrecorded, *rows)]
             show_rows(shown, columns, as_json=False)
+            if lines := [*_explanations(rows)]:
+                echo(join_lines(lines))
             if held:
                 echo("The recipient's throttle holds those with a time under held_until.")
             echo("Times are UTC. notify status ID shows the history of one.")
         elif people:
             echo("No notification or run is recorded for them.")
-        else:
+        elif not recurring:
             echo("Nothing was found. Before its first attempt, a notification is found by id only.")
+        for rule in recurring:
+            following = f", next at {utc(rule['next_at'])} UTC" if rule["next_at"] else ""
+            echo(f"The schedule {rule['name']} sends to them: {rule['state']}{following}")
         if page.next:
             echo(f"There are more: repeat with --cursor {page.next}")
         echo(finding.how_long_kept(settings))
-    command.exit(0 if rows or unrecorded or people else FAILED)
+    command.exit(0 if rows or unrecorded or people or recurring else FAILED)
+
+
+def _explain(
+    found: finding.Found, stores: Stores, schedules: Schedules
+) -> dict[str, dict[str, Any]]:
+    """By id, what the records of runs and of waiting notifications do not say."""
+    records = found.page.records
+    ids = [each.id for each in records if each.channel == PERSON or each.state is State.WAITING]
+    stories = look_up_many(ids, stores, schedules)
+    return {each.id: explained_facts(each) for each in stories if each.state}
+
+
+def _explanations(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    for row in rows:
+        if "headline" in row:
+            yield f"{row['id']}: {row['headline']}"
+            if (advice := Advice(**row["advice"])).calls_for_action:
+                yield from (f"  {line}" for line in advice.lines())
+
+
+def _recurring(
+    text: str, found: finding.Found, schedules: Schedules, limit: int
+) -> list[dict[str, Any]]:
+    """The recurring schedules that send to the people whom the text means."""
+    keys = filter(None, (finding.person_meant(text), *(each.key for each in found.people)))
+    return [
+        {"name": each.name, "state": each.state, "next_at": each.next_at}
+        for key in keys
+        for each in recurring_for(key, schedules, limit)
+    ]

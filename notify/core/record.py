@@ -19,7 +19,8 @@ class State(StrEnum):
     SENDING = "sending"
     """A worker has claimed it and is sending it."""
     WAITING = "waiting"
-    """An attempt has failed, and it will be retried. A run also waits between its steps."""
+    """An attempt has failed, and it will be retried. A run also waits between its steps, and a run
+    or its message for quiet hours to end. A digest waits while it collects items."""
     SENT = "sent"
     """A provider accepted it. It keeps this status until a receipt arrives, with no timeout."""
     DELIVERED = "delivered"
@@ -33,9 +34,11 @@ class State(StrEnum):
     CANCELLED = "cancelled"
     """It was cancelled before a provider accepted it."""
     ROUTED = "routed"
-    """It is a run that has finished. Each of its messages has a status of its own."""
+    """It is a run that has finished or has joined a digest. Its messages and its digest each have a
+    status of their own, and may have failed."""
     SKIPPED = "skipped"
-    """It was not sent, on purpose: the person opted out or was erased, or its step had ended."""
+    """It was not sent, on purpose: the person opted out or was erased, the address is no longer
+    theirs, or its step had ended. A digest is skipped if all its items were cancelled."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

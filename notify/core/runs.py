@@ -75,6 +75,11 @@ def message_ids(history: Iterable[Mapping[str, Any]]) -> list[str]:
     return list(dict.fromkeys(found))
 
 
+def without_holds(history: Iterable[dict[str, Any]], channel: str | None) -> list[dict[str, Any]]:
+    """What a record or a dead letter lists as ``attempts``. A run lists its events there too."""
+    return [each for each in history if channel == PERSON or each.get("outcome") != EVENT]
+
+
 def joined_a_digest(history: Iterable[Mapping[str, Any]]) -> bool:
     """Whether a run's history shows that it has become an item of a digest."""
     return _has_event(history, EventKind.DIGEST)

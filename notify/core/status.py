@@ -82,12 +82,15 @@ class StatusEvidence:
     receipts: Sequence[AppliedReceipt] = ()
     cancelled: bool = False
     """Whether a cancellation in force covers it."""
+    in_digest: bool = False
+    """Whether it is an item of a digest, which can be cancelled after it was routed."""
 
 
 def derive_state(evidence: StatusEvidence) -> State | None:
     """Returns the state of a notification, or None if no store knows it."""
     state = _stored_state(evidence)
-    if state in PENDING_STATES and evidence.cancelled:
+    stoppable = state in PENDING_STATES or (state is State.ROUTED and evidence.in_digest)
+    if stoppable and evidence.cancelled:
         return State.CANCELLED
     # The record already reflects the receipts of this generation; others do not change its state.
     if state is State.FAILED and may_have_arrived(replace(evidence, receipts=())):

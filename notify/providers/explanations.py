@@ -8,6 +8,7 @@ from notify.config import Settings
 from notify.config.profiles import ResponseSpec
 from notify.config.providers import ProfileProvider
 from notify.core.outcomes import Reason
+from notify.core.runs import PERSON
 
 _ENHANCED: Final = re.compile(r"(?<![0-9.])[245]\.[0-9]{1,3}\.[0-9]{1,3}(?![0-9.])")
 
@@ -20,8 +21,18 @@ class Explanation(NamedTuple):
     runbook: str = "dead-letters"
 
 
-def explain(reason: str) -> Explanation:
-    """Explain a reason, which may have been archived by a later version of Notify."""
+def explain(reason: str, detail: str = "", channel: str | None = None) -> Explanation:
+    """Explain a reason, which may have been archived by a later version of Notify.
+
+    Some reasons have several causes, which the failure's ``detail`` and ``channel`` tell apart.
+    """
+    for (own, words), explanation in _CAUSES.items():
+        if own == reason and words in detail:
+            return explanation
+    if channel == PERSON and reason == Reason.INVALID:
+        return UNRENDERABLE
+    if channel not in (None, PERSON) and reason == Reason.UNREACHABLE:
+        return ADDRESS_LEFT
     try:
         return EXPLANATIONS[Reason(reason)]
     except ValueError:
@@ -203,7 +214,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     ),
     Reason.EXPIRED: Explanation(
         "it expired before it could be sent",
-        "nothing: it is too late. If it is still wanted, send it again with a later expiry",
+        "if it is still wanted, send it again with a later expiry",
         _NOT_DELIVERED,
     ),
     Reason.CANCELLED: Explanation(
@@ -228,7 +239,7 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     ),
     Reason.SUPPRESSED: Explanation(
         "the recipient has opted out or does not exist, so nothing was sent",
-        "nothing. If the suppression no longer applies, remove it and then replay it",
+        "if the suppression no longer applies, remove it and then replay it",
         _NOT_DELIVERED,
     ),
     Reason.ENDPOINT_DISABLED: Explanation(
@@ -274,6 +285,42 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
     Reason.ERASED: Explanation(
         "the person was erased, so nothing was sent",
         "nothing",
+        _NOT_DELIVERED,
+    ),
+}
+ADDRESS_LEFT: Final = Explanation(
+    "the address or device no longer belongs to the person",
+    "if it is still wanted, replay it with the person's current address as the new recipient."
+    " An unchanged replay fails again",
+    _NOT_DELIVERED,
+)
+UNRENDERABLE: Final = Explanation(
+    "its workflow could not make a valid message from its variables",
+    "fix the template, check it with notify config check, then replay it. If the variables are"
+    " wrong, the application must send it again",
+    _UNEXPECTED,
+)
+UNKNOWN_CATEGORY: Final = Explanation(
+    "its category is no longer configured",
+    "if it is still wanted, add the category to categories.toml again, then replay it",
+    _NOT_DELIVERED,
+)
+# By a reason and some words of the detail.
+_CAUSES: Final = {
+    (Reason.INVALID, "is not in categories.toml"): UNKNOWN_CATEGORY,
+    (Reason.INVALID, "no longer has the items"): Explanation(
+        "Redis no longer has the items of this digest",
+        "have the application send the items again, with new ids. A replay cannot restore them",
+        _UNEXPECTED,
+    ),
+    (Reason.UNREACHABLE, "no step is left"): Explanation(
+        "the workflow has no step left that the run has not tried",
+        "add a step with another channel to the workflow, then replay it",
+        _NOT_DELIVERED,
+    ),
+    (Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after"): Explanation(
+        "the run waited longer than its channel allows",
+        "raise retry.give_up_after in channels/person.toml, then replay it",
         _NOT_DELIVERED,
     ),
 }

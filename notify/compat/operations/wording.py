@@ -7,6 +7,8 @@ current wording, which the JSON has in ``timeline`` and ``advice``.
 from collections.abc import Mapping
 from typing import Any, Final
 
+from notify.core.runs import PERSON, RUN_LABEL
+
 
 def attempt_json(attempt: Mapping[str, Any]) -> dict[str, Any]:
     """Returns a result of ``explain_attempt`` with the released wording."""
@@ -18,6 +20,12 @@ def letter_json(letter: Mapping[str, Any]) -> dict[str, Any]:
     """Returns a result of ``letter_history`` with the released wording, and with ``todo``."""
     id, state, advice = letter["id"], letter["state"], letter["advice"]["text"]
     means, todo = _SENTENCES.get(letter["reason"], (letter["means"], advice))
+    of_a_run = letter["channel"] == PERSON or RUN_LABEL in letter["labels"]
+    if of_a_run and letter["reason"] in (
+        "invalid",
+        "expired",
+    ):  # The released advice is wrong here.
+        means, todo = letter["means"], advice
     if state == "erased":
         todo = "nothing: whom it was for has been erased, and this is what stays for statistics"
     elif state == "replayed":

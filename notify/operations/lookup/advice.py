@@ -7,12 +7,22 @@ from typing import Final
 
 from notify.archive import ArchivedLetter
 from notify.archive.letters import DELIVERED, DISMISSED, ERASED, REPLAYED
+from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.record import State
+from notify.core.runs import PERSON, RUN_LABEL, joined_a_digest
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES
+from notify.operations.lookup.run_outcome import failures, unbuilt, unconfirmed
 from notify.operations.lookup.story import Story
 from notify.operations.lookup.timeline import next_attempt_at
-from notify.providers.explanations import explain
+from notify.operations.lookup.waits import WaitReason, channel_name
+from notify.providers.explanations import (
+    ADDRESS_LEFT,
+    UNKNOWN_CATEGORY,
+    UNRENDERABLE,
+    Explanation,
+    explain,
+)
 
 _CLOSED: Final = {
     ERASED: "nothing: the recipient's data has been erased, and only statistics remain",
@@ -20,6 +30,10 @@ _CLOSED: Final = {
     DISMISSED: "nothing: an operator has dismissed it. It can still be replayed",
 }
 _NOT_REPLAYABLE: Final = (Reason.CONFLICT, Reason.INVALID, Reason.UNPARSEABLE, Reason.EXPIRED)
+_FIXABLE: Final = (UNKNOWN_CATEGORY, UNRENDERABLE)
+_SEND_ANEW: Final = (
+    "nothing. If that was a mistake, the application can send it again with a new id"
+)
 _NO_CONTENT: Final = (
     "Notify does not keep its content, so only the application can send it again, with a new id"
 )
@@ -33,6 +47,10 @@ class Advice:
     command: str = ""
     runbook: str = ""
 
+    @property
+    def calls_for_action(self) -> bool:
+        return not self.text.startswith("nothing")
+
     def lines(self) -> Iterator[str]:
         yield f"What to do: {self.text}"
         if self.command:
@@ -42,10 +60,57 @@ class Advice:
 
 
 def advise(story: Story, now: datetime) -> Advice:
-    """Advises on a notification that is known."""
+    """Advises on a notification that is known. For a run, that includes what it has led to."""
+    own = _advise_own(story, now)
+    if own.calls_for_action:
+        return own
+    return _advise_failures(story, now) or _advise_gaps(story) or own
+
+
+def _advise_failures(run: Story, now: datetime) -> Advice | None:
+    """Advises on the latest digest or message that has failed; on one that is still open first."""
+    found = [(each, _advise_own(each, now)) for each in reversed(failures(run))]
+    if not found:
+        return None
+    failed, advice = max(found, key=lambda pair: pair[1].calls_for_action)
+    what = {State.UNDELIVERED: "did not arrive", State.UNKNOWN: "may not have arrived"}
+    text = f"{_name(failed)} {what.get(failed.state or State.FAILED, 'was not sent')}"
+    if len(found) > 1:
+        text += f" ({len(found)} have failed in all)"
+    text += f": {advice.text.removeprefix('nothing: ')}"
+    others = [each for source in (run, *run.digests) for each in source.messages]
+    went_out = [each for each in others if each.state in (State.SENT, State.DELIVERED)]
+    if went_out:
+        text += f". That may be unnecessary, since {_name(went_out[-1])} was {went_out[-1].state}"
+    return Advice(text, advice.command or f"notify status {failed.id}", advice.runbook)
+
+
+def _advise_gaps(run: Story) -> Advice | None:
+    """Advises on what a run has left undone without a dead letter."""
+    if event := next(unbuilt(run), None):
+        text = f"its {channel_name(event.channel or '')} message could not be built"
+        text += ": fix the cause that the timeline names. Only a new run can send it then"
+        return Advice(text, "notify config check", UNRENDERABLE.runbook)
+    if messages := unconfirmed(run):
+        text = f"{_name(messages[-1])} was not confirmed in time, and no later step could be used"
+        text += ": ask the person whether it arrived, and check their addresses and preferences"
+        return Advice(text, f"notify status {messages[-1].id}", "not-delivered")
+    return None
+
+
+def _name(story: Story) -> str:
+    channel = story.details.channel
+    if channel == PERSON:
+        return f"the digest {story.id}"
+    return f"the {channel_name(channel)} message {story.id}" if channel else story.id
+
+
+def _advise_own(story: Story, now: datetime) -> Advice:
     state, record = story.state, story.record
     if story.letter:
         return Advice(**story.letter["advice"])
+    if story.cancellation and story.membership:
+        return Advice(_SEND_ANEW)
     if story.cancellation:
         return Advice("nothing. If that was a mistake, replay it once it is a dead letter")
     if story.scheduled and not story.ledger and story.scheduled["state"] != "scheduled":
@@ -57,9 +122,12 @@ def advise(story: Story, now: datetime) -> Advice:
         text = "it can be replayed once it is a dead letter. If none appears, tell an operator"
         return Advice(text, runbook="archiver-late")
     if state is State.CANCELLED:
-        return Advice(
-            "nothing. If that was a mistake, the application can send it again with a new id"
-        )
+        return Advice(_SEND_ANEW)
+    if state is State.SKIPPED and story.has_failed:
+        text = "if the person still needs it, the application must send it again with a new id"
+        return Advice(f"{text}. Notify does not redirect a message", runbook=runbook)
+    if state is State.ROUTED and story.wait:
+        return Advice("nothing: Notify sends it automatically")
     if state in DEAD_STATES:
         return Advice(f"fix the cause. {_NO_CONTENT}", runbook=runbook)
     if state is State.UNDELIVERED:
@@ -83,14 +151,23 @@ def _advise_pending(story: Story, now: datetime) -> Advice:
             " allows. It is held again if others for this recipient go first"
         )
     due = next_attempt_at(story)
+    reason = story.wait.reason if story.wait else WaitReason.RETRY
     if due and due < now:
-        return Advice("its retry is late: check what holds up the queues", "notify queues")
-    if due and story.run:
+        late = "its retry" if reason is WaitReason.RETRY else "it"
+        return Advice(f"{late} is late: check what holds up the queues", "notify queues")
+    if due and story.details.channel == PERSON:
         return Advice("nothing: the run continues automatically")
+    if reason is WaitReason.QUIET_HOURS:
+        return Advice("nothing: Notify sends it when the quiet hours end, unless it has expired")
     if due:
         text = "nothing: Notify retries it automatically. An operator can end the wait"
         return Advice(text, "notify retry")
     return Advice("nothing: Notify sends it automatically")
+
+
+def explain_letter(letter: DeadLetter) -> Explanation:
+    """A letter without attempts was refused as it came, and has never reached the router."""
+    return explain(letter.reason, letter.detail, letter.channel if letter.attempts else None)
 
 
 def advise_letter(
@@ -101,10 +178,21 @@ def advise_letter(
     ``unsuppressed`` says that the suppression that stopped it has been removed since.
     """
     letter = row.letter
-    _, text, runbook = explain(letter.reason)
+    explained = explain_letter(letter)
+    _, text, runbook = explained
     replay = f"notify dead replay {letter.id}{' --unknown' if may_have_arrived else ''}"
-    if not (letter.id and letter.notification) or letter.reason in _NOT_REPLAYABLE:
+    hopeless = letter.reason in _NOT_REPLAYABLE and explained not in _FIXABLE
+    if letter.reason == Reason.CANCELLED and joined_a_digest(letter.attempts):
+        text, hopeless = _SEND_ANEW, True  # Its digest does not take it back.
+    elif letter.reason == Reason.INVALID and hopeless and RUN_LABEL in letter.labels:
+        text = (
+            "the last attempt says what is invalid. Fix that in the workflow's template or in the"
+            " person's address, then have the application send the run again with a new id"
+        )
+    if hopeless or not (letter.id and letter.notification):
         replay = ""
+    elif explained is ADDRESS_LEFT:
+        replay += " --new-recipient ADDRESS"
 
     if row.state in _CLOSED:
         return Advice(_CLOSED[row.state], replay if row.state == DISMISSED else "", runbook)

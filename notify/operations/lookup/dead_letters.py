@@ -6,10 +6,11 @@ publisher, so each of its fields may be missing or malformed.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
@@ -19,21 +20,25 @@ from notify.batches.replay_rules import describe_change
 from notify.batches.store import FAILED, SENT, BatchStore
 from notify.config import Settings
 from notify.config.types import parse_duration
+from notify.core.conditions import without_conditions
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.outcomes import Reason
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
 from notify.core.push import PUSH_FIELDS
+from notify.core.runs import EVENT, without_holds
 from notify.core.status import StatusEvidence, derive_state, may_have_arrived
 from notify.core.times import utc
 from notify.errors import LedgerUnavailable
 from notify.ledger import Record
-from notify.operations.lookup.advice import Advice, advise_letter
+from notify.operations.lookup.advice import Advice, advise_letter, explain_letter
 from notify.operations.lookup.timeline import join_lines, letter_timeline, timeline_lines
+from notify.operations.lookup.waits import is_quiet_hold
 from notify.operations.spreadsheets import csv_cell
 from notify.providers.explanations import enhanced_code, enhanced_meaning, explain, meaning
 from notify.recipients import mask
 from notify.stores import Stores
 
+EXPIRED_IN_QUIET_HOURS: Final = "it expired while it was held for quiet hours"
 _REPLAY_STATES: Final = {SENT: "published", FAILED: "failed"}
 _SUPPRESSIONS: Final = (Reason.SUPPRESSED, Reason.ENDPOINT_DISABLED)
 CSV_COLUMNS: Final = (
@@ -84,10 +89,10 @@ def export_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
     """One record of an export: with every attempt and, if revealed, with the content."""
     letter = row.letter
     facts = list_facts(row, reveal) | {
-        "labels": dict(letter.labels),
+        "labels": dict(without_conditions(letter.labels)),
         "first_queued": _time(letter.first_queued),
         "archived_at": _time(row.archived_at),
-        "attempts": list(letter.attempts),
+        "attempts": without_holds(letter.attempts, letter.channel),
     }
     return _printable(facts | (_content_of(row) if reveal else {}))
 
@@ -95,8 +100,8 @@ def export_facts(row: ArchivedLetter, reveal: bool) -> dict[str, Any]:
 def csv_row(row: ArchivedLetter, reveal: bool) -> list[str]:
     """One row of an export as CSV. Of the attempts it has the number and the last answer."""
     facts = export_facts(row, reveal)
-    last = facts["attempts"][-1] if facts["attempts"] else {}
-    facts |= {"answer": last.get("answer"), "attempts": len(facts["attempts"])}
+    failed = [each for each in facts["attempts"] if each.get("outcome") != EVENT]
+    facts |= {"answer": failed[-1].get("answer") if failed else None, "attempts": len(failed)}
     facts |= {"labels": json.dumps(facts["labels"]) if facts["labels"] else ""}
     facts |= {name: (facts.get("notification") or {}).get(name) for name in ("subject", "body")}
     return [csv_cell(facts[name]) for name in CSV_COLUMNS]
@@ -107,7 +112,11 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
 
     It needs only the archive; Redis adds what has happened to the notification since.
     """
-    letter, explained = row.letter, explain(row.letter.reason)
+    letter = row.letter
+    explained = explain_letter(letter)
+    history = explain_attempts(letter.attempts, letter.channel, stores.settings)
+    attempts = without_holds(history, letter.channel)
+    is_same = attempts and attempts[-1]["reason"] == letter.reason == Reason.EXPIRED
     content, ledger, unsuppressed = letter.notification or {}, None, False
     try:
         ledger = stores.ledger.record(letter.id) if letter.id else None
@@ -120,16 +129,15 @@ def letter_history(row: ArchivedLetter, stores: Stores, reveal: bool) -> dict[st
     state, arrived = derive_state(evidence), may_have_arrived(evidence)
     advice = advise_letter(row, state, may_have_arrived=arrived, unsuppressed=unsuppressed)
     facts = list_facts(row, reveal) | {
-        "labels": dict(letter.labels),
+        "labels": dict(without_conditions(letter.labels)),
         "created_at": content.get("created_at"),
         "expires_at": content.get("expires_at"),
         "first_queued": _time(letter.first_queued),
         "archived_at": _time(row.archived_at),
-        "attempts": [
-            explain_attempt(each, letter.channel, stores.settings) for each in letter.attempts
-        ],
+        "attempts": attempts,
+        "holds": [each for each in history if each not in attempts],
         "broker": _broker_deaths(letter.headers),
-        "means": explained.means,
+        "means": attempts[-1]["means"] if is_same else explained.means,
         "notification_state": state,
         "may_have_arrived": arrived,
         "became": became,
@@ -181,13 +189,25 @@ def format_history(facts: Mapping[str, Any]) -> str:
     return join_lines([*lines, *Advice(**facts["advice"]).lines()])
 
 
+def explain_attempts(
+    history: Sequence[Mapping[str, Any]], channel: str | None, settings: Settings
+) -> list[dict[str, Any]]:
+    """Applies ``explain_attempt`` to each entry of a history, and says where a hold has expired."""
+    explained = [explain_attempt(each, channel, settings) for each in history]
+    for before, each in pairwise(explained):
+        if is_quiet_hold(before) and each["reason"] == Reason.EXPIRED:
+            each["means"] = EXPIRED_IN_QUIET_HOURS
+    return explained
+
+
 def explain_attempt(
     attempt: Mapping[str, Any], channel: str | None, settings: Settings
 ) -> dict[str, Any]:
     """An attempt with all its fields present, and with the meaning of its codes."""
     names = ("generation", "attempt", "at", "provider", "outcome", "reason", "detail", "code")
     facts = {name: attempt.get(name, "") for name in (*names, "ms", "answer")}
-    code, reason = str(facts["code"] or ""), str(facts["reason"] or "")
+    code = str(facts["code"] or "")
+    reason = "" if facts["outcome"] == EVENT else str(facts["reason"] or "")
     answer = f"{facts['detail']} {facts['answer']}"
     enhanced = enhanced_code(answer) if channel == "email" else ""
     return facts | {
@@ -195,7 +215,7 @@ def explain_attempt(
         "enhanced_means": enhanced_meaning(enhanced),
         "code": code,
         "code_means": meaning(settings, channel, str(facts["provider"]), code) if code else "",
-        "means": explain(reason).means if reason else "",
+        "means": explain(reason, str(facts["detail"]), channel).means if reason else "",
     }
 
 
@@ -268,9 +288,11 @@ def _format_edits(batch: Batch) -> str:
 
 
 def _content_of(row: ArchivedLetter) -> dict[str, Any]:
-    letter = row.letter
+    letter, content = row.letter, row.letter.notification
+    if content and isinstance(content.get("labels"), dict):
+        content = {**content, "labels": without_conditions(content["labels"])}
     return {
-        "notification": letter.notification,
+        "notification": content,
         "headers": letter.headers,
         "raw": None if letter.raw is None else letter.raw.decode(errors="replace"),
     }

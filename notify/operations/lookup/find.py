@@ -11,11 +11,12 @@ from typing import Any, Final
 from notify.archive import RecordFilter, RecordPage, RecordStore
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS, recipient_kind
+from notify.core.conditions import without_conditions
 from notify.core.notification import ID_PATTERN
 from notify.core.person import Person, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.core.record import NotificationRecord
-from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
+from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL, without_holds
 from notify.core.times import in_words
 from notify.errors import InvalidInput, InvalidNotification, LedgerUnavailable
 from notify.operations.lookup.short_ids import archived_with_prefix, look_up_prefixed
@@ -234,7 +235,11 @@ def how_long_kept(settings: Settings) -> str:
 
 def record_facts(record: NotificationRecord) -> dict[str, Any]:
     """A record for JSON, without the hash, from which a phone number could be worked out."""
-    facts = asdict(record) | {"run": record.labels.get(RUN_LABEL)}
+    facts = asdict(record) | {
+        "run": record.labels.get(RUN_LABEL),
+        "labels": dict(without_conditions(record.labels)),
+        "attempts": without_holds(record.attempts, record.channel),
+    }
     for each in (facts, *facts["copies"]):
         del each["recipient_key"]
     return facts

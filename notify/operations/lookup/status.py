@@ -1,16 +1,17 @@
 """Looks up what happened to one notification, for ``notify status``, the API and the console."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import fields, replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
 from notify.archive import ArchivedLetter
 from notify.config import Settings
+from notify.core.conditions import without_conditions
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON
+from notify.core.runs import EVENT, PERSON, EventKind, left_its_digest, message_channel, message_ids
 from notify.core.status import (
     DEAD_STATES,
     PENDING_STATES,
@@ -21,12 +22,20 @@ from notify.core.status import (
 from notify.core.times import in_words, utc
 from notify.ledger import Cancellation, Ledger, Record
 from notify.ledger.admissions import Admission
+from notify.ledger.digests import Membership
 from notify.ledger.holds import ThrottleHold
 from notify.ledger.ledger import selectors, tag
 from notify.operations.cancel import schedule_selectors
-from notify.operations.lookup.dead_letters import explain_attempt, letter_history
-from notify.operations.lookup.run_timeline import describe_run, run_timeline
-from notify.operations.lookup.story import Details, Story
+from notify.operations.lookup.dead_letters import (
+    EXPIRED_IN_QUIET_HOURS,
+    explain_attempts,
+    letter_history,
+)
+from notify.operations.lookup.digest_links import digest_ids, digest_items
+from notify.operations.lookup.run_outcome import routed_headline, run_wait
+from notify.operations.lookup.run_timeline import run_timeline
+from notify.operations.lookup.story import Details, Reader, Story
+from notify.operations.lookup.waits import wait_of
 from notify.recipients import mask
 from notify.schedules.store import Entry, Schedules
 from notify.stores import Stores
@@ -58,14 +67,41 @@ def look_up(id: str, stores: Stores, schedules: Schedules) -> Story:
 
     A run comes with its timeline. Raises ``LedgerUnavailable`` and ``StoreUnavailable``.
     """
-    read = partial(_collect, stores=stores, schedules=schedules)
-    story = read(id)
-    if story.details.channel != PERSON:
+    (story,) = look_up_many([id], stores, schedules)
+    items = digest_items(story, stores)
+    return replace(story, run=(*items, *story.run)) if items else story
+
+
+def look_up_many(ids: Iterable[str], stores: Stores, schedules: Schedules) -> list[Story]:
+    """Like ``look_up``, but reads a shared digest once, and does not list a digest's items."""
+    read = cache(partial(_collect, stores=stores, schedules=schedules))
+    return [_complete(read(id), read, stores) for id in ids]
+
+
+def _complete(story: Story, read: Reader, stores: Stores, *, is_digest: bool = False) -> Story:
+    """Adds to a run what became of its messages and its digest."""
+    if story.details.channel != PERSON and story.state is not State.ROUTED:
         return story
+    if story.state is State.ROUTED and not message_ids(story.history):
+        story = replace(story, history=(*story.history, *_unrecorded_messages(story, stores)))
+    digests = [] if is_digest else digest_ids(story, read)
+    story = replace(
+        story,
+        messages=tuple(map(read, message_ids(story.history))),
+        digests=tuple(_complete(read(id), read, stores, is_digest=True) for id in digests),
+    )
     story = replace(story, run=tuple(run_timeline(story, read, stores)))
-    if story.state is State.WAITING and (waiting := describe_run(story, datetime.now(UTC))):
-        return replace(story, headline=waiting)
+    if story.state is State.ROUTED:
+        return replace(story, headline=routed_headline(story), wait=run_wait(story))
     return story
+
+
+def _unrecorded_messages(run: Story, stores: Stores) -> list[dict[str, Any]]:
+    """The events of a run's messages, from the ledger. The archive may not keep its record."""
+    return [
+        {"outcome": EVENT, "reason": EventKind.MESSAGE, "detail": message_channel(id), "code": id}
+        for id in stores.ledger.run_messages(run.id)
+    ]
 
 
 def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
@@ -101,8 +137,13 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
         letter=row.ending if row else None,
         receipts=receipts,
     )
+    is_run = ledger and (ledger.state == State.ROUTED or ledger.queue.startswith(f"{PERSON}."))
+    membership = stores.digests.membership(id) if is_run else None
     cancellation = None
-    if derive_state(evidence) in (None, *PENDING_STATES):
+    if membership and derive_state(evidence) in (State.ROUTED, *PENDING_STATES):
+        cancellation = _item_cancellation(id, membership, stores)
+        evidence = replace(evidence, cancelled=cancellation is not None, in_digest=True)
+    elif derive_state(evidence) in (None, *PENDING_STATES):
         accepted = admission.at if admission else hold.first_queued if hold else None
         cancellation = _pending_cancellation(id, stores.ledger, ledger, entry, accepted)
         evidence = replace(evidence, cancelled=cancellation is not None)
@@ -115,6 +156,7 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
     denied = state is State.UNDELIVERED and record is not None and record.sent_at is None
     replayable = (state in DEAD_STATES or denied) and not cancellation
     entries = _attempts(ledger, [*earlier, record] if record else earlier)
+    explained = explain_attempts(entries, details.channel, stores.settings)
     story = Story(
         id=id,
         state=state,
@@ -126,12 +168,10 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
         ledger=ledger,
         admission=admission,
         hold=hold,
-        attempts=tuple(
-            explain_attempt(each, details.channel, stores.settings)
-            for each in entries
-            if each.get("outcome") != EVENT
-        ),
+        attempts=tuple(each for each in explained if each["outcome"] != EVENT),
         history=tuple(each for each in entries if each.get("outcome") == EVENT),
+        membership=membership,
+        wait=wait_of(ledger, stores) if ledger and state is State.WAITING else None,
         receipts=receipts,
         callbacks=tuple(stores.records.callbacks(id)) if records else (),
         letters=tuple(letters.values()),
@@ -203,23 +243,32 @@ def _details(
         stored = {name: getattr(letter, name) for name in ("channel", "priority", "labels")}
         sources.append(stored | {"recipient": letter.recipient and mask(letter.recipient)})
     known = {k: v for source in reversed(sources) for k, v in source.items() if v is not None}
+    if "labels" in known:  # A worker of an earlier release records every label.
+        known["labels"] = without_conditions(known["labels"])
     return Details(**known)
 
 
 def _headline(story: Story, settings: Settings, now: datetime) -> str:
     state, ledger, record = story.state, story.ledger, story.record
+    if story.cancellation and story.membership:
+        return "cancelled; its digest will be sent without it"
+    if state is State.CANCELLED and left_its_digest(story.history):
+        return "cancelled, and taken out of its digest"
     if state and story.cancellation:
         return "cancelled; it will be archived instead of sent"
     if story.scheduled and not ledger:
         return _SCHEDULED_HEADLINES[story.scheduled["state"]]
     if until := story.held_until(now):
         return f"held by its recipient's throttle until {utc(until)} UTC"
+    if story.wait:
+        return story.wait.text
     if state is State.QUEUED and ledger:
         return "replayed, and waiting in its queue"
     if state is State.SENDING and ledger and ledger.lease_until and ledger.lease_until < now:
         return "its worker stopped before it recorded an outcome; the next one takes over"
-    if state is State.SKIPPED and story.attempts:
-        return f"skipped: {story.attempts[-1]['detail']}"
+    if state is State.SKIPPED and (attempt := story.last_attempt):
+        held = f"; {attempt['means']}" if attempt["means"] == EXPIRED_IN_QUIET_HOURS else ""
+        return f"skipped: {attempt['detail']}{held}"
     if state in DEAD_STATES and story.letters:
         return f"{_HEADLINES[state]}; it is in the dead-letter archive"
     if story.awaits_letter:
@@ -232,6 +281,19 @@ def _headline(story: Story, settings: Settings, now: datetime) -> str:
         waited = (now - record.sent_at).total_seconds()
         return "sent, no receipt yet" if waited < 60 else f"sent, no receipt for {in_words(waited)}"
     return _HEADLINES[state]
+
+
+def _item_cancellation(id: str, membership: Membership, stores: Stores) -> Cancellation | None:
+    """Finds a cancellation that keeps an item out of its digest. A closed digest may be sent."""
+    digest = membership.digest
+    if digest.closed_at and not membership.withdrawn:
+        return None
+    member = stores.digests.member(digest.id, id)
+    accepted = datetime.fromtimestamp(member.first_queued, UTC) if member else digest.opened_at
+    own = selectors(id, digest.workflow, member.labels if member else {})
+    return next(
+        (c for c in stores.ledger.cancellations(*own).values() if accepted < c.before), None
+    )
 
 
 def _pending_cancellation(

@@ -12,6 +12,7 @@ from notify.core.runs import PERSON_LABEL, RUN_LABEL, UNTIL_LABEL
 from notify.errors import Unavailable
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import record_facts
+from notify.operations.lookup.run_outcome import failures
 from notify.operations.lookup.story import CopyStatus, Details, Story
 from notify.operations.lookup.timeline import join_lines, timeline, timeline_lines
 from notify.operations.queues import delay_queues, read_queues
@@ -45,6 +46,24 @@ def summary_facts(story: Story) -> dict[str, Any]:
     return facts | {"held_until": until} if until else facts
 
 
+def outcome_facts(story: Story) -> dict[str, Any]:
+    """What the state alone does not say: a wait, and what became of a run."""
+    return {
+        "waiting": asdict(story.wait) if story.wait else None,
+        "digest": story.digests[0].id if story.digests else None,
+        "failed": [each.id for each in failures(story)],
+    }
+
+
+def explained_facts(story: Story) -> dict[str, Any]:
+    """The same, with the texts that ``notify status`` prints about it."""
+    return outcome_facts(story) | {
+        "headline": story.headline,
+        "run_timeline": [*map(asdict, story.run)],
+        "advice": asdict(advise(story, datetime.now(UTC))) if story.state else None,
+    }
+
+
 def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[str, Any]:
     """The story as ``notify status --json`` prints it.
 
@@ -53,12 +72,10 @@ def status_facts(story: Story, queues: Queues, others: Sequence[Story]) -> dict[
     ledger, cancellation = story.ledger, story.cancellation
     attempts = [*map(attempt_json, story.attempts)]
     status = summary_facts(story) | {
-        "headline": story.headline,
+        **explained_facts(story),
         "may_have_arrived": story.may_have_arrived,
         "timeline": [asdict(each) for each in timeline(story)],
         "run": story.run_id,
-        "run_timeline": [*map(asdict, story.run)],
-        "advice": asdict(advise(story, datetime.now(UTC))) if story.state else None,
         "records": [record_facts(record) for record in story.records],
         "attempts": attempts,
         "receipts": [*map(_receipt_facts, story.receipts)],

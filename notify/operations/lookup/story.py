@@ -1,20 +1,24 @@
 """``Story``: everything that is known of one notification. ``status.look_up`` collects it."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
 from notify.core.callbacks import CallbackEvent
 from notify.core.copies import CopyRecord
+from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt, DeliveryReceipt
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
+from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL, EventKind
 from notify.core.settlement import settle_copy
 from notify.core.status import DEAD_STATES, PENDING_STATES
 from notify.ledger import Cancellation, Record
 from notify.ledger.admissions import Admission
+from notify.ledger.digests import Membership
 from notify.ledger.holds import ThrottleHold
+from notify.operations.lookup.waits import Wait
+from notify.providers.explanations import explain
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -54,8 +58,12 @@ class RunEvent:
     state: State | None = None
     """The message's state now."""
     until: datetime | None = None
-    """The end of a hold."""
+    """The end of a hold, or of a message's wait."""
     generation: int = 1
+    reason: str | None = None
+    """Why the message or digest was not sent, or did not arrive."""
+    dead_letter: int | None = None
+    """The number of its dead letter."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -83,9 +91,16 @@ class Story:
     attempts: tuple[dict[str, Any], ...] = ()
     """The failed attempts of all generations, oldest first, as ``explain_attempt`` gives them."""
     history: tuple[Mapping[str, Any], ...] = ()
-    """The events that the router has recorded of a run, as they are stored."""
+    """What was recorded apart from failed attempts: a run's events, or a message's holds."""
     run: tuple[RunEvent, ...] = ()
     """A run's timeline, with the states of its messages."""
+    messages: tuple["Story", ...] = ()
+    """A run's own messages, oldest first."""
+    digests: tuple["Story", ...] = ()
+    """The digest that has this run as an item; several if it may be in any part of a split one."""
+    membership: Membership | None = None
+    wait: Wait | None = None
+    """What it waits for. A routed run has the wait of its digest or of one of its messages."""
     receipts: tuple[AppliedReceipt, ...] = ()
     """What providers have reported of all generations, oldest first."""
     callbacks: tuple[CallbackEvent, ...] = ()
@@ -103,6 +118,78 @@ class Story:
         """Returns the end of the hold, if its recipient's throttle holds it now."""
         pending = self.state in PENDING_STATES
         return self.hold.until if self.hold and pending and self.hold.until > now else None
+
+    @property
+    def in_open_digest(self) -> bool:
+        """Whether it is an item that can still be taken out of its digest."""
+        joined = self.membership
+        is_open = joined is not None and not joined.withdrawn and joined.digest.closed_at is None
+        return is_open and self.state in (State.ROUTED, State.WAITING)
+
+    @property
+    def cancellable(self) -> bool:
+        return self.in_open_digest if self.membership else self.state in PENDING_STATES
+
+    @property
+    def passed(self) -> list[RunEvent]:
+        """For each channel that a run has left out and not used since, the latest reason."""
+        used = {each.channel for each in self.run if each.kind == EventKind.MESSAGE}
+        latest = {each.channel: each for each in self.run if each.kind == EventKind.PASSED}
+        return [each for channel, each in latest.items() if channel not in used]
+
+    @property
+    def last_attempt(self) -> dict[str, Any] | None:
+        """The current generation's latest failed attempt."""
+        own = (each for each in reversed(self.attempts) if each["generation"] == self.generation)
+        return next(own, None)
+
+    @property
+    def reason(self) -> str | None:
+        """Why it was not sent, or did not arrive, if it has ended that way."""
+        if self.state not in (*DEAD_STATES, State.UNDELIVERED, State.SKIPPED):
+            return None
+        if self.letter:
+            return str(self.letter["reason"])
+        recorded = self.record.reason if self.record and self.record.state is self.state else None
+        return recorded or (self.ledger and self.ledger.progress.reason) or None
+
+    @property
+    def cause(self) -> str:
+        """``reason`` in words, or ""."""
+        if self.letter:
+            return str(self.letter["means"])
+        if (attempt := self.last_attempt) and attempt["reason"] == self.reason:
+            return str(attempt["means"])
+        return explain(self.reason).means if self.reason else ""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it has ended without arriving, or may have, and nobody wanted that."""
+        if self.state is State.SKIPPED:
+            return self.reason == Reason.UNREACHABLE
+        return self.state in (State.FAILED, State.UNKNOWN, State.UNDELIVERED)
+
+    @property
+    def outcome(self) -> str:
+        """The state for a line about its run or item, with the cause if it has not arrived."""
+        state, attempt, cause = self.state, self.last_attempt, self.cause
+        if state is None:
+            return "queued; no worker has recorded it yet"
+        if state is State.SKIPPED:
+            return self.headline
+        if state is State.WAITING and self.wait:
+            retried = attempt and self.wait.reason == "retry"
+            return (
+                f"{self.wait.text}: {attempt['means']}" if attempt and retried else self.wait.text
+            )
+        if state is State.UNDELIVERED:
+            own = (each.receipt for each in self.receipts if each.of_recipient)
+            cause = next((each.detail for each in own if each.state == str(state)), "") or cause
+        elif attempt and self.reason == Reason.RETRIES_EXHAUSTED != attempt["reason"]:
+            cause = f"{cause}; at the last one, {attempt['means']}"
+        elif attempt and self.reason == Reason.INVALID and attempt["detail"] not in cause:
+            cause = f"{cause} ({attempt['detail']})"
+        return f"{state}: {cause}" if cause and self.has_failed else str(state)
 
     @property
     def run_id(self) -> str | None:
@@ -133,6 +220,10 @@ class Story:
         if self.state not in DEAD_STATES or self.letter or not self.ledger or self.cancellation:
             return False
         return self.state is not State.CANCELLED or bool(self.ledger.attempts)
+
+
+Reader = Callable[[str], Story]
+"""Looks up one notification, without a timeline of its own."""
 
 
 def copy_status(

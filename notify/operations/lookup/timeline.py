@@ -3,7 +3,7 @@
 Attempts and dead letters may come from any publisher, so their fields may be malformed.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from heapq import merge
@@ -12,10 +12,11 @@ from typing import Any, Final, Literal
 from notify.core.outcomes import Reason
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
-from notify.core.runs import EVENT, PERSON, EventKind
+from notify.core.runs import EVENT, PERSON, EventKind, left_its_digest
 from notify.core.status import DEAD_STATES
 from notify.core.times import read_time, utc
 from notify.operations.lookup.story import RunEvent, Story
+from notify.operations.lookup.waits import WaitReason
 from notify.providers.explanations import explain
 
 Tone = Literal["", "info", "good", "warn", "bad"]
@@ -81,7 +82,7 @@ def timeline(story: Story) -> list[Event]:
 def letter_timeline(letter: Mapping[str, Any]) -> list[Event]:
     """Lists the events that a result of ``letter_history`` has. It needs no id and no ledger."""
     accepted = Event(at=read_time(letter["first_queued"]), title="accepted")
-    attempts = [*map(_attempt, letter["attempts"])]
+    attempts = _attempts(letter["attempts"], letter["holds"])
     return [
         *([accepted] if accepted.at else []),
         *(attempts or [Event(at=None, title="no attempt is known")]),
@@ -136,11 +137,13 @@ def _generation(story: Story, generation: int) -> Iterator[Event]:
     own = [each for each in letters if each["reason"] != Reason.CONFLICT]
     # A letter without a record is the only source of its attempts.
     attempts = story.attempts or (own[-1]["attempts"] if own and not story.run else ())
-    failures = [_attempt(each) for each in attempts if each["generation"] == generation]
+    failures = _attempts(
+        [each for each in attempts if each["generation"] == generation], _holds(story, generation)
+    )
     # An evaluation starts before its events, but the one that ends the run is told after them.
     last = [failures.pop()] if failures and story.state in (*DEAD_STATES, State.SKIPPED) else []
     steps = (_run_event(each) for each in story.run if each.generation == generation)
-    yield from merge(steps, failures, key=lambda each: each.at.timestamp() if each.at else 0)
+    yield from merge(steps, failures, key=_order)
     yield from last
 
     for letter in own:
@@ -162,6 +165,26 @@ def _generation(story: Story, generation: int) -> Iterator[Event]:
         yield from _aftermath(letter)
 
 
+def _order(event: Event) -> float:
+    return event.at.timestamp() if event.at else 0
+
+
+def _holds(story: Story, generation: int) -> list[Mapping[str, Any]]:
+    """The times at which quiet hours have held a message. A run has them in its own timeline."""
+    history = () if story.run else story.history
+    return [each for each in history if each.get("generation") == generation]
+
+
+def _attempts(
+    attempts: Sequence[Mapping[str, Any]], holds: Sequence[Mapping[str, Any]]
+) -> list[Event]:
+    """The ledger counts each look at a held message as an attempt, so those are numbered anew."""
+    if holds:
+        attempts = [{**each, "attempt": number} for number, each in enumerate(attempts, 1)]
+    held = (Event(at=read_time(each.get("at")), title=str(each.get("detail"))) for each in holds)
+    return [*merge(held, map(_attempt, attempts), key=_order)]
+
+
 def _run_event(event: RunEvent) -> Event:
     title = event.text
     if event.kind == EventKind.MESSAGE:
@@ -169,7 +192,14 @@ def _run_event(event: RunEvent) -> Event:
     elif event.id and event.id not in title:
         title = f"{title}: {event.id}"
     tone = _STATE_TONES.get(event.state, "")
-    return Event(at=event.at, title=title, tone=tone, notification=event.id)
+    return Event(
+        at=event.at,
+        title=title,
+        details=_texts(event.dead_letter and f"it is dead letter {event.dead_letter}"),
+        tone=tone,
+        letter=event.dead_letter,
+        notification=event.id,
+    )
 
 
 def _attempt(attempt: Mapping[str, Any]) -> Event:
@@ -218,13 +248,13 @@ def _ending(letter: Mapping[str, Any]) -> Iterator[Event]:
 def _ending_without_letter(story: Story) -> Iterator[Event]:
     """The letter is on its way to the archive, or the notification ended before any queue."""
     ledger, record = story.ledger, story.record
-    if story.state not in DEAD_STATES or story.cancellation:
+    if story.state not in DEAD_STATES or story.cancellation or left_its_digest(story.history):
         return
     if ledger and ledger.step and ledger.step.do == "dead":
         step = ledger.step
         yield _given_up(ledger.changed_at, step.reason, step.detail, _texts(step.detail))
     elif record and record.reason and record.state in DEAD_STATES:
-        yield _given_up(record.changed_at, record.reason, "", (explain(record.reason).means,))
+        yield _given_up(record.changed_at, record.reason, "", _texts(story.cause))
 
 
 def _given_up(at: datetime | None, reason: str, cause: str, details: tuple[str, ...]) -> Event:
@@ -305,7 +335,11 @@ def _callbacks(story: Story, generation: int, *states: State) -> Iterator[Event]
 
 def _present(story: Story) -> Iterator[Event]:
     """What is happening now, or happens next."""
-    ledger, cancellation = story.ledger, story.cancellation
+    ledger, cancellation, wait = story.ledger, story.cancellation, story.wait
+    number = ledger.attempt if ledger else 0
+    if _holds(story, story.generation):
+        failed = sum(each["generation"] == story.generation for each in story.attempts)
+        number = failed + (story.state is State.SENDING)
     if cancellation:
         title = f"cancelled by {cancellation.by or 'somebody'}"
         scope = f"{cancellation}, for everything accepted before this time"
@@ -315,9 +349,11 @@ def _present(story: Story) -> Iterator[Event]:
         yield Event(at=due, title="the run is evaluated again")
     elif ledger and story.state is State.SENDING:
         via = f" through {ledger.provider}" if ledger.provider else ""
-        yield Event(at=ledger.changed_at, title=f"attempt {ledger.attempt}{via} began", tone="info")
-    elif ledger and (due := next_attempt_at(story)):
-        yield Event(at=due, title=f"attempt {ledger.attempt + 1} is due")
+        yield Event(at=ledger.changed_at, title=f"attempt {number}{via} began", tone="info")
+    elif story.state is State.WAITING and wait and wait.reason is WaitReason.QUIET_HOURS:
+        yield Event(at=wait.until, title="the hold ends")
+    elif due := next_attempt_at(story):
+        yield Event(at=due, title=f"attempt {number + 1} is due")
     if ledger and ledger.unpublished:
         yield Event(at=None, title="RabbitMQ has not confirmed the next step yet", tone="warn")
 

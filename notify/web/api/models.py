@@ -329,7 +329,21 @@ class RunEventSummary(_Answer):
     state: State | None = None
     """A message's state, once a worker has recorded it."""
     until: datetime | None = None
-    """The end of a hold."""
+    """The end of a hold, or of a message's wait."""
+    reason: str | None = None
+    """Why the message or digest was not sent, or did not arrive."""
+    dead_letter: int | None = None
+    """The number of its dead letter, which an operator can replay."""
+
+
+class WaitSummary(_Answer):
+    """What a notification waits for."""
+
+    reason: str = Field(examples=["retry", "quiet_hours", "digest", "step"])
+    """Later versions may add reasons."""
+    text: str = Field(examples=["held for quiet hours until 07:00 Europe/Berlin"])
+    until: datetime | None = None
+    """When the wait ends. A receipt can end the wait of a step earlier."""
 
 
 class NotificationStatus(NotificationSummary):
@@ -346,6 +360,13 @@ class NotificationStatus(NotificationSummary):
     timeline: list[RunEventSummary] = Field(default_factory=list)
     """For a run: its messages, holds and skipped channels, oldest first. A digest begins with its
     items, and an item continues with its digest."""
+    waiting: WaitSummary | None = None
+    """Set in the state `waiting`, and for a `routed` run whose digest or message still waits."""
+    digest: str | None = None
+    """The id of the digest that has this run as an item."""
+    failed: list[str] = Field(default_factory=list)
+    """For a run: the ids of its messages, its digest and that digest's messages, if they were not
+    delivered or may not have been. A `routed` run can have some."""
 
 
 class NotificationPage(_Answer):

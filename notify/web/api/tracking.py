@@ -10,6 +10,7 @@ from starlette.convertors import PathConvertor, register_url_convertor
 from notify.archive.records import RecordFilter
 from notify.config.api_keys import ApiKey
 from notify.core.notification import MAX_LABELS
+from notify.core.outcomes import Reason
 from notify.core.record import State
 from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
@@ -18,7 +19,9 @@ from notify.operations.cancel import cancel_one
 from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.status import look_up
+from notify.operations.lookup.status_report import outcome_facts
 from notify.operations.lookup.story import Story
+from notify.operations.lookup.waits import WaitReason
 from notify.operations.withdraw import withdraw_item
 from notify.providers.explanations import explain
 from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, ReadKey, SendKey, require_scope
@@ -62,9 +65,9 @@ def list_notifications(
 ) -> NotificationPage:
     """Lists the application's notifications that have had an outcome, newest first.
 
-    `state=waiting` lists those that wait for a retry. `state=scheduled` lists those with a
-    `send_at`, soonest first and before any others; such a page can be short or empty although
-    `next` is set. Queued notifications cannot be listed.
+    `state=waiting` lists those that wait for a retry, a step, a digest or the end of quiet hours.
+    `state=scheduled` lists those with a `send_at`, soonest first and before any others; such a page
+    can be short or empty although `next` is set. Queued notifications cannot be listed.
 
     With `changed_after` no change is ever missed, so polling can replace callbacks.
     """
@@ -236,12 +239,18 @@ def _status(story: Story) -> NotificationStatus:
     own = (each for each in story.receipts if each.of_recipient)
     receipts = [each.receipt for each in own if each.generation == story.generation]
     deciding = [each for each in receipts if each.state == str(story.state)]
+    if story.state is State.WAITING and story.wait:  # The record has only the first wait.
+        retried = story.last_attempt if story.wait.reason is WaitReason.RETRY else None
+        facts |= {name: (retried and retried[name]) or None for name in ("reason", "code")}
+    elif story.state is State.CANCELLED and story.membership:
+        facts["reason"] = Reason.CANCELLED
     # The headline of a skipped notification has the reason already.
     reason = None if story.state is State.SKIPPED else facts.get("reason")
-    facts |= {
+    cause = story.cause if reason == story.reason else reason and explain(reason).means
+    facts |= outcome_facts(story) | {
         "id": story.id,
         "state": story.state,
-        "explanation": f"{story.headline}: {explain(reason).means}" if reason else story.headline,
+        "explanation": f"{story.headline}: {cause}" if reason else story.headline,
         "attempts": attempts,
         "run": story.run_id,
         "timeline": [*map(asdict, story.run)],

@@ -13,6 +13,7 @@ from notify.core.notification import MAX_LABELS
 from notify.core.record import State
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
+from notify.operations.lookup.waits import waits_of
 from notify.web.console.access import Viewer
 from notify.web.console.pages import PAGE_SIZE, redirect, render, url
 from notify.web.console.times import ZONE, read_bound
@@ -26,7 +27,6 @@ ANY_FAILURE: Final = ",".join(FAILURES)
 _STATE_NAMES: Final[dict[str, str]] = {
     State.FAILED: "Failed before sending",
     State.SENT: "Sent, no receipt",
-    State.WAITING: "Waiting for a retry",
 }
 _PERIODS: Final = {
     "1h": "Last hour",
@@ -125,7 +125,8 @@ def activity(
         field = str(error).partition(":")[0]
         errors = {field: str(error)} if field != "cursor" else {"": "this page link is invalid"}
         return render(request, "activity.html", status=400, errors=errors, **values)
-    return render(request, "activity.html", page=page, wanted=wanted, **values)
+    waits = waits_of(page.records, services.stores)
+    return render(request, "activity.html", page=page, waits=waits, wanted=wanted, **values)
 
 
 def filter_choices(services: Services, query: ActivityQuery) -> dict[str, dict[str, str]]:

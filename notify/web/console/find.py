@@ -15,6 +15,7 @@ from notify.archive import RecordFilter, RecordPage
 from notify.errors import InvalidInput, LedgerUnavailable
 from notify.operations.lookup import find as finding
 from notify.operations.lookup.find import Found, how_long_kept, person_meant, recipients_meant
+from notify.operations.lookup.waits import waits_of
 from notify.recipients import channel_of
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
@@ -31,11 +32,13 @@ _LATEST: Final = 10
 @router.get("/")
 def start(request: Request, services: ServicesDep, user: Viewer) -> Response:
     wanted, query = RecordFilter(limit=_LATEST, hide_internal=True, bounded=True), ActivityQuery()
+    page = services.stores.records.find(wanted)
     return render(
         request,
         "find.html",
         text="",
-        page=services.stores.records.find(wanted),
+        page=page,
+        waits=waits_of(page.records, services.stores),
         query=query,
         choices=filter_choices(services, query),
         kept=how_long_kept(services.settings),
@@ -85,6 +88,7 @@ def results(
         errors=errors,
         text=text,
         page=found.page,
+        waits=waits_of(found.page.records, stores),
         unrecorded=found.unrecorded,
         people=found.people,
         suppressions=None if found.without_redis else suppressions,

@@ -21,7 +21,6 @@ from notify.batches.replay_rules import (
 )
 from notify.core.notification import ID_PATTERN
 from notify.core.record import State
-from notify.core.status import PENDING_STATES
 from notify.errors import (
     BrokerUnavailable,
     InvalidNotification,
@@ -33,6 +32,7 @@ from notify.ledger.cancellations import ID
 from notify.operations.cancel import CancelRequest, cancel
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
+from notify.operations.lookup.run_outcome import failures
 from notify.operations.lookup.short_ids import look_up_prefixed
 from notify.operations.lookup.status import look_up
 from notify.operations.lookup.story import Story
@@ -95,7 +95,8 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         advice=advise(story, datetime.now(UTC)),
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),
         interrupted=_interrupted_replay(services, story),
-        cancellable=story.state in PENDING_STATES,
+        failed=failures(story),
+        cancellable=story.cancellable,
     )
 
 
@@ -182,7 +183,7 @@ def ask_to_cancel(request: Request, services: ServicesDep, user: Support, id: st
 @router.post("/cancel")
 def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
     story = _story(services, id)
-    if story.state in PENDING_STATES:
+    if story.cancellable:
         record_action(request, "cancel", id)
         cancel(
             services.stores,

@@ -119,6 +119,7 @@ _TEMPLATES.filters.update(
     micros=micros,
     noun=wording.noun,
     number="{:,.0f}".format,
+    person_name=wording.person_name,
     rate=wording.rate,
     reason=wording.reason_title,
     sentence=wording.sentence,

@@ -1,46 +1,125 @@
-"""The page of one person: masked addresses, devices, preferences and recent runs.
+"""The page of one person: masked addresses, devices, preferences, and scheduled and recent runs.
 
 Its path has the hash of the id, which the records of runs have too. The id itself is not shown,
 because an application may use an address as the id.
 """
 
-from typing import Annotated
+from datetime import UTC, datetime
+from typing import Annotated, Final, Literal
 
-from fastapi import APIRouter, Path, Request, Response
+from fastapi import APIRouter, Form, Path, Query, Request, Response
+from pydantic import BaseModel
 
-from notify.archive import RecordFilter
+from notify.archive import RecordFilter, RecordPage
+from notify.core.channels import PREFERENCE_CHANNELS, channel_title
+from notify.core.person import ALL_CHANNELS, Person
 from notify.core.runs import PERSON
 from notify.errors import NotFound
-from notify.operations.lookup.find import how_long_kept, runs_of
-from notify.web.console.access import Viewer
-from notify.web.console.pages import PAGE_SIZE, render
-from notify.web.services import ServicesDep
+from notify.intake.person_changes import read_choices
+from notify.ledger.consent.people import Choices, PersonUpdate
+from notify.operations.lookup.advice import advise
+from notify.operations.lookup.find import how_long_kept
+from notify.operations.lookup.listing import recurring_for, scheduled_for
+from notify.operations.lookup.run_outcome import failures
+from notify.operations.lookup.status import look_up_many
+from notify.web.console.access import Support, Viewer
+from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
+from notify.web.console.wording import person_name
+from notify.web.services import Services, ServicesDep
 
-router = APIRouter()
+router = APIRouter(prefix="/people/{key}")
+
+PersonKey = Annotated[str, Path(max_length=32)]
+# Each run is looked up with its messages and its digest.
+_RUNS_ON_A_PAGE: Final = 20
 
 
-@router.get("/people/{key}")
+class PreferenceForm(BaseModel):
+    category: str
+    channel: str
+    choice: Literal["on", "off", "default"]
+
+    def checked(self, services: Services) -> Choices:
+        enabled = None if self.choice == "default" else self.choice == "on"
+        return read_choices({self.category: {self.channel: enabled}}, services.settings)
+
+
+@router.get("")
 def person(
-    request: Request,
-    services: ServicesDep,
-    user: Viewer,
-    key: Annotated[str, Path(max_length=32)],
-    after: str | None = None,
+    request: Request, services: ServicesDep, user: Viewer, key: PersonKey, after: str | None = None
 ) -> Response:
-    stores, kept = services.stores, how_long_kept(services.settings)
-    found = stores.people.get_by_key(key)
-    page = runs_of(key, stores.records, RecordFilter(limit=PAGE_SIZE, cursor=after))
-    if not (found.exists or found.erased_at or page.records):
-        raise NotFound(f"No person is stored under this id, and no run to it is recorded. {kept}")
+    stores, schedules, now = services.stores, services.schedules, datetime.now(UTC)
+    found, page = _find(services, key, after)
     addresses = [*found.addresses.items(), *(("push", each.address) for each in found.devices)]
-    suppressions = stores.suppressions.get_many(addresses)
-    runs = [each for each in page.records if each.channel == PERSON]
+    runs = [
+        each for each in look_up_many((r.id for r in page.records), stores, schedules) if each.state
+    ]
+    once = [] if after else scheduled_for(key, schedules, PAGE_SIZE)
+    channels = [each for each in PREFERENCE_CHANNELS if each in services.settings.channels]
     return render(
         request,
         "person.html",
         person=found,
-        suppressions=[*filter(None, suppressions)],
+        suppressions=[*filter(None, stores.suppressions.get_many(addresses))],
+        scheduled=look_up_many((each.name for each in once), stores, schedules),
+        recurring=[] if after else recurring_for(key, schedules, PAGE_SIZE),
         runs=runs,
+        failed={run.id for run in runs if failures(run)},
+        advice={run.id: advise(run, now) for run in runs},
+        categories=[
+            name for name, each in services.settings.categories.items() if not each.required
+        ],
+        channels={ALL_CHANNELS: "All channels"} | {each: channel_title(each) for each in channels},
         page=page,
-        kept=kept,
+        kept=how_long_kept(services.settings),
     )
+
+
+@router.get("/preference")
+def ask_to_change(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    key: PersonKey,
+    form: Annotated[PreferenceForm, Query()],
+) -> Response:
+    found, _ = _find(services, key)
+    form.checked(services)
+    replaced = [
+        each
+        for each in found.preferences
+        if each.category == form.category
+        and (ALL_CHANNELS in (form.channel, each.channel) or each.channel == form.channel)
+    ]
+    return render(request, "preference.html", person=found, form=form, replaced=replaced)
+
+
+@router.post("/preference")
+def change_preference(
+    request: Request,
+    services: ServicesDep,
+    user: Support,
+    key: PersonKey,
+    form: Annotated[PreferenceForm, Form()],
+) -> Response:
+    _find(services, key)
+    update = PersonUpdate(key=key, action="preference", choices=form.checked(services))
+    channel = "all channels" if form.channel == ALL_CHANNELS else form.channel
+    detail = f"{form.category}, {channel}: {form.choice}"
+    record_action(request, "person preference", person_name(key), detail)
+    services.stores.people.update(update, by=user.name)
+    return redirect(url("/people", key), f"The preference was changed ({detail}).")
+
+
+def _find(services: Services, key: str, after: str | None = None) -> tuple[Person, RecordPage]:
+    """Returns the person and a page of their runs. Somebody who is not stored may have runs."""
+    found = services.stores.people.get_by_key(key)
+    wanted = RecordFilter(recipient_key=key, channel=PERSON, limit=_RUNS_ON_A_PAGE, cursor=after)
+    page = services.stores.records.find(wanted)
+    if found.exists or found.erased_at or page.records:
+        return found, page
+    entries = services.schedules.by_recipient.entries(key, 1)
+    if any(each.schedule and each.schedule.channel == PERSON for each in entries):
+        return found, page
+    kept = how_long_kept(services.settings)
+    raise NotFound(f"No person is stored under this id, and no run to it is recorded. {kept}")

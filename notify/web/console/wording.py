@@ -55,7 +55,15 @@ def addressed(channel: str | None, recipient: str | None) -> str:
     """Names a notification by its channel and masked recipient, like "SMS to +49***67"."""
     if callback := _CALLBACK_URL.match(recipient or ""):
         return f"callback to {callback[1]}"
-    return f"{noun(channel)} to {recipient}" if recipient else noun(channel)
+    # The mask of a person's id says nothing.
+    return (
+        f"{noun(channel)} to {recipient}" if recipient and recipient.strip("*") else noun(channel)
+    )
+
+
+def person_name(key: str) -> str:
+    """Names a person by the start of their hash, because their id may be an address."""
+    return f"person {key[:8]}"
 
 
 def upper_first(text: str) -> str:

@@ -70,6 +70,12 @@ class Status(_Outcome):
     timeline: list[dict[str, Any]] = field(default_factory=list)
     """A run's events, oldest first. Each has ``at``, ``kind`` and ``text``; that of a message also
     has its ``id``, ``channel`` and ``state``."""
+    waiting: dict[str, Any] | None = None
+    """What it, its digest or its message waits for: ``reason``, ``text`` and ``until``."""
+    digest: str | None = None
+    """The id of the digest that has this run as an item."""
+    failed: list[str] = field(default_factory=list)
+    """The ids of a run's messages and digest that have failed. A ``routed`` run can have some."""
 
 
 @dataclass(frozen=True, kw_only=True)

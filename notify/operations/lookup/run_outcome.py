@@ -1,0 +1,89 @@
+"""What a run has come to, judged by its messages and its digest. Pure.
+
+The state ``routed`` says only that the router is done with a run.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from notify.core.record import State
+from notify.core.runs import EventKind
+from notify.core.status import SENT_STATES
+from notify.operations.lookup.story import RunEvent, Story
+from notify.operations.lookup.waits import Wait, WaitReason
+
+# How the router's reasons to pass over a channel begin, unless the message could not be built.
+_ORDINARY_OBSTACLES: Final = (
+    "no address",
+    "opted out",
+    "has not opted in",
+    "the address is suppressed",
+)
+
+
+def run_wait(run: Story) -> Wait | None:
+    """What the run waits for, or else its digest, or else one of its messages."""
+    waits = (run.wait, *(each.wait for each in (*run.digests, *run.messages)))
+    if found := next(filter(None, waits), None):
+        return found
+    if run.in_open_digest and run.membership and all(each.state is None for each in run.digests):
+        until = run.membership.digest.due
+        return Wait(reason=WaitReason.DIGEST, text="collecting items", until=until)
+    return None
+
+
+def routed_headline(run: Story) -> str:
+    """Such as "routed: its workflow has finished; email skipped: no address"."""
+    parts = [*map(_digest_state, run.digests)] or ["its workflow has finished"]
+    if len(run.digests) > 1:
+        parts = [f"its digest was split, and one of these has it: {parts[0]}", *parts[1:]]
+    for event in run.run:
+        if event in run.passed:
+            parts.append(event.text)
+        elif event.kind == EventKind.MESSAGE and _is_remarkable(event, run):
+            parts.append(f"{event.channel} {event.text}")
+    return f"routed: {'; '.join(dict.fromkeys(parts))}"
+
+
+def failures(run: Story) -> list[Story]:
+    """The digests and messages that have failed to bring this run to its person, oldest first."""
+    of_digests = (each for digest in run.digests for each in (digest, *digest.messages))
+    return [each for each in (*run.messages, *of_digests) if each.has_failed]
+
+
+def unbuilt(run: Story) -> Iterator[RunEvent]:
+    """Yields the events of the channels whose message could not be built."""
+    for event in run.passed:
+        if not event.text.partition(" skipped: ")[2].startswith(_ORDINARY_OBSTACLES):
+            yield event
+
+
+def unconfirmed(run: Story) -> list[Story]:
+    """The messages of a finished run's last step, if that was given up without a fallback."""
+    for each in (run, *run.digests):
+        kinds = (EventKind.FALLBACK, EventKind.MESSAGE, EventKind.REACHED)
+        steps = [entry for entry in each.history if entry.get("reason") in kinds]
+        last = steps[-1] if steps and each.state is State.ROUTED else {}
+        if str(last.get("detail")).startswith(("not delivered", "not sent")):
+            ids = str(last.get("code")).split(",")
+            messages = [message for message in each.messages if message.id in ids]
+            if all(message.state is not State.DELIVERED for message in messages):
+                return messages
+    return []
+
+
+def _is_remarkable(message: RunEvent, run: Story) -> bool:
+    went_out = message.state in SENT_STATES and message.state is not State.UNDELIVERED
+    return not went_out or any(each.id == message.id for each in unconfirmed(run))
+
+
+def _digest_state(digest: Story) -> str:
+    name = f"its digest {digest.id}"
+    if digest.state is State.ROUTED:
+        return f"{name} has finished"
+    if digest.state is State.WAITING and digest.wait:
+        return f"{name} is {digest.wait.text}"
+    if digest.state in (None, State.QUEUED, State.SENDING):
+        return f"{name} has no outcome on record"
+    verb = "" if digest.state is State.FAILED else "was "
+    return f"{name} {verb}{digest.outcome}"

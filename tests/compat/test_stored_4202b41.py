@@ -177,7 +177,8 @@ def test_schedules_keep_their_state_and_times_before_and_after_the_takeover(site
     assert plans(site) == planned_by_release(site)
     assert due_times(site) == pytest.approx(due, abs=0.001, rel=0)
     assert not site.redis.exists(site.key("beat::names"))
-    assert sorted(site.redis.hkeys(site.key("beat:standup"))) == ["definition", "meta"]
+    fields = sorted(site.redis.hkeys(site.key("beat:standup")))
+    assert fields == ["definition", "indexed", "meta", "recipients"]
 
 
 @on_postgresql

@@ -54,7 +54,7 @@ class PreferenceCheck:
         optional = Conditions.of(message.labels).optional
         if allows(category, message.channel, chosen.enabled if chosen else None, optional=optional):
             return None
-        if category is None:
+        if category is None and chosen is None:
             return PermanentFailure(Reason.INVALID, unknown_category_text(name))
         return Skipped(Reason.OPTED_OUT, opted_out_text(name, chosen.at if chosen else None))
 

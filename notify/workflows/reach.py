@@ -27,7 +27,7 @@ def reach_on(
     """
     recipients, preference = person.recipients(channel), person.preference(name, channel)
     if not allows(category, channel, preference.enabled if preference else None, optional=optional):
-        if category is None:
+        if category is None and preference is None:
             return Reach((), Obstacle.INVALID, unknown_category_text(name))
         obstacle = Obstacle.OPTED_OUT if recipients else Obstacle.SWITCHED_OFF
         return Reach((), obstacle, opted_out_text(name, preference.at if preference else None))

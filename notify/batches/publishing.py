@@ -3,7 +3,7 @@
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from notify.batches.batch import PRIORITY, Batch, Row, RowResult, check_name, labelled
@@ -84,10 +84,11 @@ def publish_with(client: Client, batch: Batch) -> Send:
     """
     name, begun = batch.name, batch.created_at or datetime.now(UTC)
 
-    def for_batch(notification: Notification) -> Notification:
+    def for_batch(notification: Notification, row: int) -> Notification:
         notification = notification.evolve(
             priority="urgent" if notification.priority == "urgent" else PRIORITY,
-            created_at=min(notification.created_at, begun),
+            # A digest orders its items by this time.
+            created_at=min(notification.created_at, begun + timedelta(microseconds=row)),
         )
         # An id that consists of the batch's name and a number needs no label.
         prefix, _, number = notification.id.rpartition(":")
@@ -103,7 +104,7 @@ def publish_with(client: Client, batch: Batch) -> Send:
             for row in rows:
                 assert row.notification is not None
                 waiting[row.notification.id].append((row.number, row.notification.channel))
-                yield for_batch(row.notification)
+                yield for_batch(row.notification, row.number)
 
         for sent in client.send_many(notifications(), window=len(rows)):
             number, channel = waiting[sent.id].popleft()

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import requests
 
-from notify import Inbox
+from notify import Inbox, run_batch
 from notify.core.runs import message_ids
 from notify.testing.sandbox import Answer
 from notify.testing.sandbox.push import example_device
@@ -311,6 +311,15 @@ def test_editing_the_variables_loses_no_item(site, declared, values, expected):
     assert sorted(listed(site, who)) == expected
     counts = sorted(int(each.subject.split()[0]) for each in site.accepted(who.email))
     assert counts == sorted(map(len, expected))
+
+
+def test_the_rows_of_a_batch_keep_their_order_in_a_digest(site):
+    who, workflow = site.someone(), write_digest(site, 'wait = "1h"')
+    run = {"channel": "person", "recipient": who.id, "template": workflow}
+    run_batch(site.settings, who.id, [run | {"variables": {"number": n}} for n in range(1, 13)])
+    make_due(site, collected(site, *(f"{who.id}:{n}" for n in range(1, 13))))
+    site.sandbox.wait_for(1, 60, who.email)
+    assert listed(site, who) == [[*range(1, 13)]]
 
 
 def test_a_digest_keeps_its_items_when_the_workflow_no_longer_has_one(site):

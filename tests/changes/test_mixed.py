@@ -21,8 +21,11 @@ from notify.core.quiet_hours import quiet_period
 from notify.core.runs import message_ids
 from notify.delivery.assembly import PipelineFactory
 from notify.delivery.health import ProviderHealth
+from notify.loop import on_loop
 from notify.operations.cancel import cancel_one
+from notify.templates import Template
 from notify.testing.sandbox import Answer
+from tests.looping import results
 from tests.people.site import Someone, people_site, write_workflow
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis, pytest.mark.promise]
@@ -219,3 +222,40 @@ def test_everything_is_sent_once_to_whom_it_is_due_or_has_a_status_that_says_why
     for id in history.runs.keys() - set(history.arrived):
         states = history.why_not_sent(id)
         assert states and states <= {"skipped", "cancelled", "dead"}, id
+
+
+@pytest.mark.parametrize("history", [100], indirect=True)
+def test_a_worker_counts_a_template_that_it_cannot_read(history):
+    name, (who, _) = "plain100", history.person()
+    client = Client(history.site.settings, publisher=history.queues)
+    history.runs[
+        client.send_to(who, name, dict.fromkeys(history.workflows[name], "1x1"), id="1x1")
+    ] = who
+    (history.site.config / "templates" / name / "text.txt").write_text("{{")
+    history.finish()
+    registry = history.pipelines["person"].metrics.registry
+    assert registry.get_sample_value("notify_unreadable_templates_total", {"template": name}) > 0
+    assert history.arrived == ["1x1"]
+
+
+@pytest.mark.parametrize("history", [101], indirect=True)
+def test_a_digest_is_not_rendered_on_the_event_loop(history, loop):
+    name, (who, _) = "digest101", history.person()
+    client, render, on_the_loop = (
+        Client(history.site.settings, publisher=history.queues),
+        Template.render,
+        [],
+    )
+    for id in ("2x1", "2x2"):
+        history.runs[
+            client.send_to(who, name, dict.fromkeys(history.workflows[name], id), id=id)
+        ] = who
+
+    def watched(*arguments, **options):
+        on_the_loop.append(on_loop())
+        return render(*arguments, **options)
+
+    with patch.object(Template, "render", watched):
+        results(loop, history.finish)
+    assert sorted(history.arrived) == ["2x1", "2x2"]
+    assert set(on_the_loop) == {False}

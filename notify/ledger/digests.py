@@ -135,11 +135,15 @@ class DigestStore:
         """Returns the variables of a digest's items, oldest first."""
         return [each.variables for each in self.contents(id)]
 
+    def spare_items(self, id: str) -> list[dict[str, Any]]:
+        """Like ``items``, for the older ones that are kept to replace withdrawn items."""
+        return [
+            json.loads(each) for each in self._entries(f"{self._prefix}:digest-spare:{id}").values()
+        ]
+
     def contents(self, id: str) -> list[DigestItem]:
         """Like ``items``, with their ids and versions."""
-        stored: Command[list[str]] = Command("ZRANGE", f"{self._prefix}:digest-items:{id}", 0, -1)
-        self._redis.execute(stored)
-        items = dict(each.split(" ", 1) for each in stored.reply)
+        items = self._entries(f"{self._prefix}:digest-items:{id}")
         members = self._members(id, [*items])
         return [
             DigestItem(item, json.loads(variables), member.version if member else None)
@@ -225,6 +229,12 @@ class DigestStore:
         erased = scripts.ERASE.command((), (self._prefix, person), int)
         self._replication.confirm(self._prefix, erased)
         return erased.reply
+
+    def _entries(self, key: str) -> dict[str, str]:
+        """The JSON of the variables in a sorted set of items, by their ids."""
+        stored: Command[list[str]] = Command("ZRANGE", key, 0, -1)
+        self._redis.execute(stored)
+        return dict(each.split(" ", 1) for each in stored.reply)
 
     def _members(self, id: str, item_ids: Sequence[str]) -> list[Member | None]:
         if not item_ids:

@@ -61,7 +61,7 @@ class DigestRule(Strict):
     by: str | None = None
     """The variable whose values each have their own digest."""
     max_items: Whole = Field(default=50, ge=1, le=100)
-    """How many of the newest items are kept for the template. Older ones are only counted."""
+    """How many of the newest items the template gets. Older ones are only counted."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:

@@ -76,6 +76,7 @@ def test_the_newest_items_are_listed_in_order_and_all_are_counted(store):
     for number in (3, 5, 1, 4, 2, 1):
         digest = join(store, number, max_items=3).digest
     assert (numbers(store, digest.id), digest.count) == ([3, 4, 5], 5)
+    assert [each["number"] for each in store.spare_items(digest.id)] == [1, 2]
 
 
 def test_an_item_can_avoid_the_open_digest(store):

@@ -152,7 +152,8 @@ class PeopleData:
             "digest_items": [
                 {"workflow": each.workflow, "due": each.due, "variables": variables}
                 for each in report.digests
-                for variables in self._stores.digests.items(each.id)
+                for read in (self._stores.digests.spare_items, self._stores.digests.items)
+                for variables in read(each.id)
             ],
             "inbox_items": [each.to_json() for each in report.inbox],
         }

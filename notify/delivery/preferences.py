@@ -73,11 +73,12 @@ def failure_after_leaving(message: Notification, ledger: Ledger) -> PermanentFai
 
     It needs no dead letter if its run goes on, or if another message of its step was sent.
     """
-    if UNTIL_LABEL in message.labels:
-        return Skipped(Reason.UNREACHABLE, _GONE)
     run, channels = message.labels.get(RUN_LABEL, ""), Conditions.of(message.labels).stored
     # The run's steps are deleted when it ends, and from then on its record names the messages.
-    ids = [*ledger.runs.get(run).messages, *ledger.run_messages(run)]
+    state = ledger.runs.get(run)
+    if UNTIL_LABEL in message.labels and state.current is not None:
+        return Skipped(Reason.UNREACHABLE, _GONE)
+    ids = [*state.messages, *ledger.run_messages(run)]
     siblings = ledger.records([each for each in ids if message_channel(each) in channels])
     reached = any(each.state == "sent" for each in siblings.values())
     return (Skipped if reached else PermanentFailure)(Reason.UNREACHABLE, _GONE)

@@ -112,6 +112,16 @@ def test_the_run_falls_back_when_the_number_is_replaced(site):
     assert site.accepted(who.sms) == site.sandbox.received(new.sms) == []
 
 
+def test_a_message_that_outlives_its_run_is_a_dead_letter_when_the_number_is_replaced(site):
+    who = site.someone("sms")
+    site.sandbox.script(who.sms, then=BUSY)
+    site.send(who, site.workflow(sms_then_email(wait="5s")))
+    site.until_state(who.run, "routed")
+    site.people.update(who.id, sms=Someone().sms)
+    assert site.until_state(f"{who.run}:sms", "dead", "skipped").state == "dead"
+    assert site.until_archived(f"{who.run}:sms", "failed").reason == "unreachable"
+
+
 def test_an_address_in_to_is_not_affected_and_neither_is_another_spelling(site):
     told, respelled, workflow = site.someone(), site.someone(), site.workflow(SMS)
     site.sandbox.script(told.sms, then=BUSY)

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from notify.config import Settings
+from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidNotification
 from notify.ledger.runs import FixedStep
@@ -18,6 +19,8 @@ from notify.workflows.workflows import Workflows
 _T = TypeVar("_T")
 # Variables of this many characters take about a millisecond at most.
 _MAX_ON_LOOP: Final = 1000
+# So does HTML of this many characters, which is parsed again for each message.
+_MAX_HTML_ON_LOOP: Final = 4000
 
 
 class Renderer:
@@ -56,19 +59,24 @@ class Renderer:
                 if channel in contents:
                     rendered = builder.address(id, contents[channel])
                 else:
-                    rendered = self._render(evaluation, builder, id)
+                    rendered = self._render(evaluation, builder, id, channel)
             except (ConfigError, InvalidNotification) as error:
                 built[id] = error
             else:
                 built[id], contents[channel] = rendered
         return built
 
-    def _render(self, evaluation: Evaluation, builder: MessageBuilder, id: str) -> Rendered:
+    def _render(
+        self, evaluation: Evaluation, builder: MessageBuilder, id: str, channel: str
+    ) -> Rendered:
         """Uses the newest version that can render the message, or raises the newest one's error."""
         errors = []
         for template in self.versions(evaluation, for_digest=evaluation.digest is not None):
+            work = partial(builder.render, id, template)
             try:
-                return self._compute(evaluation.items, partial(builder.render, id, template))
+                if _has_large_html(template, channel):
+                    return self._in_thread(work)
+                return self._compute(evaluation.items, work)
             except InvalidNotification as error:
                 errors.append(error)
         raise errors[0] if errors else InvalidNotification("template", "no longer has a digest")
@@ -77,5 +85,15 @@ class Renderer:
         """Does work whose cost grows with these variables; in a thread, unless they are small."""
         if len(items) == 1 and len(json.dumps(items[0], ensure_ascii=False)) <= _MAX_ON_LOOP:
             return work()
+        return self._in_thread(work)
+
+    def _in_thread(self, work: Callable[[], _T]) -> _T:
         with self._computing:
             return in_thread(work)
+
+
+def _has_large_html(template: Template, channel: str) -> bool:
+    if "html" not in CHANNEL_SPECS[channel].content:
+        return False
+    sizes = (len(text) for name, text in template.texts.items() if name.endswith(".html"))
+    return sum(sizes) > _MAX_HTML_ON_LOOP

@@ -2,12 +2,19 @@
 
 import signal
 import time
+from contextlib import closing
+from functools import partial
 
 import pytest
 import requests
 
 from notify.config.receipts import ReceiptScope
+from notify.loop import on_loop
+from notify.stores import Stores
+from notify.templates import Template
 from notify.testing.sandbox import SandboxClient
+from notify.workflows.router import Router
+from tests import looping
 from tests.deployment import sms
 from tests.metrics.scrapes import samples, value
 from tests.people.site import people_site
@@ -50,6 +57,24 @@ def test_sms_keep_flowing_while_eight_large_digests_are_due(site):
     eventually(all_mailed, "eight digests", 120)
     assert {site.deployment.until_settled(id).state for id in texts} == {"sent"}
     assert site.worker.popen.poll() is None
+
+
+@pytest.mark.parametrize(("paragraphs", "is_on_loop"), [(1, True), (5000, False)])
+def test_large_html_is_rendered_in_a_thread(site, loop, monkeypatch, paragraphs, is_on_loop):
+    html = "<p>{{ code }}</p>" + "<p>Text</p>" * paragraphs
+    name = site.workflow('steps = [{ send = ["email"] }]', files={"html.html": html})
+    run = site.client.render(name, {"code": "7"}, channel="person", recipient=site.someone().id)
+    render, places = Template.render, set()
+
+    def noting(*arguments, **options):
+        places.add(on_loop())
+        return render(*arguments, **options)
+
+    monkeypatch.setattr(Template, "render", noting)
+    with closing(Stores(site.settings)) as stores:
+        (plan,) = looping.results(loop, partial(Router(site.settings, stores).preview, run))
+    assert plan.messages[0].html.count("<p>Text</p>") == paragraphs
+    assert places == {is_on_loop}
 
 
 @pytest.mark.parametrize(

@@ -29,10 +29,11 @@ from notify.core.preferences import ERASED_TEXT
 from notify.core.quiet_hours import quiet_period
 from notify.core.record import State
 from notify.core.runs import APPLICATION_LABEL, DIGEST_LABEL, PERSON, EventKind, joined_a_digest
-from notify.intake.runs import check_digest_item
+from notify.intake.runs import check_digest_item, require_workflow
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
 from notify.ledger.ledger import selectors
 from notify.stores import Stores
+from notify.templates import Template
 from notify.templates.workflow import DigestContent, DigestRule
 from notify.workflows.evaluation import Evaluation
 from notify.workflows.rendering import Renderer
@@ -97,12 +98,10 @@ class Digests:
         # A program in another language may have published it unchecked. It must fail by itself,
         # and not together with the whole digest.
         check_digest_item(item.expires_at)
-        if self._renderer.newest_fitting(evaluation, for_digest=True) is None:
+        fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
+        if fitting is None:
             template.check_variables(evaluation.variables)
-        by = None
-        if rule.by:
-            by = evaluation.variables.get(rule.by)
-            by = template.variables[rule.by].default if by is None else by
+        by = _by_value(fitting or template, evaluation.variables)
         group, application = _group(item, by), _application(item)
         current = self._store.open_digest(group)
         name = f"digest-{secrets.token_hex(12)}"
@@ -265,6 +264,15 @@ def _application(item: Notification) -> str:
     """The name of the API key with which an item was sent, or "" if it came another way."""
     name = item.labels.get(APPLICATION_LABEL, "")
     return name if item.id.startswith(f"{name}:") else ""
+
+
+def _by_value(template: Template, variables: Mapping[str, Any]) -> Any:
+    """An item's value for ``by``. The version that accepts the item knows the variable's name."""
+    rule = require_workflow(template).digest
+    if rule is None or not rule.by:
+        return None
+    value = variables.get(rule.by)
+    return template.variables[rule.by].default if value is None else value
 
 
 def _group(item: Notification, by: Any) -> str:

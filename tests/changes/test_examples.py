@@ -332,6 +332,18 @@ def test_the_rows_of_a_batch_keep_their_order_in_a_digest(site):
     assert listed(site, who) == [[*range(1, 13)]]
 
 
+def test_items_stay_apart_when_the_variable_in_by_is_renamed(site):
+    who, workflow = site.someone(), write_digest(site, 'wait = "1h", by = "topic"')
+    fields = {"channel": "person", "recipient": who.id}
+    items = [site.client.render(workflow, {"number": 1, "topic": t}, **fields) for t in "bcb"]
+    for name in ("template.toml", "workflow.toml", "subject.txt"):
+        path = site.config / "templates" / workflow / name
+        path.write_text(path.read_text().replace("topic", "thread"))
+    ids = [site.client.send(each) for each in items]
+    first, other, same = (collected(site, id) for id in ids)
+    assert first == same != other
+
+
 def test_a_digest_keeps_its_items_when_the_workflow_no_longer_has_one(site):
     who, workflow = site.someone(), write_digest(site, 'wait = "1h"')
     digest = collected(site, *(send_item(site, who, workflow, number) for number in (1, 2)))

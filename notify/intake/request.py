@@ -116,7 +116,7 @@ FIELDS: Final = tuple(each.name for each in fields(SendRequest) if each.name not
 TIMING: Final = ("send_at", "zone")
 """These need a scheduler, so front ends that only publish do not offer them."""
 _JSON_KEYS: Final = frozenset(FIELDS) - frozenset(TIMING)
-# Like the hash, the hash covers what the recipient gets, and not how or when it is delivered.
+# Like the content's hash, it covers what the recipient gets, and not how or when it is delivered.
 _HASHED: Final = tuple(_JSON_KEYS - DELIVERY_FIELDS)
 
 

@@ -58,16 +58,13 @@ class UsageError(NotifyError):
 
 
 class InvalidNotification(UsageError):
-    """A notification has an invalid field."""
+    """A notification has an invalid field. ``too_large`` means that less content might pass."""
 
-    def __init__(self, field: str, problem: str) -> None:
+    def __init__(self, field: str, problem: str, *, too_large: bool = False) -> None:
         super().__init__(f"{field}: {problem}")
         self.field = field
         self.problem = problem
-
-
-class ContentTooLarge(InvalidNotification):
-    """The content is too large for its channel."""
+        self.too_large = too_large
 
 
 class InvalidInput(UsageError):

@@ -23,7 +23,7 @@ from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provid
 from notify.core.push import PUSH_FIELDS, PushContent, link_problem
 from notify.core.recipient_syntax import unsubscribe_problem
 from notify.core.runs import CONDITIONS_LABEL, MESSAGE_LABELS, PERSON
-from notify.errors import ContentTooLarge, InvalidNotification
+from notify.errors import InvalidNotification
 
 VERSION: Final = 1
 PRIORITIES: Final = ("urgent", "normal", "bulk")
@@ -379,8 +379,10 @@ def check_size(notification: Notification, limit: int) -> None:
         return
     size = notification.size - sum(each.encoded_size for each in notification.attachments)
     if size > limit:
-        raise ContentTooLarge(
-            "notification", f"has {size} bytes, {notification.channel} takes at most {limit}"
+        raise InvalidNotification(
+            "notification",
+            f"has {size} bytes, {notification.channel} takes at most {limit}",
+            too_large=True,
         )
 
 

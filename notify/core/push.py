@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from notify.core.recipient_syntax import INVISIBLE
-from notify.errors import ContentTooLarge, InvalidNotification
+from notify.errors import InvalidNotification
 
 PUSH_FIELDS: Final = ("link", "collapse_key")
 MAX_LINK: Final = 2048
@@ -69,10 +69,11 @@ class PushContent:
             _size({"notification": self.alert(), "data": self.string_data()}) - _MAX_PAYLOAD,
         )
         if excess > 0:
-            raise ContentTooLarge(
+            raise InvalidNotification(
                 "notification",
                 f"is too large for push, by {excess} byte{'s' if excess > 1 else ''}; subject,"
                 " body, link and data may have about 3,900 bytes together",
+                too_large=True,
             )
 
     def alert(self) -> dict[str, Any]:

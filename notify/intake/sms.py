@@ -6,7 +6,7 @@ from typing import Any, Final
 from notify.config import Settings
 from notify.core.notification import Notification
 from notify.core.segments import character_name, prepare_text
-from notify.errors import ContentTooLarge
+from notify.errors import InvalidNotification
 from notify.recipients import mask, normalise_phone
 
 # The ASCII characters that take one septet in GSM 7-bit, and the room in a concatenated segment.
@@ -35,7 +35,7 @@ def prepare_sms(notification: Notification, settings: Settings) -> Notification:
         return notification
     prepared = prepare_text(body, transliterate=texts.transliterate)
     if problem := prepared.segments.problem(texts.max_segments):
-        raise ContentTooLarge("body", problem)
+        raise InvalidNotification("body", problem, too_large=True)
     if (number, prepared.text) == (notification.recipient, notification.body):
         return notification
     changed = notification.evolve(recipient=number, body=prepared.text)

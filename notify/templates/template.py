@@ -17,7 +17,7 @@ from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
 from notify.core.untrusted_json import read_json
-from notify.errors import ConfigError, ContentTooLarge, InvalidNotification
+from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import OutputTooLong, TemplateEnvironment
 from notify.templates.finishing import finish
 from notify.templates.folder import (
@@ -252,8 +252,8 @@ class Template:
                 text_from_html=self._declaration.text_from_html,
             )
         except ValueError as error:
-            kind = ContentTooLarge if isinstance(error, OutputTooLong) else InvalidNotification
-            raise kind("template", f"{self.name}: {error}") from None
+            problem, too_large = f"{self.name}: {error}", isinstance(error, OutputTooLong)
+            raise InvalidNotification("template", problem, too_large=too_large) from None
         return RenderedContent(name=self.name, version=self.version, **content)
 
     def _choose_files(

@@ -5,7 +5,7 @@ import unicodedata
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from notify.errors import ContentTooLarge
+from notify.errors import InvalidNotification
 
 _T = TypeVar("_T")
 _ELLIPSIS: Final = "…"
@@ -17,21 +17,23 @@ _JOINER: Final = "\u200d"
 
 
 def largest_fitting(least: int, most: int, make: Callable[[int], _T]) -> _T:
-    """Returns ``make(n)`` for the largest ``n`` that does not raise ``ContentTooLarge``.
+    """Returns ``make(n)`` for the largest ``n`` whose content is not too large.
 
     If not even ``least`` fits, its error is raised.
     """
     try:
         return make(most)
-    except ContentTooLarge:
-        if least >= most:
+    except InvalidNotification as error:
+        if not error.too_large or least >= most:
             raise
     best, most = make(least), most - 1
     while least < most:
         middle = (least + most + 1) // 2
         try:
             best, least = make(middle), middle
-        except ContentTooLarge:
+        except InvalidNotification as error:
+            if not error.too_large:
+                raise
             most = middle - 1
     return best
 

@@ -20,7 +20,7 @@ from notify.core.runs import (
     RUN_LABEL,
     UNTIL_LABEL,
 )
-from notify.errors import ContentTooLarge
+from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.intake.request import RENDERED
 from notify.ledger.runs import ALWAYS, FixedStep
@@ -63,8 +63,10 @@ class MessageBuilder:
 
         try:
             return largest_fitting(1, count, showing)
-        except ContentTooLarge:
-            with suppress(ContentTooLarge):
+        except InvalidNotification as error:
+            if not error.too_large:
+                raise
+            with suppress(InvalidNotification):
                 if channel == "push":
                     return self._shorten(id, self._content(channel, template, 1))
                 if digest:

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from notify.core.conditions import Conditions
 from notify.core.runs import CONDITIONS_LABEL, PERSON_LABEL
-from notify.errors import ContentTooLarge
+from notify.errors import InvalidNotification
 from notify.workflows.fitting import largest_fitting, shortened
 
 LINK = "https://example.com/" + "a" * 100
@@ -45,13 +45,13 @@ def test_what_is_kept_is_the_start_of_the_text(text, length):
 def test_the_largest_number_that_fits_is_found(limit, most):
     def make(number):
         if number > limit:
-            raise ContentTooLarge("body", "is too long")
+            raise InvalidNotification("body", "is too long", too_large=True)
         return number
 
     if limit:
         assert largest_fitting(1, most, make) == min(limit, most)
     else:
-        with pytest.raises(ContentTooLarge):
+        with pytest.raises(InvalidNotification):
             largest_fitting(1, most, make)
 
 

@@ -229,13 +229,13 @@ def test_a_worker_counts_a_template_that_it_cannot_read(history):
     name, (who, _) = "plain100", history.person()
     client = Client(history.site.settings, publisher=history.queues)
     history.runs[
-        client.send_to(who, name, dict.fromkeys(history.workflows[name], "1x1"), id="1x1")
+        client.send_to(who, name, dict.fromkeys(history.workflows[name], "100x1"), id="100x1")
     ] = who
     (history.site.config / "templates" / name / "text.txt").write_text("{{")
     history.finish()
     registry = history.pipelines["person"].metrics.registry
     assert registry.get_sample_value("notify_unreadable_templates_total", {"template": name}) > 0
-    assert history.arrived == ["1x1"]
+    assert history.arrived == ["100x1"]
 
 
 @pytest.mark.parametrize("history", [101], indirect=True)
@@ -246,7 +246,7 @@ def test_a_digest_is_not_rendered_on_the_event_loop(history, loop):
         Template.render,
         [],
     )
-    for id in ("2x1", "2x2"):
+    for id in ("101x1", "101x2"):
         history.runs[
             client.send_to(who, name, dict.fromkeys(history.workflows[name], id), id=id)
         ] = who
@@ -257,5 +257,5 @@ def test_a_digest_is_not_rendered_on_the_event_loop(history, loop):
 
     with patch.object(Template, "render", watched):
         results(loop, history.finish)
-    assert sorted(history.arrived) == ["2x1", "2x2"]
+    assert sorted(history.arrived) == ["101x1", "101x2"]
     assert set(on_the_loop) == {False}

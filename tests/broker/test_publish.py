@@ -10,8 +10,7 @@ from typing import Any
 
 import amqp
 import pytest
-from pika import data
-from pika.data import decode_table
+from pika import BasicProperties, data, spec
 
 from notify.broker import Outgoing, Publisher
 from notify.config import BrokerSettings
@@ -118,7 +117,7 @@ def test_a_message_that_comes_back_unreadable_harms_no_other(
 
     monkeypatch.setattr(data, "encode_value", encode_value)
     # An archiver's test may have made this process more tolerant.
-    monkeypatch.setattr(data, "decode_table", decode_table)
+    monkeypatch.setitem(spec.props, BasicProperties.INDEX, BasicProperties)
     late = Message(body=b"", headers={"at": "far"}, properties={}, routing_key="sms.urgent")
     with pytest.raises(Unconfirmed):
         publisher.publish("notify", late, timeout=1)

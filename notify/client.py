@@ -76,7 +76,11 @@ class Client:
         return self.send(self.render(name, variables, **fields))
 
     def send_to(
-        self, person: str, workflow: str, variables: Mapping[str, Any] | None = None, **fields: Any
+        self,
+        person: str | int,
+        workflow: str,
+        variables: Mapping[str, Any] | None = None,
+        **fields: Any,
     ) -> str:
         """Sends a workflow to the person with this id, and returns the id of the run.
 

@@ -126,6 +126,8 @@ def _escaped_errors() -> Iterator[None]:
         yield
     except click.ClickException as error:
         vars(error)["message"] = legible(error.message)
+        if isinstance(error, click.NoSuchOption) and not error.possibilities:
+            vars(error)["message"] += " If it is an id, put the options first, and -- before it."
         raise
 
 

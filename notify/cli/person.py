@@ -38,7 +38,8 @@ def person() -> None:
     """Manage the stored people.
 
     A stored person has addresses, devices, a language, a time zone, quiet hours and preferences.
-    "notify send person ID" notifies them, and "notify privacy erase person:ID" erases them.
+    "notify send person ID" notifies them, and "notify privacy erase person:ID" erases them. Put
+    -- before an ID that begins with a hyphen, and the options before that.
     """
 
 

@@ -73,7 +73,10 @@ DEVICE: Final = RecipientKind(
     nobody="heartbeat:heartbeat.notify.invalid",
 )
 PERSON_ID: Final = RecipientKind(
-    problem=person_id_problem, example="u42", nobody="heartbeat.notify.invalid"
+    problem=person_id_problem,
+    clean=lambda id: id,  # ids are compared exactly
+    example="u42",
+    nobody="heartbeat.notify.invalid",
 )
 
 

@@ -16,12 +16,12 @@ from operator import attrgetter
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
-from notify.core.channels import CHANNEL_SPECS, CHANNELS
+from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.person import check_to
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.push import PUSH_FIELDS, PushContent, link_problem
-from notify.core.recipient_syntax import unsubscribe_problem
+from notify.core.recipient_syntax import person_id_text, unsubscribe_problem
 from notify.core.runs import CONDITIONS_LABEL, MESSAGE_LABELS, PERSON
 from notify.errors import InvalidNotification
 
@@ -33,6 +33,7 @@ MAX_ID: Final = 128
 # These characters are safe in Redis keys and in AMQP and HTTP headers. There is no full stop,
 # because Standard Webhooks uses it as the separator in signed content.
 ID_PATTERN = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_:-]{{0,{MAX_ID - 1}}}")
+ID_REMEDY: Final = "for other text, such as a person's id, use its SHA-256 hash in hex"
 # A callback's name becomes part of a host name and of a provider's name.
 CALLBACK_NAME: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,21}[a-z0-9])?")
 CALLBACK_NAME_RULE: Final = "1 to 23 lower-case letters, digits or inner '-'"
@@ -130,12 +131,15 @@ class Notification:
         if self.channel not in CHANNELS:
             raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
         spec = CHANNEL_SPECS[self.channel]
-        if isinstance(self.recipient, str):
+        if spec.recipient is PERSON_ID:
+            object.__setattr__(self, "recipient", person_id_text(self.recipient))
+        elif isinstance(self.recipient, str):
             object.__setattr__(self, "recipient", spec.recipient.clean(self.recipient))
         if self.priority not in PRIORITIES:
             raise InvalidNotification("priority", f"must be one of {', '.join(PRIORITIES)}")
         if not isinstance(self.id, str) or not ID_PATTERN.fullmatch(self.id):
-            raise InvalidNotification("id", "must be 1 to 128 letters, digits, '_', ':' or '-'")
+            rule = f"must be 1 to {MAX_ID} letters, digits, '_', ':' or '-'"
+            raise InvalidNotification("id", f"{rule}; {ID_REMEDY}")
         _check_texts(self)
         if problem := spec.recipient.problem(self.recipient):
             raise InvalidNotification("recipient", problem)

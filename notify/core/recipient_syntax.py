@@ -6,7 +6,7 @@ These checks need only the standard library. To read a recipient that a person h
 
 import re
 import unicodedata
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from notify.core.segments import character_name
@@ -26,8 +26,6 @@ INVISIBLE: Final = "".join(
 """White space and other invisible characters, which come along with copy and paste."""
 _INVISIBLE_SIGN: Final = re.compile(f"[{re.escape(INVISIBLE.replace(' ', ''))}]")
 _JOINERS: Final = "\u200c\u200d"
-# No slash, so that an id fits in a URL's path.
-_PERSON_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|+=~-]{0,127}")
 
 
 def trim(text: str) -> str:
@@ -262,11 +260,34 @@ def unsubscribe_problem(url: str) -> str | None:
     return url_problem(url)
 
 
+# People's ids
+
+MAX_PERSON_ID: Final = 128
+# With line separators, and the controls that reorder the text around them.
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+_SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
+# Variation selectors and tags are invisible, but part of the emoji or ideograph before them.
+_MODIFIERS: Final = re.compile(r"(?<=[^\x00-\x7f])[\ufe00-\ufe0f\U000e0020-\U000e007f]+$")
+
+
 def person_id_problem(id: str) -> str | None:
     """Returns what is wrong with a person's id, without quoting it, or None."""
-    if _PERSON_ID.fullmatch(id):
-        return None
-    return (
-        "must be a person's id: 1 to 128 ASCII letters, digits or _.:@|+=~-, beginning with a"
-        " letter or digit"
-    )
+    if not 0 < len(id) <= MAX_PERSON_ID:
+        return f"must be a person's id of 1 to {MAX_PERSON_ID} characters"
+    if id in (".", ".."):
+        return "must be a person's id other than '.' and '..', which no URL can hold"
+    if not id.isprintable():
+        if _CONTROL.search(id):
+            return "must be a person's id without control characters or line breaks"
+        if _SURROGATE.search(id):
+            return "must be a person's id in valid Unicode, without an unpaired surrogate"
+    # A worker of an earlier release would trim such an id, and notify another person.
+    if trim(id) != id and trim(stem := _MODIFIERS.sub("", id)) != stem:
+        return "must be a person's id without a space or an invisible character at either end"
+    return None
+
+
+def person_id_text(id: Any) -> Any:
+    """An integer stands for its digits. Any other value is returned as it is, to be checked."""
+    is_integer = isinstance(id, int) and not isinstance(id, bool)
+    return f"{id:d}" if is_integer and abs(id) < 10**MAX_PERSON_ID else id

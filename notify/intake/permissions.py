@@ -11,7 +11,7 @@ from notify.core.callbacks import callback_host
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, read_mailbox
 from notify.core.message import check_id
-from notify.core.notification import ID_PATTERN, MAX_ID, check_encodable
+from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, check_encodable
 from notify.core.runs import APPLICATION_LABEL, CATEGORY_LABEL, MESSAGE_LABELS
 from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.request import SendRequest
@@ -98,7 +98,7 @@ def _checked_id(key: ApiKey, text: str) -> str:
         raise InvalidNotification(
             "id",
             f"must be 1 to {MAX_ID - len(prefix)} letters, digits, '_', ':' or '-'"
-            f" ({MAX_ID} with the prefix '{prefix}', which Notify adds)",
+            f" ({MAX_ID} with the prefix '{prefix}', which Notify adds); {ID_REMEDY}",
         )
     check_id(id)
     return id

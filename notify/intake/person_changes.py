@@ -4,21 +4,22 @@ Functions raise ``InvalidNotification``, which names the field.
 """
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
 from notify.config import Settings
 from notify.config.categories import check_preferences
 from notify.core.person import PERSON_FIELDS
-from notify.core.recipient_syntax import person_id_problem
+from notify.core.recipient_syntax import person_id_problem, person_id_text
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.push import check_device
 
 
 def read_person_id(id: Any) -> str:
-    if problem := person_id_problem(id) if isinstance(id, str) else "must be text":
+    id = person_id_text(id)
+    if problem := person_id_problem(id) if isinstance(id, str) else "must be text or an integer":
         raise InvalidNotification("id", problem)
-    return str(id)
+    return cast("str", id)
 
 
 def read_fields(fields: Mapping[str, Any], settings: Settings) -> dict[str, Any]:

@@ -1,4 +1,6 @@
-"""The console's sessions, and the counts of tries to log in. All of these keys expire."""
+"""The console's sessions and counts of tries to log in, which expire, and its secret for paths."""
+
+import secrets
 
 from notify.ledger.connection import SharedRedis, translated
 
@@ -10,6 +12,7 @@ class Sessions:
         self._client = redis.client
         self._sessions = f"{prefix}:console:session:"
         self._guesses = f"{prefix}:console:guesses:"
+        self._path_secret = f"{prefix}:console:path-secret"
 
     def begin(self, session: str, seconds: int) -> None:
         with translated(self._client):
@@ -30,6 +33,13 @@ class Sessions:
             transaction.set(key, 0, ex=seconds, nx=True)
             transaction.incr(key)
             return int(transaction.execute()[1])
+
+    def path_secret(self) -> bytes:
+        """Returns 32 random bytes, which the first caller creates."""
+        with translated(self._client):
+            while not (found := self._client.get(self._path_secret)):
+                self._client.set(self._path_secret, secrets.token_hex(32), nx=True)
+        return bytes.fromhex(str(found))
 
     def forget_guesses(self, user: str) -> None:
         with translated(self._client):

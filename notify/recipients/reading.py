@@ -10,7 +10,8 @@ def read_recipient(channel: str, text: str, region: str | None = None) -> str:
     """Converts a recipient to the form that ``Notification`` accepts.
 
     A phone number without a country code is read as one of ``region``. An address or URL is only
-    trimmed; ``Notification`` checks it. Raises ``InvalidNotification`` for field ``recipient``.
+    trimmed, and a person's id stays as it is; ``Notification`` checks them. Raises
+    ``InvalidNotification`` for field ``recipient``.
     """
     kind = recipient_kind(channel)
     if kind is PHONE_NUMBER:

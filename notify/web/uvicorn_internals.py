@@ -1,14 +1,14 @@
 """The adapter for uvicorn's internals: its server's loop and its HTTP protocol.
 
 uvicorn has no settings that limit a request's time or its headers with httptools, and no hook that
-shows that its loop still runs.
+shows that its loop still runs. It also drops a URL's fragment and an empty query without a trace.
 """
 
 import asyncio
 import logging
 import socket
 import time
-from typing import Final
+from typing import Final, cast
 
 import uvicorn
 from starlette.types import ASGIApp
@@ -17,6 +17,8 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 # The seconds in which a client must have sent its whole request.
 REQUEST_TIMEOUT: Final = 60.0
 _MAX_HEADER_BYTES: Final = 65_536
+REQUEST_TARGET: Final = "notify.target"
+"""The key in a request's scope that has its URL as the client sent it."""
 
 
 class WebServer(uvicorn.Server):
@@ -74,6 +76,10 @@ class BoundedProtocol(HttpToolsProtocol):
         super().data_received(data)
         if self._header_bytes > _MAX_HEADER_BYTES and not self.transport.is_closing():
             self.send_400_response("The request's headers are too large.")
+
+    def on_headers_complete(self) -> None:
+        cast("dict[str, object]", self.scope)[REQUEST_TARGET] = self.url
+        super().on_headers_complete()
 
     def on_body(self, body: bytes) -> None:
         self._header_bytes = 0

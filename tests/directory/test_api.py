@@ -114,7 +114,7 @@ def test_an_unknown_field_is_named(client, id):
         client.put_person(id, phone=NUMBER)
     assert [*caught.value.fields] == ["phone"]
     with pytest.raises(InvalidRequest):
-        client.person("../notifications")
+        client.person("..")
 
 
 def test_addresses_are_masked_unless_a_key_may_reveal_them(apps, id):
@@ -146,7 +146,7 @@ def test_neither_another_scope_nor_a_test_key_changes_or_sees_a_person(apps, sit
 @pytest.mark.parametrize(
     ("method", "path", "body", "named"),
     [
-        ("PUT", "a b", {}, "id"),
+        ("PUT", "a%0Ab", {}, "id"),
         ("PUT", "u1", {"email": "ada"}, "#/email"),
         ("PUT", "u1", {"email": "\ud800@example.com"}, "#/email"),
         ("PUT", "u1", {"sms": 491707654321}, "#/sms"),

@@ -59,7 +59,7 @@ def test_json_may_have_numbers_lists_and_preferences(run, people):
 def test_an_invalid_row_names_its_column_and_stops_the_import(run, people):
     rows = [
         ("id", {"email": EMAIL}),
-        ("id", {"id": "a b"}),
+        ("id", {"id": "a\tb"}),
         ("id", {"id": True}),
         ("id", {"id": "1.23457E+11"}),
         ("id", {"key": person_key("u1"), "email": EMAIL}),

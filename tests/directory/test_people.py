@@ -33,8 +33,8 @@ def test_put_normalises_and_replaces_the_fields_but_keeps_preferences_and_device
 
 def test_invalid_input_names_its_field_and_stores_nothing(people):
     for field, call in [
-        ("id", lambda: people.put("a/b")),
-        ("id", lambda: people.get(42)),
+        ("id", lambda: people.put("..")),
+        ("id", lambda: people.get(4.2)),
         ("email", lambda: people.put("u42", email="ada")),
         ("email", lambda: people.put("u42", email="a***@example.com")),
         ("sms", lambda: people.put("u42", email=EMAIL, sms="0151 12345678")),

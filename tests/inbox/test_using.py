@@ -141,8 +141,8 @@ def test_marking_all_reaches_more_items_than_one_transaction_takes(site, inbox, 
 
 def test_invalid_arguments_name_their_cause(inbox):
     for cause, wrong in (
-        ("person", lambda: inbox.list("two words")),
-        ("person", lambda: inbox.url(42)),
+        ("person", lambda: inbox.list("two\nlines")),
+        ("person", lambda: inbox.url(4.2)),
         ("limit", lambda: inbox.list("ada", limit=101)),
         ("limit", lambda: inbox.list("ada", limit=-1)),
         ("cursor", lambda: inbox.list("ada", cursor=2)),

@@ -107,6 +107,7 @@ def fill_every_family(stores, driver):
     stores.inbox_deletions.add(OWNER, [OWNER], keep=600)
     stores.sessions.begin(OWNER, 600)
     stores.sessions.count_guess(OWNER, 600)
+    stores.sessions.path_secret()
     stores.runs.fix(
         OWNER, RunState(), step=FixedStep(number=0, messages={}, started_at=0), keep=600
     )

@@ -142,7 +142,7 @@ def test_variables_of_every_type_survive_the_way_to_the_worker(tmp_path):
 @pytest.mark.parametrize(
     ("changes", "field"),
     [
-        ({"person": "u 42"}, "recipient"),
+        ({"person": "u42 "}, "recipient"),
         ({"workflow": "missing"}, "template"),
         ({"workflow": "code"}, "template"),
         ({"workflow": None}, "template"),

@@ -66,7 +66,9 @@ OVERRIDES = {
     pika_internals.JoiningConnection: "_adapter_emit_data",
     redis_internals.MajoritySentinels: "discover_master",
     redis_internals.MasterConnection: "read_response",
-    uvicorn_internals.BoundedProtocol: "connection_made data_received on_body on_message_complete",
+    uvicorn_internals.BoundedProtocol: (
+        "connection_made data_received on_headers_complete on_body on_message_complete"
+    ),
     uvicorn_internals.WebServer: "on_tick shutdown",
 }
 

@@ -54,7 +54,7 @@ OWNERS = {
     "certifi": {"providers"},
     "click": {"cli"},
     "cronsim": {"config", "schedules"},
-    "cryptography": {"providers", "testing"},
+    "cryptography": {"providers", "testing", "web"},
     "css_inline": {"templates"},
     "dkim": {"config", "providers"},
     "fastapi": {"web"},

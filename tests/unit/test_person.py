@@ -2,19 +2,42 @@
 
 import pytest
 
-from notify.core.person import Person, check_to
+from notify.core.notification import Notification
+from notify.core.person import Person, check_to, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification
+from notify.testing import FakeClient
+from tests.directory.ids import IDS, NOT_IDS
 
 
-@pytest.mark.parametrize("id", ["u42", "7", "auth0|5f7c", "ada+x@example.com", "a" * 128])
-def test_usual_ids_are_accepted(id):
+@pytest.mark.parametrize("id", IDS, ids=ascii)
+def test_an_id_is_accepted_as_it_is(id):
     assert person_id_problem(id) is None
+    assert Notification(channel="inbox", recipient=id, body="Hello").recipient == id
 
 
-@pytest.mark.parametrize("id", ["", "a" * 129, "a/b", "..", "=1", "u 42", "u42\n", "jürgen"])
+@pytest.mark.parametrize("id", [*NOT_IDS, "u1\u200b", "u1\ufe0f", "\ufeffu1"], ids=ascii)
 def test_other_ids_are_refused(id):
-    assert person_id_problem(id)
+    with pytest.raises(InvalidNotification) as refused:
+        Notification(channel="inbox", recipient=id, body="Hello")
+    assert refused.value.field == "recipient"
+
+
+def test_the_key_of_an_id_is_a_stored_format():
+    assert person_key("auth0|123") == "0f274917f208714545ac3b6bee87c931"
+
+
+def test_an_integer_is_an_id_but_no_phone_number():
+    client = FakeClient()
+    client.send(Notification(channel="inbox", recipient=43, body="Hello"))
+    assert client.sent[0].recipient == "43"
+    with pytest.raises(InvalidNotification):
+        Notification(channel="sms", recipient=491701234567, body="Hello")
+
+
+def test_a_notifications_id_with_a_persons_id_is_refused_with_a_remedy():
+    with pytest.raises(InvalidNotification, match="use its SHA-256 hash"):
+        Notification(id="welcome-auth0|123", channel="inbox", recipient="auth0|123", body="Hello")
 
 
 @pytest.mark.parametrize(

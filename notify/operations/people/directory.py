@@ -52,7 +52,7 @@ class People:
         """Uses the connections and settings of ``stores``."""
         return cls(stores.settings, by=by, stores=stores)
 
-    def get(self, id: str) -> Person:
+    def get(self, id: str | int) -> Person:
         """Returns the person, without devices whose token is dead. Raises ``NotFound``."""
         person = self._read(id)
         if not person.exists:
@@ -61,7 +61,7 @@ class People:
 
     def put(
         self,
-        id: str,
+        id: str | int,
         *,
         email: str | None = None,
         sms: str | None = None,
@@ -79,11 +79,11 @@ class People:
         addresses = dict.fromkeys(ADDRESS_CHANNELS) | addresses
         return self.update(id, **addresses, language=language, zone=zone, quiet=quiet)
 
-    def update(self, id: str, **fields: str | Sequence[str] | None) -> Person:
+    def update(self, id: str | int, **fields: str | Sequence[str] | None) -> Person:
         """Like ``put``, but changes only the fields that are given. None removes a field."""
         return self._change(id, fields=read_fields(fields, self._settings))
 
-    def set_preferences(self, id: str, preferences: Choices) -> Person:
+    def set_preferences(self, id: str | int, preferences: Choices) -> Person:
         """Changes the given preferences, such as ``{"news": {"email": False}}``.
 
         The channel "*" stands for the whole category. None returns to the category's default.
@@ -91,7 +91,7 @@ class People:
         choices = read_choices(preferences, self._settings)
         return self._change(id, action="preference", choices=choices)
 
-    def add_device(self, id: str, address: str) -> Person:
+    def add_device(self, id: str | int, address: str) -> Person:
         """Registers or renews a device, such as ``android:TOKEN``.
 
         This ends the token's suppression, and takes the device from any other person.
@@ -103,7 +103,7 @@ class People:
             self._stores.suppressions.remove("push", address, by=self._by)
         return self._without_dead_devices([person])[0]
 
-    def remove_device(self, id: str, address: str) -> bool:
+    def remove_device(self, id: str | int, address: str) -> bool:
         """Removes a device, given by its address or its key. Returns whether the person had it."""
         person = self._read(id)
         owned = {device_key(each): each for each in person.recipients("push")}
@@ -119,7 +119,7 @@ class People:
             self._stores.people.update(update, by=self._by)
         return device_key(found) in owned
 
-    def erase(self, id: str) -> None:
+    def erase(self, id: str | int) -> None:
         """Erases the person, and everything that was sent to them. Also needs the archive.
 
         What still waits for them is dropped. Opt-outs stay, as hashes. Unlike ``notify privacy
@@ -150,17 +150,18 @@ class People:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _read(self, id: str) -> Person:
-        key = person_key(read_person_id(id))
-        return Person(key=key, id=id) if self._dry_run else self._stores.people.get(id)
+    def _read(self, id: str | int) -> Person:
+        id = read_person_id(id)
+        return Person(key=person_key(id), id=id) if self._dry_run else self._stores.people.get(id)
 
-    def _write(self, id: str, **change: Any) -> Person:
-        update = PersonUpdate(key=person_key(read_person_id(id)), id=id, **change)
+    def _write(self, id: str | int, **change: Any) -> Person:
+        id = read_person_id(id)
+        update = PersonUpdate(key=person_key(id), id=id, **change)
         if self._dry_run:
             return _as_new_person(update, self._by)
         return self._stores.people.update(update, by=self._by)
 
-    def _change(self, id: str, **change: Any) -> Person:
+    def _change(self, id: str | int, **change: Any) -> Person:
         return self._without_dead_devices([self._write(id, **change)])[0]
 
     def _without_dead_devices(self, people: Sequence[Person]) -> Sequence[Person]:

@@ -9,7 +9,7 @@ from notify.config import Settings
 from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage
 from notify.core.notification import ID_PATTERN
 from notify.core.person import person_key
-from notify.core.recipient_syntax import person_id_problem
+from notify.core.recipient_syntax import person_id_problem, person_id_text
 from notify.errors import ConfigError, InvalidInput
 from notify.stores import Stores
 
@@ -85,7 +85,7 @@ class Inbox:
 
     def list(
         self,
-        person: str,
+        person: str | int,
         *,
         cursor: str | None = None,
         limit: int = DEFAULT_PAGE_SIZE,
@@ -98,33 +98,33 @@ class Inbox:
         """
         return self._of(person).page(cursor=cursor, limit=limit, unread=unread, archived=archived)
 
-    def unread_count(self, person: str) -> int:
+    def unread_count(self, person: str | int) -> int:
         """Returns the number of the person's unread items."""
         return self._of(person).unread_count()
 
-    def mark_read(self, person: str, ids: Iterable[str]) -> int:
+    def mark_read(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and returns how many were unread. Unknown ids are ignored.
 
         A workflow that waits for one of them to be read ends.
         """
         return self._of(person).mark(ids)
 
-    def mark_all_read(self, person: str) -> int:
+    def mark_all_read(self, person: str | int) -> int:
         """Like ``mark_read``, for all of the person's items."""
         return self._of(person).mark_all_read()
 
-    def archive(self, person: str, ids: Iterable[str]) -> int:
+    def archive(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
         return self._of(person).mark(ids, archive=True)
 
-    def delete(self, person: str, ids: Iterable[str]) -> int:
+    def delete(self, person: str | int, ids: Iterable[str]) -> int:
         """Deletes items for good, and returns how many of them the inbox had.
 
         An item that is still on its way is not counted, and is dropped when it arrives.
         """
         return self._of(person).delete(ids)
 
-    def url(self, person: str) -> str:
+    def url(self, person: str | int) -> str:
         """Returns the URL at which the person's browser can use the inbox for a limited time.
 
         It needs no server. Raises ``ConfigError`` if ``[links]`` is not configured.
@@ -146,16 +146,16 @@ class Inbox:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _of(self, person: str) -> PersonInbox:
+    def _of(self, person: str | int) -> PersonInbox:
         return PersonInbox(self._stores, inbox_key(person))
 
 
-def inbox_key(person: str) -> str:
+def inbox_key(person: str | int) -> str:
     """Returns the hash of a person's id. Raises ``InvalidInput``."""
-    problem = person_id_problem(person) if isinstance(person, str) else "must be text"
-    if problem:
+    id = person_id_text(person)
+    if problem := person_id_problem(id) if isinstance(id, str) else "must be text or an integer":
         raise InvalidInput(f"person: {problem}")
-    return person_key(person)
+    return person_key(id)
 
 
 def _possible_ids(ids: Iterable[str]) -> list[str]:

@@ -20,6 +20,7 @@ from notify.web.api import (
 from notify.web.api.grouping import GroupCommit
 from notify.web.api.health import health_router
 from notify.web.api.openapi import complete_openapi
+from notify.web.api.person_paths import RawPathRouting
 from notify.web.api.problems import answer_with_problems
 from notify.web.preferences import routes as preferences
 from notify.web.services import Services
@@ -30,7 +31,7 @@ Give each notification an id. Retrying a request is then always safe: it is deli
 Errors are problem details (RFC 9457), whose `type` is the path of a page that says what to do.
 
 Besides the types given here, requests may use `null` or `[]` for an empty map, an integer for an
-`id`, and numbers for label values and text variables."""
+`id` or for a person's id in `recipient`, and numbers for label values and text variables."""
 
 
 def build_api(services: Services) -> FastAPI:
@@ -66,6 +67,7 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(inbox.preflight_router)
     app.include_router(docs.router)
     app.webhooks.include_router(callback_schema.router)
+    app.add_middleware(RawPathRouting)
     answer_with_problems(app)
     complete_openapi(app)
     return app

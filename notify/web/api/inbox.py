@@ -28,7 +28,7 @@ from notify.web.api.inbox_models import (
     ItemsToDelete,
     ItemsToRead,
 )
-from notify.web.api.people import PersonId
+from notify.web.api.person_paths import PersonId
 from notify.web.api.problems import ProblemError, documented
 from notify.web.services import ArchiveSlot, Services, ServicesDep
 

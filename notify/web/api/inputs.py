@@ -5,7 +5,15 @@ import re
 from datetime import datetime
 from typing import Annotated, Any, Final
 
-from pydantic import AwareDatetime, BeforeValidator, ValidatorFunctionWrapHandler, WrapValidator
+from pydantic import (
+    AwareDatetime,
+    BeforeValidator,
+    ValidationInfo,
+    ValidatorFunctionWrapHandler,
+    WrapValidator,
+)
+
+from notify.core.channels import PERSON_ID, recipient_kind
 
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
@@ -41,6 +49,12 @@ def integer_as_text(value: Any) -> Any:
     return str(value) if type(value) is int else value
 
 
+def _person_id_as_text(value: Any, info: ValidationInfo) -> Any:
+    """A phone number is never an integer, because it would have lost its plus or its zero."""
+    is_person = recipient_kind(info.data.get("channel", "")) is PERSON_ID
+    return integer_as_text(value) if is_person else value
+
+
 def _from_iso(value: Any) -> datetime:
     """pydantic would also take a day for its midnight, and guess the unit of a number."""
     try:
@@ -63,6 +77,8 @@ def _time_or_date(value: Any, validate: ValidatorFunctionWrapHandler) -> Any:
         ) from None
 
 
+RecipientText = Annotated[str, BeforeValidator(_person_id_as_text)]
+"""It must follow the field ``channel``."""
 IsoTime = Annotated[datetime, BeforeValidator(_from_iso)]
 TimeOrDate = Annotated[AwareDatetime, WrapValidator(_time_or_date)]
 """A date stands for its start in UTC."""

@@ -8,7 +8,7 @@ from pydantic import BaseModel, ConfigDict
 
 from notify.core.person import person_key
 from notify.web.api.access import KeyedRoute, PeopleKey
-from notify.web.api.people import PersonId
+from notify.web.api.person_paths import PersonId
 from notify.web.api.problems import ProblemError, documented
 from notify.web.services import ServicesDep
 

@@ -16,6 +16,7 @@ from notify.core.receipts import ReceiptState
 from notify.core.record import State
 from notify.web.api.inputs import (
     IsoTime,
+    RecipientText,
     TimeOrDate,
     as_list,
     empty_as_map,
@@ -148,7 +149,7 @@ class NewNotification(_Request):
     )
 
     channel: Channel
-    recipient: str
+    recipient: RecipientText
     """A phone number, email address, URL, device such as `android:TOKEN`, or a person's id."""
     id: Annotated[str | None, BeforeValidator(integer_as_text)] = None
     """The idempotency key: letters, digits, `_`, `:` and `-`. It is prefixed with the
@@ -402,7 +403,7 @@ class ListQuery(_PageRequest):
 
 class RecipientSearch(_PageRequest):
     channel: Channel
-    recipient: str = Field(examples=["+49 170 1234567"])
+    recipient: RecipientText = Field(examples=["+49 170 1234567"])
 
 
 # Templates and suppressions
@@ -453,7 +454,7 @@ class TemplatePreview(_Answer):
 
 class NewSuppression(_Request):
     channel: Channel
-    recipient: str
+    recipient: RecipientText
     reason: str = Field(default="requested", pattern=r"^[A-Za-z][A-Za-z _-]{0,31}$")
     """A word for operators, such as `unsubscribed`. Applications cannot remove a suppression whose
     reason is `opted_out`, or mentions STOP, a complaint, spam or abuse."""
@@ -470,7 +471,7 @@ class SuppressionQuery(_Request):
 
 class SuppressionSearch(_Request):
     channel: Channel
-    recipient: str = Field(examples=["ada@example.com"])
+    recipient: RecipientText = Field(examples=["ada@example.com"])
 
 
 class SuppressionEntry(_Answer):
@@ -496,5 +497,5 @@ class SuppressionPage(_Answer):
 
 class SuppressedRecipient(_Answer):
     channel: Channel
-    recipient: str
+    recipient: RecipientText
     """Masked."""

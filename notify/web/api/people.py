@@ -2,42 +2,28 @@
 
 from typing import Annotated, Final
 
-from fastapi import APIRouter, Path, Query
-from pydantic import AfterValidator
+from fastapi import APIRouter, Query
 
 from notify.config.api_keys import ApiKey
 from notify.core.person import Person
-from notify.core.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification, NotFound
 from notify.intake.person_changes import read_choices
 from notify.operations.people.directory import People
 from notify.operations.people.person_facts import person_facts
-from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, PeopleKey, require_scope
+from notify.web.api.access import BODY_PROBLEMS, PeopleKey, require_scope
 from notify.web.api.people_models import (
     DeviceAddress,
     PersonFields,
     PreferenceChanges,
     StoredPerson,
 )
+from notify.web.api.person_paths import PersonId, PersonRoute
 from notify.web.api.problems import ProblemError, documented
 from notify.web.services import ArchiveSlot, Services, ServicesDep
 
-router = APIRouter(prefix="/v1/people/{id}", tags=["people"], route_class=KeyedRoute)
+router = APIRouter(prefix="/v1/people/{id}", tags=["people"], route_class=PersonRoute)
 
 _CHANGE_PROBLEMS: Final = documented([*BODY_PROBLEMS, "ledger-unavailable"])
-
-
-def _checked_id(id: str) -> str:
-    if problem := person_id_problem(id):
-        raise ValueError(problem)
-    return id
-
-
-PersonId = Annotated[
-    str,
-    Path(description="The person's id, which all applications share.", examples=["u42"]),
-    AfterValidator(_checked_id),
-]
 
 
 def _people(key: ApiKey, services: Services) -> People:

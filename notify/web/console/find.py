@@ -20,6 +20,7 @@ from notify.recipients import channel_of
 from notify.web.console.access import Viewer
 from notify.web.console.activity import ActivityQuery, filter_choices
 from notify.web.console.pages import PAGE_SIZE, redirect, render, set_cookie, url
+from notify.web.console.person_paths import person_path
 from notify.web.services import ServicesDep
 
 router = APIRouter()
@@ -67,7 +68,7 @@ def results(
     if not text:
         return redirect("/", "A search link works for one hour, in one browser. Search again.")
     if key := person_meant(text):
-        return redirect(url("/people", key))
+        return redirect(person_path(services, key))
     found, errors = Found(page=RecordPage()), {}
     try:
         found = finding.search(text, stores, services.schedules, limit=PAGE_SIZE, cursor=after)

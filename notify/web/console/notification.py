@@ -128,9 +128,9 @@ def ask_to_send_again(
     """The dry run. Answers with the question, or with the form and what stands in the way."""
     row, errors = _letter(services, id, seq), {}
     try:
-        if typed := form.recipient.strip():
+        if form.recipient.strip():
             form.recipient = read_recipient(
-                row.letter.channel or "", typed, services.settings.texts.default_region
+                row.letter.channel or "", form.recipient, services.settings.texts.default_region
             )
         _, left_out, note = services.replays.plan(form.replay(seq, user)).verdicts[seq]
         if left_out:

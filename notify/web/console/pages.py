@@ -17,6 +17,7 @@ from notify.recipients import mask
 from notify.telemetry.audit import log_action
 from notify.telemetry.logs import legible
 from notify.web.console import times, wording
+from notify.web.console.person_paths import person_link
 
 PAGE_SIZE: Final = 50
 Microseconds = Annotated[int, Field(ge=0, lt=2**62)]
@@ -104,7 +105,7 @@ _TEMPLATES: Final = Environment(
     lstrip_blocks=True,
     auto_reload=False,
 )
-_TEMPLATES.globals.update(explain=explain, url=url, with_query=with_query)
+_TEMPLATES.globals.update(explain=explain, person_link=person_link, url=url, with_query=with_query)
 _TEMPLATES.filters.update(
     addressed=wording.addressed,
     ago=times.ago,

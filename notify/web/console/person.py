@@ -1,7 +1,7 @@
 """The page of one person: masked addresses, devices, preferences, and scheduled and recent runs.
 
-Its path has the hash of the id, which the records of runs have too. The id itself is not shown,
-because an application may use an address as the id.
+A person is found by the hash of their id, which the records of runs have too. The id itself is not
+shown, because an application may use an address as the id.
 """
 
 from datetime import UTC, datetime
@@ -23,13 +23,14 @@ from notify.operations.lookup.listing import recurring_for, scheduled_for
 from notify.operations.lookup.run_outcome import failures
 from notify.operations.lookup.status import look_up_many
 from notify.web.console.access import Support, Viewer
-from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render, url
+from notify.web.console.pages import PAGE_SIZE, record_action, redirect, render
+from notify.web.console.person_paths import key_in_path, person_path
 from notify.web.console.wording import person_name
 from notify.web.services import Services, ServicesDep
 
 router = APIRouter(prefix="/people/{key}")
 
-PersonKey = Annotated[str, Path(max_length=32)]
+PersonSegment = Annotated[str, Path(max_length=32)]
 # Each run is looked up with its messages and its digest.
 _RUNS_ON_A_PAGE: Final = 20
 
@@ -46,10 +47,15 @@ class PreferenceForm(BaseModel):
 
 @router.get("")
 def person(
-    request: Request, services: ServicesDep, user: Viewer, key: PersonKey, after: str | None = None
+    request: Request,
+    services: ServicesDep,
+    user: Viewer,
+    key: PersonSegment,
+    after: str | None = None,
 ) -> Response:
     stores, schedules, now = services.stores, services.schedules, datetime.now(UTC)
     found, page = _find(services, key, after)
+    key = found.key
     addresses = [*found.addresses.items(), *(("push", each.address) for each in found.devices)]
     runs = [
         each for each in look_up_many((r.id for r in page.records), stores, schedules) if each.state
@@ -80,7 +86,7 @@ def ask_to_change(
     request: Request,
     services: ServicesDep,
     user: Support,
-    key: PersonKey,
+    key: PersonSegment,
     form: Annotated[PreferenceForm, Query()],
 ) -> Response:
     found, _ = _find(services, key)
@@ -99,20 +105,21 @@ def change_preference(
     request: Request,
     services: ServicesDep,
     user: Support,
-    key: PersonKey,
+    key: PersonSegment,
     form: Annotated[PreferenceForm, Form()],
 ) -> Response:
-    _find(services, key)
+    key = _find(services, key)[0].key
     update = PersonUpdate(key=key, action="preference", choices=form.checked(services))
     channel = "all channels" if form.channel == ALL_CHANNELS else form.channel
     detail = f"{form.category}, {channel}: {form.choice}"
     record_action(request, "person preference", person_name(key), detail)
     services.stores.people.update(update, by=user.name)
-    return redirect(url("/people", key), f"The preference was changed ({detail}).")
+    return redirect(person_path(services, key), f"The preference was changed ({detail}).")
 
 
-def _find(services: Services, key: str, after: str | None = None) -> tuple[Person, RecordPage]:
+def _find(services: Services, segment: str, after: str | None = None) -> tuple[Person, RecordPage]:
     """Returns the person and a page of their runs. Somebody who is not stored may have runs."""
+    key = key_in_path(services, segment)
     found = services.stores.people.get_by_key(key)
     wanted = RecordFilter(recipient_key=key, channel=PERSON, limit=_RUNS_ON_A_PAGE, cursor=after)
     page = services.stores.records.find(wanted)

@@ -88,7 +88,7 @@ def send_test(
             template.samples,
             id=form.id,
             channel=form.channel,
-            recipient=form.recipient.strip(),
+            recipient=form.recipient,
             language=form.language or None,
             labels=_TEST_LABELS,
         )

@@ -10,7 +10,7 @@ from urllib.parse import quote
 from notify_client.batches import send_all
 from notify_client.errors import InvalidRequest, NotFound, NotifyError
 from notify_client.inbox import Inbox
-from notify_client.people import Person, PersonFields, person_path
+from notify_client.people import Person, PersonFields, person_path, recipient_text
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status, Suppression
 from notify_client.transport import Transport
@@ -42,7 +42,7 @@ class Client:
         """Lists, marks and deletes the items in people's inboxes."""
         return Inbox(self._transport)
 
-    def send(self, channel: str, recipient: str, **fields: Unpack[Fields]) -> Accepted:
+    def send(self, channel: str, recipient: str | int, **fields: Unpack[Fields]) -> Accepted:
         """Returns once Notify has stored the notification.
 
         Without an ``id`` it gets a random one, which every retry uses. An error has it as ``id``.
@@ -56,7 +56,7 @@ class Client:
 
     def send_to(
         self,
-        person: str,
+        person: str | int,
         workflow: str,
         values: Mapping[str, Any] | None = None,
         /,
@@ -109,9 +109,15 @@ class Client:
         }
         return _pages(lambda page: self._call("GET", "/notifications", query=query | page))
 
-    def search(self, channel: str, recipient: str, *, page_size: int = 250) -> Iterator[Status]:
+    def search(
+        self, channel: str, recipient: str | int, *, page_size: int = 250
+    ) -> Iterator[Status]:
         """Iterates over the notifications to one recipient, newest first."""
-        wanted = {"channel": channel, "recipient": recipient, "limit": page_size}
+        wanted = {
+            "channel": channel,
+            "recipient": recipient_text(channel, recipient),
+            "limit": page_size,
+        }
         return _pages(lambda page: self._post("/notifications/search", wanted | page))
 
     def changes(self, after: str = "0") -> tuple[list[Status], str]:
@@ -120,18 +126,23 @@ class Client:
         return [Status.from_json(each) for each in page["notifications"]], page["next"]
 
     def suppress(
-        self, channel: str, recipient: str, *, reason: str = "requested", scope: str = "all"
+        self, channel: str, recipient: str | int, *, reason: str = "requested", scope: str = "all"
     ) -> None:
         """Stops all applications from sending to a recipient.
 
         With the ``scope`` "optional", urgent email and that of required categories is still sent.
         """
-        new = {"channel": channel, "recipient": recipient, "reason": reason}
+        new = {
+            "channel": channel,
+            "recipient": recipient_text(channel, recipient),
+            "reason": reason,
+        }
         self._post("/suppressions", new if scope == "all" else new | {"scope": scope})
 
-    def suppression(self, channel: str, recipient: str) -> Suppression | None:
+    def suppression(self, channel: str, recipient: str | int) -> Suppression | None:
         """Returns a recipient's suppression, or None. The key needs the scope ``suppressions``."""
-        page = self._post("/suppressions/search", {"channel": channel, "recipient": recipient})
+        wanted = {"channel": channel, "recipient": recipient_text(channel, recipient)}
+        page = self._post("/suppressions/search", wanted)
         return next(map(Suppression.from_json, page["suppressions"]), None)
 
     def suppressions(
@@ -144,7 +155,7 @@ class Client:
         )
         return map(Suppression.from_json, items)
 
-    def unsuppress(self, channel: str, recipient: str) -> bool:
+    def unsuppress(self, channel: str, recipient: str | int) -> bool:
         """Removes a recipient's suppression; returns False if there was none.
 
         Raises ``NotAllowed`` for a STOP or a complaint.
@@ -161,7 +172,7 @@ class Client:
 
     def put_person(
         self,
-        id: str,
+        id: str | int,
         *,
         addresses: Mapping[str, str | None] | None = None,
         **fields: Unpack[PersonFields],
@@ -172,26 +183,26 @@ class Client:
         """
         return Person.from_json(self._send("PUT", person_path(id), {**(addresses or {}), **fields}))
 
-    def person(self, id: str, *, reveal: bool = False) -> Person:
+    def person(self, id: str | int, *, reveal: bool = False) -> Person:
         """Returns a stored person, with masked addresses unless ``reveal``. Raises ``NotFound``."""
         query = {"reveal": "true"} if reveal else None
         return Person.from_json(self._call("GET", person_path(id), query=query))
 
-    def erase_person(self, id: str) -> None:
+    def erase_person(self, id: str | int) -> None:
         """Erases a person for good, with everything that was sent to them. Opt-outs stay."""
         self._call("DELETE", person_path(id))
 
     def set_preferences(
-        self, id: str, preferences: Mapping[str, Mapping[str, bool | None]]
+        self, id: str | int, preferences: Mapping[str, Mapping[str, bool | None]]
     ) -> Person:
         """Changes preferences such as ``{"news": {"email": False}}``; None removes one."""
         return Person.from_json(self._send("PATCH", f"{person_path(id)}/preferences", preferences))
 
-    def add_device(self, id: str, address: str) -> Person:
+    def add_device(self, id: str | int, address: str) -> Person:
         """Registers or renews a device, such as ``android:TOKEN``."""
         return Person.from_json(self._post(f"{person_path(id)}/devices", {"address": address}))
 
-    def remove_device(self, id: str, address: str) -> None:
+    def remove_device(self, id: str | int, address: str) -> None:
         """Removes a device, given by its address or its key, if the person has it."""
         self._send("DELETE", f"{person_path(id)}/devices", {"address": address})
 

@@ -47,7 +47,7 @@ class Inbox:
 
     def list(
         self,
-        person: str,
+        person: str | int,
         *,
         cursor: str | None = None,
         limit: int = 20,
@@ -61,55 +61,55 @@ class Inbox:
         query = {"cursor": cursor, "limit": limit, "unread": unread, "archived": archived}
         return _page(self._call("GET", person, "inbox", query=query))
 
-    def poll(self, person: str, etag: str, *, limit: int = 20) -> InboxPage | None:
+    def poll(self, person: str | int, etag: str, *, limit: int = 20) -> InboxPage | None:
         """Returns the first page, or None if it still has this ``etag``."""
         reply = self._call("GET", person, "inbox", query={"limit": limit}, etag=etag)
         return None if reply.json is None else _page(reply)
 
-    def unread_count(self, person: str) -> int:
+    def unread_count(self, person: str | int) -> int:
         return self.list(person, limit=0).unread
 
-    def mark_read(self, person: str, ids: Iterable[str]) -> int:
+    def mark_read(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and returns how many were unread. Unknown ids are ignored.
 
         A workflow that waits for one of them to be read ends.
         """
         return self._mark_each(person, "read", ids)
 
-    def mark_all_read(self, person: str) -> int:
+    def mark_all_read(self, person: str | int) -> int:
         """Like ``mark_read``, for all of the person's items."""
         return self._mark(person, "read", {"all": True})
 
-    def archive(self, person: str, ids: Iterable[str]) -> int:
+    def archive(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
         return self._mark_each(person, "archive", ids)
 
-    def delete(self, person: str, ids: Iterable[str]) -> int:
+    def delete(self, person: str | int, ids: Iterable[str]) -> int:
         """Deletes items that this application has sent, and returns how many the inbox had.
 
         An item that is still on its way is not counted, and is dropped when it arrives.
         """
         return self._mark_each(person, "delete", ids)
 
-    def url(self, person: str) -> str:
+    def url(self, person: str | int) -> str:
         """Returns the URL at which the person's browser can use the inbox for a limited time."""
         url: str | None = self._call("POST", person, "links").json.get("inbox_url")
         if url is None:
             raise NotFound("The channel inbox is not configured")
         return url
 
-    def _mark_each(self, person: str, action: str, ids: Iterable[str]) -> int:
+    def _mark_each(self, person: str | int, action: str, ids: Iterable[str]) -> int:
         wanted = [ids] if isinstance(ids, str) else [*ids]
         return sum(
             self._mark(person, action, {"ids": wanted[start : start + _IDS_PER_REQUEST]})
             for start in range(0, len(wanted), _IDS_PER_REQUEST)
         )
 
-    def _mark(self, person: str, action: str, content: Mapping[str, Any]) -> int:
+    def _mark(self, person: str | int, action: str, content: Mapping[str, Any]) -> int:
         body = json.dumps(content).encode()
         return int(self._call("POST", person, f"inbox/{action}", body=body).json["changed"])
 
-    def _call(self, method: str, person: str, path: str, **content: Any) -> Reply:
+    def _call(self, method: str, person: str | int, path: str, **content: Any) -> Reply:
         path, transport = f"{person_path(person)}/{path}", self._transport
         return transport.retrying(lambda: transport.request(method, path, **content))
 

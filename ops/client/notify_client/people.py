@@ -1,12 +1,19 @@
 """Stored people, as the API reports them."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Self, TypedDict
+from typing import Any, Final, Self, TypedDict
 from urllib.parse import quote
 
 from notify_client.errors import InvalidRequest
+
+PERSON_CHANNELS: Final = ("person", "inbox")
+"""The channels whose recipient is a person's id."""
+_ID: Final = re.compile(
+    r"[^\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]{1,128}"
+)
 
 
 class PersonFields(TypedDict, total=False):
@@ -83,9 +90,25 @@ class Person:
         )
 
 
-def person_path(id: str) -> str:
-    # The server checks the rest. These ids would address another route.
-    if not isinstance(id, str) or id in ("", ".", "..") or "/" in id:
-        problem = "must be text that begins with a letter or digit, and has no slash"
-        raise InvalidRequest(f"id: {problem}", fields={"id": problem})
-    return f"/people/{quote(id, safe=':')}"
+def person_id(id: object, field: str = "id") -> str:
+    """Returns the id as text; an integer stands for its digits. Raises ``InvalidRequest``."""
+    if isinstance(id, int) and not isinstance(id, bool):
+        id = f"{id:d}"
+    # "." and ".." would address another route. The server also refuses invisible ends.
+    if isinstance(id, str) and _ID.fullmatch(id) and id == id.strip() and id not in (".", ".."):
+        return id
+    problem = (
+        "must be an integer, or 1 to 128 characters other than '.' and '..', without control"
+        " characters, unpaired surrogates or a space at either end"
+    )
+    raise InvalidRequest(f"{field}: {problem}", type="invalid", fields={field: problem})
+
+
+def person_path(id: str | int) -> str:
+    return f"/people/{quote(person_id(id), safe=':')}"
+
+
+def recipient_text(channel: object, recipient: Any) -> Any:
+    """Converts an integer that is a person's id, and returns any other recipient as it is."""
+    is_id = channel in PERSON_CHANNELS and isinstance(recipient, int)
+    return person_id(recipient, "recipient") if is_id else recipient

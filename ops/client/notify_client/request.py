@@ -10,6 +10,7 @@ from typing import Any, Literal, Required, TypedDict
 from uuid import UUID, uuid4
 
 from notify_client.errors import InvalidRequest
+from notify_client.people import recipient_text
 
 
 @dataclass(frozen=True)
@@ -59,7 +60,7 @@ class Notification(Fields, total=False):
     """A whole notification, as ``send_many`` takes it."""
 
     channel: Required[str]
-    recipient: Required[str]
+    recipient: Required[str | int]
 
 
 @dataclass(frozen=True)
@@ -73,8 +74,11 @@ class Encoded:
 def encode(notification: Mapping[str, Any]) -> Encoded:
     """Gives a notification an id if it has none. Raises ``InvalidRequest``."""
     id = uuid4().hex if notification.get("id") is None else str(notification["id"])
+    values = {**notification, "id": id}
+    if "recipient" in values:
+        values["recipient"] = recipient_text(values.get("channel"), values["recipient"])
     try:
-        text = json.dumps({**notification, "id": id}, default=_to_json, allow_nan=False)
+        text = json.dumps(values, default=_to_json, allow_nan=False)
     except (TypeError, ValueError) as error:
         raise InvalidRequest(f"The notification is not JSON: {error}", id=id) from None
     return Encoded(id, text.encode())

@@ -11,10 +11,10 @@ from uuid import uuid4
 
 from notify_client.callbacks import sign
 from notify_client.client import Client
-from notify_client.errors import NotifyError, from_problem
+from notify_client.errors import InvalidRequest, NotifyError, from_problem
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
-from notify_client.people import Person, PersonFields
+from notify_client.people import PERSON_CHANNELS, Person, PersonFields, person_id
 from notify_client.request import Notification
 from notify_client.transport import Reply, Transport
 
@@ -25,7 +25,7 @@ _CANCELLABLE: Final = ("queued", "scheduled", "waiting", "cancelled")
 class FakeClient(Client):
     """Keeps notifications in memory.
 
-    It checks field names and reused ids as Notify does, but neither recipients nor templates.
+    It checks field names, people's ids and reused ids, but neither addresses nor templates.
     """
 
     def __init__(self, application: str = "test") -> None:
@@ -43,7 +43,7 @@ class FakeClient(Client):
 
     def put_person(
         self,
-        id: str,
+        id: str | int,
         *,
         addresses: Mapping[str, str | None] | None = None,
         **fields: Unpack[PersonFields],
@@ -156,6 +156,11 @@ class _FakeServer(Transport):
         )
         if wrong:
             return {"problem": _problem(422, "invalid", f"Unknown or missing: {sorted(wrong)}")}
+        if new["channel"] in PERSON_CHANNELS:
+            try:
+                person_id(new["recipient"], "recipient")
+            except InvalidRequest as error:
+                return {"problem": _problem(422, "invalid", str(error))}
         id = self._full(new["id"])
         earlier = self.accepted.get(id)
         if earlier and earlier | {"id": id} != new | {"id": id}:

@@ -1,0 +1,47 @@
+"""The path of a person's page.
+
+The hash of an id must not reach a URL, and with it histories and proxies' logs: short ids and
+numbers can all be tried. The path has that hash encrypted with a secret of the site, so it is the
+same on all hosts and can be shared.
+"""
+
+import re
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from typing import Final
+
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from fastapi import Request
+
+from notify.errors import LedgerUnavailable
+from notify.web.services import Services
+
+_HASH: Final = re.compile("[0-9a-f]{32}")
+_TOKEN: Final = re.compile("[A-Za-z0-9_-]{22}")
+
+
+def person_path(services: Services, key: str) -> str:
+    """The page of the person with this hash. Raises ``LedgerUnavailable``."""
+    token = _cipher(services).encryptor().update(bytes.fromhex(key))
+    return f"/people/{urlsafe_b64encode(token).decode().rstrip('=')}"
+
+
+def person_link(request: Request, key: str | None) -> str | None:
+    """Like ``person_path``, for templates. Without Redis there is no such page, and no link."""
+    try:
+        return (
+            person_path(request.app.state.services, key) if key and _HASH.fullmatch(key) else None
+        )
+    except LedgerUnavailable:
+        return None
+
+
+def key_in_path(services: Services, segment: str) -> str:
+    """Returns the person's hash. The links of earlier releases have it in plain form."""
+    if not _TOKEN.fullmatch(segment):
+        return segment
+    return _cipher(services).decryptor().update(urlsafe_b64decode(f"{segment}==")).hex()
+
+
+def _cipher(services: Services) -> Cipher[modes.ECB]:
+    # A hash is exactly one block, so ECB has no pattern to reveal.
+    return Cipher(algorithms.AES(services.stores.sessions.path_secret()), modes.ECB())

@@ -22,6 +22,7 @@ from jinja2.sandbox import ImmutableSandboxedEnvironment
 from notify.templates.filters import FILTERS, TESTS
 from notify.templates.formats import OPTIONS, FormatOptions
 from notify.templates.jinja2_internals import NodeTransformer, is_macro_or_block
+from notify.templates.mentions import mark_mentions
 from notify.templates.positions import check_positions, filtered, verify_links
 from notify.templates.variables import NotGiven, check_printable
 
@@ -78,7 +79,7 @@ class TemplateEnvironment(ImmutableSandboxedEnvironment):
         """Check and compile a file, so that it can be rendered or included by its name."""
         problems: list[tuple[int, str]] = []
         try:
-            tree = self.parse(text, name, name)
+            tree = self.parse(mark_mentions(text) if name.endswith(".json") else text, name, name)
             problems.extend(_check_syntax(tree))
             problems.extend(check_positions(tree, name))
             attributes = {node.attr for node in tree.find_all(nodes.Getattr)}

@@ -2,14 +2,16 @@
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from notify.core.untrusted_json import read_json
 from notify.templates.html_text import html_to_text
-from notify.templates.links import break_links, is_marked
+from notify.templates.links import AUTHORS_MARK, break_links
+from notify.templates.mentions import break_mentions, trusted_mentions
 
 _JSON_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*+"')
+_MAY_MENTION: Final = re.compile("[@<&]")
 
 
 def finish(
@@ -19,9 +21,11 @@ def finish(
     sms: bool,
     inline_css: bool,
     text_from_html: bool,
+    trusted: Collection[str] | None,
 ) -> dict[str, Any]:
     """``outputs`` and ``files`` have the rendered text and the file's name for each content field.
 
+    ``trusted`` has the trusted values if the content may go to a chat, and is None otherwise.
     Raises ``ValueError``, which names the file.
     """
     content: dict[str, Any] = {}
@@ -29,7 +33,7 @@ def finish(
         try:
             match field:
                 case "data":
-                    content[field] = _data(text)
+                    content[field] = _data(text, trusted)
                 case "subject":
                     content[field] = _subject(text)
                 case "link":
@@ -68,14 +72,21 @@ def _subject(text: str) -> str:
     return break_links("".join(lines))
 
 
-def _data(text: str) -> Any:
+def _data(text: str, trusted: Collection[str] | None) -> Any:
+    allowed = None if trusted is None else trusted_mentions(trusted)
+
     def finished(string: re.Match[str]) -> str:
-        if not is_marked(string[0]):
+        if string[0].isascii() and not _MAY_MENTION.search(string[0]):
             return string[0]
-        return json.dumps(break_links(json.loads(string[0])))
+        value: str = json.loads(string[0])
+        if allowed is not None:
+            value = break_mentions(value, allowed)
+        return json.dumps(break_links(value.replace(AUTHORS_MARK, "")))
 
     try:
-        return read_json(_JSON_STRING.sub(finished, text) if is_marked(text) else text)
+        if not text.isascii() or _MAY_MENTION.search(text):
+            text = _JSON_STRING.sub(finished, text)
+        return read_json(text)
     except json.JSONDecodeError as error:
         problem = f"{error.msg} at line {error.lineno}"
         raise ValueError(f"is not valid JSON with these values: {problem}") from None

@@ -1,9 +1,10 @@
 """Keeps untrusted values from becoming links.
 
-A value that clearly is a link is refused. Whether any other value forms one depends on filters and
-on the text around it, so that is decided on the rendered text. ``mark`` replaces the punctuation of
-a value by stand-ins, which survive filters and concatenation. ``break_links`` then restores it, and
-adds a space where it would complete a link: "Booking.com" becomes "Booking. com".
+A value that clearly is a link is refused, unless its variable has ``links = "defuse"``. Whether a
+value forms one depends on filters and on the text around it, so that is decided on the rendered
+text. ``mark`` replaces the punctuation of a value by stand-ins, which survive filters and
+concatenation. ``break_links`` then restores it, and adds a space where it would complete a link:
+"Booking.com" becomes "Booking. com".
 
 The stand-ins are lone surrogates, which no valid value or template file contains.
 """
@@ -28,10 +29,13 @@ _LOOKALIKES: Final = "\u00b7\u2044\u2215"
 _PUNCTUATION: Final = f"{_FULL_STOPS}{_IDEOGRAPHIC_STOPS}{_LOOKALIKES}:/"
 _STAND_INS: Final = "".join(chr(0xD800 + index) for index in range(len(_PUNCTUATION)))
 _MARKS: Final = dict(zip(_PUNCTUATION, _STAND_INS, strict=True))
+AUTHORS_MARK: Final = "\ud8ff"
+"""Precedes a mention that a JSON file's author wrote: see ``mentions``."""
 _STAND_IN: Final = re.compile(f"[{_STAND_INS}]")
 # The stand-ins that may be part of a link. Only these are examined in Python, one by one.
 _CANDIDATE: Final = re.compile(
     r"[{all}](?:(?<=[{dot}])(?:(?={letter}{{2}}|\d{{1,3}}[:{colon}/{slash}])|(?<=[wW]{{3}}.))"
+    r"|(?<=(?i:mailto){colon})(?=\S)"
     r"|(?<={colon})(?=[/{slash}]{{2}})|(?<={slash})(?:(?=[/{slash}])|(?<=[/{slash}].)))".format(
         all=_STAND_INS,
         dot="".join(_MARKS[each] for each in _FULL_STOPS + _IDEOGRAPHIC_STOPS),
@@ -80,7 +84,7 @@ def mark(text: str) -> str:
 def unmark(value: Any) -> Any:
     """A text, or the texts in a list or mapping, as the caller passed them."""
     if isinstance(value, str):
-        return value if value.isascii() else _restored(value)
+        return value if value.isascii() else _restored(value).replace(AUTHORS_MARK, "")
     if isinstance(value, list):
         return [unmark(item) for item in value]
     if isinstance(value, tuple):
@@ -196,6 +200,8 @@ def _links(marked: str) -> Iterator[tuple[int, int]]:
         if character == ":":
             if _begins_host(f"{before}:", after):
                 yield position, 1
+            elif before[-6:].lower() == "mailto":
+                yield position, 0
         elif character == "/":
             if _begins_host(before, f"/{after}"):
                 yield position, 0

@@ -43,6 +43,7 @@ from notify.templates.variables import (
     check_names,
     describe_value_error,
     numbers_as_text,
+    trusted_texts,
     values_type,
 )
 from notify.templates.workflow import PREFERENCES_URL, DigestContent, Workflow
@@ -226,9 +227,15 @@ class Template:
             raise InvalidNotification("template", problem)
         language = requested_language(language)
         values = self.check_variables(variables)
+        items: tuple[Any, ...] = ()
         if self.workflow and self.workflow.digest:
             digest = digest or DigestContent(items=[variables], count=1)
-            values |= {"items": tuple(map(self._validate, digest.items)), "count": digest.count}
+            items = tuple(map(self._validate, digest.items))
+            values |= {"items": items, "count": digest.count}
+        trusted = None
+        if channel == "webhook":
+            given = [values, *map(vars, items)]
+            trusted = [text for each in given for text in trusted_texts(self.variables, each)]
         files, written_in = self._choose_files(channel, language)
         options = FormatOptions(
             language=_format_language(language, written_in), zone=zone, sms=channel == "sms"
@@ -250,6 +257,7 @@ class Template:
                 sms=options.sms,
                 inline_css=self._declaration.inline_css,
                 text_from_html=self._declaration.text_from_html,
+                trusted=trusted,
             )
         except ValueError as error:
             problem, too_large = f"{self.name}: {error}", isinstance(error, OutputTooLong)

@@ -7,7 +7,7 @@ that ``links`` can keep it from becoming a link.
 import math
 import re
 import unicodedata
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, field, make_dataclass
 from datetime import date, datetime
 from decimal import Decimal
@@ -23,6 +23,7 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    PlainValidator,
     StrictBool,
     TypeAdapter,
     ValidationError,
@@ -53,6 +54,8 @@ _NAME_PUNCTUATION: Final = frozenset(
 # As in "Raj s/o Kumar".
 _SLASH_IN_NAME: Final = re.compile(r"(?<=[^\W\d_])/(?=[^\W\d_])")
 _URL: Final = re.compile(r"https?://[!#$%&'()*+,/:;=?@\[\]~0-9a-z._-]+", re.I)
+
+_BOOLEAN: Final = TypeAdapter(bool)
 
 _RANGE: Final = f"must be between -{_MAX_NUMBER} and {_MAX_NUMBER}"
 _NUMBER: Final = "must be a number, such as 1234.50"
@@ -94,6 +97,13 @@ class NotGiven(jinja2.Undefined):
     __str__ = jinja2.StrictUndefined.__str__
 
 
+def _read_links(value: Any) -> Any:
+    try:
+        return value if value == "defuse" else _BOOLEAN.validate_python(value)
+    except ValidationError:
+        raise ValueError('must be true, false or "defuse"') from None
+
+
 class VariableType(Strict):
     """The type and the constraints of a variable, or of an item or field of a list."""
 
@@ -103,7 +113,7 @@ class VariableType(Strict):
     required: bool = True
     default: Any = None
     max_length: Whole | None = Field(default=None, ge=1)
-    links: bool = False
+    links: Annotated[bool | Literal["defuse"], PlainValidator(_read_links)] = False
     hosts: tuple[str, ...] = ()
     of: "VariableType | None" = None
     fields: "Mapping[str, VariableType]" = Field(default_factory=dict)
@@ -179,14 +189,15 @@ class VariableType(Strict):
             raise ValueError("must not contain control characters or line breaks")
         if not self.links and contains_link(text):
             raise ValueError(
-                "contains a link or an email address; the template must allow it with links = true"
+                "contains a link or an email address; the template must allow it with links = true,"
+                ' or make it harmless with links = "defuse"'
             )
         if self.type == "name" and not all(
             char in _NAME_PUNCTUATION or unicodedata.category(char)[0] in "LMZ"
             for char in _SLASH_IN_NAME.sub("", text)
         ):
             raise ValueError("must contain only letters, spaces and the punctuation of names")
-        return text if self.links else mark(text)
+        return text if self.links is True else mark(text)
 
     def _check_url(self, text: str) -> CheckedUrl:
         if text or self.required:
@@ -238,6 +249,19 @@ def values_type(items: Mapping[str, VariableType]) -> Any:
     config = {"__pydantic_config__": ConfigDict(extra="forbid")}
     values_class = make_dataclass("Values", fields, kw_only=True, namespace=config)
     return Annotated[values_class, BeforeValidator(partial(_given_values, items))]
+
+
+def trusted_texts(items: Mapping[str, VariableType], values: Mapping[str, Any]) -> Iterator[str]:
+    """Yields the checked values of the variables, items and fields that have ``links = true``."""
+    for name, spec in items.items():
+        value = values[name]
+        if isinstance(value, str) and spec.links is True:
+            yield value
+        for item in value if isinstance(value, tuple) else ():
+            if spec.of:
+                yield from trusted_texts({name: spec.of}, {name: item})
+            else:
+                yield from trusted_texts(spec.fields, vars(item))
 
 
 def check_names(names: Mapping[str, Any]) -> None:

@@ -163,6 +163,6 @@ def test_all_is_said_at_once_and_no_sample_quoted(tmp_path: Path) -> None:
     found = problems(tmp_path, {"template.toml": text, "sms.txt": "{{ a }}{{ b }}{{ c }}"})
     assert found == [
         "one/template.toml: variables.a.sample: contains a link or an email address; the template"
-        " must allow it with links = true",
+        ' must allow it with links = true, or make it harmless with links = "defuse"',
         "one/sms.txt:1: variable 'c' is not declared",
     ]

@@ -4,6 +4,7 @@ linkify-it, which markdown-it and many chat programs use, decides what is a link
 """
 
 from html import unescape
+from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
@@ -14,6 +15,7 @@ from publicsuffixlist import PublicSuffixList
 
 from notify.core.segments import count, prepare_text
 from notify.errors import InvalidNotification
+from notify.templates import Templates
 from tests.templates.folders import declared, load
 
 _SUFFIXES = PublicSuffixList(accept_unknown=False)
@@ -67,9 +69,19 @@ def links(text):
 
 @pytest.fixture(scope="module")
 def template(tmp_path_factory):
+    return with_all_uses(tmp_path_factory, "false")
+
+
+@pytest.fixture(scope="module")
+def defusing(tmp_path_factory):
+    return with_all_uses(tmp_path_factory, '"defuse"')
+
+
+def with_all_uses(tmp_path_factory, mode):
     text = " | ".join(USES)
+    declaration = declared(settings="text_from_html = true", a="line", b="line")
     files = {
-        "template.toml": declared(settings="text_from_html = true", a="line", b="line"),
+        "template.toml": declaration.replace("sample =", f"links = {mode}\nsample ="),
         "sms.txt": text,
         "subject.txt": text,
         "html.html": f"<p>{text}</p><p><b>{{{{ a }}}}</b><i>{{{{ b }}}}</i></p>",
@@ -94,6 +106,28 @@ def test_no_value_becomes_a_link(template, a, b):
         assert error.problem.startswith(("contains a link", "must not be empty"))
     else:
         assert links("\n".join(texts)) == []
+
+
+LINKS = [
+    *("https://app.example.com/d/2?a=b.com", "HTTP://10.0.0.1:8080", "http://localhost/a"),
+    *("ftp://[::1]/", "https://intranet", "www.example.org", "bob@example.com", "http:/evil.com"),
+    *("mailto:bob@example.co.uk", "https://ada:secret@пример.рф/путь", "https://evil%2Ecom"),
+]
+
+
+@settings(max_examples=200, derandomize=True, deadline=None)
+@given(a=st.sampled_from(LINKS) | VALUES, b=VALUES)
+def test_defusing_refuses_no_link_and_leaves_none(defusing, a, b):
+    texts = all_texts(defusing, {"a": f"see {a}", "b": f"{b}!"})
+    assert links("\n".join(texts)) == []
+
+
+def test_the_shipped_comments_take_what_users_write():
+    values = {"post": "README.md", "author": "dev42", "comment": f"{LINKS[0]} ask bob@example.com"}
+    body = Templates(Path("config/templates")).get("comments").render("email", values).body
+    assert body.startswith(
+        "dev42 wrote: https:/ /app.example. com/d/2?a=b. com ask bob@example. com"
+    )
 
 
 def sms(tmp_path, value, text="{{ v }}", kind="line"):

@@ -15,6 +15,7 @@ from pydantic import (
     model_validator,
 )
 
+from notify.config.caps import DestinationCap
 from notify.config.limits import MAX_RESERVATION_WAIT, ThrottleSettings
 from notify.config.profiles import shipped
 from notify.config.providers import ProfileProvider, Provider
@@ -235,6 +236,7 @@ class SmsSettings(ChannelSettings):
     }
 
     texts: TextSettings = TextSettings()
+    caps: tuple[DestinationCap, ...] = Field(default=(), max_length=100)
 
 
 def _usable_folder(path: Path) -> Path:

@@ -58,6 +58,7 @@ class Reason(StrEnum):
     DELIVERY_LIMIT = "delivery_limit"
     POISON = "poison"
     UNREACHABLE = "unreachable"
+    CAPPED = "capped"
     # Why a notification to a person was skipped.
     OPTED_OUT = "opted_out"
     ERASED = "erased"
@@ -112,6 +113,8 @@ class DeliveryFailure(Exception):
     about_recipient = False
     """Whether it is certain that the failure is not about a copy of the email. If the email has
     copies, ``suppress`` counts only then."""
+    gone_since_ms: int | None = None
+    """Since when a device's token is invalid, in epoch milliseconds, if the provider says so."""
 
     def __init__(
         self,

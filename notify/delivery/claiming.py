@@ -27,6 +27,7 @@ from notify.core.outcomes import (
 )
 from notify.core.person import Person
 from notify.core.preferences import ERASED_TEXT
+from notify.delivery.caps import Capped
 from notify.delivery.outbox import Outbox
 from notify.delivery.preferences import PreferenceCheck
 from notify.delivery.providers import NoProvider, Providers
@@ -229,7 +230,7 @@ class BasePipeline(ABC):
                     return self.providers.reserve(
                         notification, pinned=envelope.provider, on_trial=on_trial
                     )
-                except CannotSend as failure:
+                except (CannotSend, Capped) as failure:
                     return failure
                 except ReceiverBusy as busy:
                     age = (self.now() - envelope.retrying_since).total_seconds()

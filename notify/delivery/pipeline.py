@@ -38,6 +38,7 @@ from notify.core.outcomes import (
 from notify.core.person import Person
 from notify.core.record import State
 from notify.core.runs import EVENT, UNTIL_LABEL, EventKind
+from notify.delivery.caps import Capped
 from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, Requeue, Turn
 from notify.delivery.copies import Copies
 from notify.delivery.preferences import failure_after_leaving, has_left, quiet_hold
@@ -287,6 +288,8 @@ class Pipeline(BasePipeline):
         else:
             name = {"delay": "retry", "dead": "dead"}[step.do] if step else "next provider"
             kind, reason = outcome.kind, outcome.reason
+        if isinstance(outcome, Capped):
+            metrics.sms_capped.labels(outcome.country).inc()
         metrics.attempts.labels(*queue, attempt.provider, kind, reason).inc()
         metrics.attempt_seconds.labels(self.name, attempt.provider).observe(attempt.ms / 1000)
         self.log_step(

@@ -20,6 +20,7 @@ from dataclasses import replace
 from typing import Any, Final, cast
 
 from notify.config import ChannelSettings
+from notify.config.channels import SmsSettings
 from notify.config.providers import CallbackProvider, capable
 from notify.config.receipts import ReceiptScope, ReceiptSettings
 from notify.core.notification import Notification
@@ -32,6 +33,7 @@ from notify.core.outcomes import (
     Receipt,
 )
 from notify.core.segments import count
+from notify.delivery.caps import DestinationCaps
 from notify.delivery.health import Availability, ProviderHealth, ProviderStatus, describe
 from notify.delivery.receivers import ReceiverBusy, Receivers, Suppressed
 from notify.delivery.reservation import Reservation
@@ -128,6 +130,8 @@ class Providers:
         self._configured = settings.providers
         self._email_apis = {each.name for each in settings.providers if each.is_email_api}
         self._throttle = settings.throttle
+        caps = settings.caps if isinstance(settings, SmsSettings) else ()
+        self._caps = DestinationCaps(self._limits, caps)
         self.health.adopt(settings.providers)
 
     def problem(self, notification: Notification) -> str | None:
@@ -179,8 +183,20 @@ class Providers:
         can be used or the worker is stopping; a message ``on_trial`` waits twenty minutes for one
         first, unless a provider for other recipients is available. Raises ``ReceiverBusy`` if the
         recipient's own server gets nothing now, ``Suppressed`` if a limit finds the recipient
-        suppressed, ``CannotSend`` if no provider can send it, and ``LedgerUnavailable``.
+        suppressed, ``CannotSend`` if no provider can send it, ``Capped``, and
+        ``LedgerUnavailable``.
         """
+        # An attempt that may have arrived was counted already, and must not end as capped.
+        if not self._caps or pinned:
+            return self._reserve(notification, pinned, on_trial)
+        counted = self._caps.take(notification, self._suppression_key(notification))
+        try:
+            return replace(self._reserve(notification, pinned, on_trial), counted=counted)
+        except BaseException:
+            self._caps.give_back(counted)
+            raise
+
+    def _reserve(self, notification: Notification, pinned: str, on_trial: bool) -> Reservation:
         eligible = self._candidates(notification, pinned)
         if self._to_recipient.isdisjoint(eligible):
             return self._wait_for_provider(notification, eligible, pinned, on_trial)
@@ -281,7 +297,7 @@ class Providers:
         Returns commands for Redis, which the caller executes with the ledger's next write.
         """
         if isinstance(outcome, CannotSend) and not outcome.code:  # no request was made
-            self.release(reservation)
+            self.release(replace(reservation, counted=None))  # another provider may send it
             return ()
         failure = outcome if isinstance(outcome, DeliveryFailure) else None
         name, settings = reservation.name, self._settings[reservation.name]
@@ -310,6 +326,7 @@ class Providers:
     def release(self, reservation: Reservation) -> None:
         """Gives back a reservation under which nothing was sent. Never raises."""
         name = reservation.name
+        self._caps.give_back(reservation.counted)
         if reservation.receiver is not None:
             self._receivers.release(reservation.receiver)
         if reservation.trial:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from notify.delivery.caps import Counted
 from notify.delivery.receivers import ReceiverReservation
 from notify.limits import Granted
 from notify.providers import Provider
@@ -19,6 +20,8 @@ class Reservation:
     """Whether this is the one send that a half-open breaker lets through."""
     receiver: ReceiverReservation | None = None
     """Set if the request goes to the recipient's own server."""
+    counted: Counted | None = None
+    """Set if the SMS was counted in the caps for its country or prefix."""
 
     @property
     def name(self) -> str:

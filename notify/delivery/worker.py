@@ -171,8 +171,9 @@ def make_reloader(
 def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
     """Returns ``old`` with those parts of ``new`` that a running worker can adopt.
 
-    These are the retries, the throttle, and each provider's limits, breaker, weight and position.
-    Adding or removing a provider needs a restart, except that callbacks are added and replaced.
+    These are the retries, the throttle, the caps, and each provider's limits, breaker, weight and
+    position. Adding or removing a provider needs a restart, except that callbacks are added and
+    replaced.
     """
     both = (*old.providers, *new.providers)
     callbacks = {each.name: each for each in both if isinstance(each, CallbackProvider)}
@@ -187,8 +188,8 @@ def adoptable(old: ChannelSettings, new: ChannelSettings) -> ChannelSettings:
             for provider in wanted
         )
     providers += tuple(callbacks.values())
-    changes = {"retry": new.retry, "throttle": new.throttle, "providers": providers}
-    return old.model_copy(update=changes)
+    changes = {name: value for name, value in new if name in ("retry", "throttle", "caps")}
+    return old.model_copy(update=changes | {"providers": providers})
 
 
 def make_celery_worker(

@@ -5,6 +5,7 @@ Touches Redis, through ``notify.ledger.connection``, and no third-party package 
 
 from notify.limits.limits import Limits
 from notify.limits.values import (
+    CapWindow,
     Denied,
     Granted,
     Mode,
@@ -15,6 +16,7 @@ from notify.limits.values import (
 )
 
 __all__ = [
+    "CapWindow",
     "Denied",
     "Granted",
     "Limits",

@@ -23,6 +23,7 @@ from notify.errors import InvalidInput
 from notify.ledger.connection import Command, Script, SharedRedis
 from notify.limits import scripts
 from notify.limits.values import (
+    CapWindow,
     Denied,
     Granted,
     Mode,
@@ -205,6 +206,22 @@ class Limits:
             keys.append(unless)
         return float(self._run(scripts.THROTTLE, keys, *values)) / 1e6
 
+    def count_in(
+        self, windows: Sequence[CapWindow], id: str, *, unless: str
+    ) -> tuple[CapWindow | None, list[CapWindow]]:
+        """Counts a notification in all windows, or returns the first that is full.
+
+        An ``id`` is counted only once. The second result has the windows that did not have it yet.
+        """
+        keys = [*map(self._window_key, windows), unless]
+        values = [value for each in windows for value in (each.messages, _micros(each.per))]
+        full, *counted = self._run(scripts.COUNT_IN_WINDOWS, keys, id, *values)
+        return windows[full - 1] if full else None, [windows[number - 1] for number in counted]
+
+    def uncount(self, windows: Sequence[CapWindow], id: str) -> None:
+        """Takes a notification out of the windows in which ``count_in`` has counted it."""
+        self._redis.execute(*(Command("ZREM", self._window_key(each), id) for each in windows))
+
     def enter_receiver(
         self, url: str, *, lease: float, unless: str | None = None
     ) -> ReceiverPermit:
@@ -325,6 +342,11 @@ class Limits:
     def _keys(self, account: ProviderAccount, *names: str) -> list[str]:
         own = f"{self._prefix}:a:{account.channel}:{account.provider}"
         return [f"{own}:{name}" for name in names]
+
+    def _window_key(self, window: CapWindow) -> str:
+        """Leaves out the cap itself, so that raising it keeps the count."""
+        name = _hash(window.group, str(window.per), *sorted(window.priorities))
+        return f"{self._prefix}:cap:{name}"
 
     def _receiver_keys(self, url: str) -> list[str]:
         """Returns the keys of the URL's server and of the URL itself."""

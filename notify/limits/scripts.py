@@ -1,4 +1,4 @@
-"""The Lua scripts of the limits: pacing, breakers, receivers and throttles, in that order.
+"""The Lua scripts of the limits: pacing, breakers, receivers, throttles and caps, in that order.
 
 Times are microseconds. The first argument of every script is the present time, or empty for the
 Redis server's clock. A script whose last key is ``suppression`` may be called without it; if that
@@ -574,5 +574,30 @@ for k, span in pairs(longest) do
   redis.call('PEXPIRE', KEYS[k], string.format('%.0f', math.ceil(span / 1000)))
 end
 return 0
+"""
+)
+
+# KEYS: a sorted set of ids for each window, then the suppression. ARGV: the id, then each window's
+# cap and length. Returns the number of the first full window or 0, then the numbers of the windows
+# that did not have the id yet.
+COUNT_IN_WINDOWS: Final = Script(
+    _PRELUDE
+    + """
+local id, reply = ARGV[2], {0}
+if redis.call('EXISTS', KEYS[#KEYS]) == 1 then return reply end
+for w = 1, #KEYS - 1 do
+  local most, per = tonumber(ARGV[2 * w + 1]), tonumber(ARGV[2 * w + 2])
+  redis.call('ZREMRANGEBYSCORE', KEYS[w], '-inf', exact(now - per))
+  if not redis.call('ZSCORE', KEYS[w], id) then
+    if redis.call('ZCARD', KEYS[w]) >= most then return {w} end
+    reply[#reply + 1] = w
+  end
+end
+for i = 2, #reply do
+  local w = reply[i]
+  redis.call('ZADD', KEYS[w], exact(now), id)
+  keep(KEYS[w], tonumber(ARGV[2 * w + 2]))
+end
+return reply
 """
 )

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Literal, cast
+from typing import Literal, NamedTuple, cast
 
 Mode = Literal["enabled", "draining", "disabled"]
 BreakerState = Literal["closed", "open", "half_open"]
@@ -159,3 +159,12 @@ def read_state(reply: list[str]) -> ProviderState:
 
 def _instant(micros: float) -> datetime | None:
     return datetime.fromtimestamp(micros / 1e6, UTC) if micros else None
+
+
+class CapWindow(NamedTuple):
+    """At most ``messages`` of these priorities in any ``per`` seconds, to a country or prefix."""
+
+    group: str
+    priorities: frozenset[str]
+    per: float
+    messages: int

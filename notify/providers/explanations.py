@@ -277,6 +277,11 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "store an address for the person with notify person set, then replay it",
         _NOT_DELIVERED,
     ),
+    Reason.CAPPED: Explanation(
+        "the cap on SMS to its country or prefix was reached",
+        "if it is not part of an attack, raise the cap or wait until it has room, then replay it",
+        "sms-capped",
+    ),
     Reason.OPTED_OUT: Explanation(
         "the person has switched this category off, so nothing was sent",
         "nothing",

@@ -8,6 +8,7 @@ from notify.recipients.identity import canonical, destination, hash_recipient
 from notify.recipients.masking import mask
 from notify.recipients.phones import (
     Phone,
+    country_of,
     is_region,
     load_numbering_plans,
     national_digits,
@@ -19,6 +20,7 @@ __all__ = [
     "Phone",
     "canonical",
     "channel_of",
+    "country_of",
     "destination",
     "hash_recipient",
     "is_region",

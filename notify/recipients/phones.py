@@ -177,3 +177,19 @@ def national_digits(number: str) -> str:
     parsed = phonenumbers.parse(number)
     written = phonenumbers.format_number(parsed, phonenumbers.PhoneNumberFormat.NATIONAL)
     return "".join(filter(str.isdigit, written))
+
+
+def country_of(number: str) -> str:
+    """The ISO 3166 code of a number in E.164, or else its calling code, such as "+882".
+
+    Countries that share a calling code, as those of +1 do, are told apart by the next digits.
+    """
+    import phonenumbers
+
+    phonenumbers.enable_pattern_cache()
+    try:
+        parsed = phonenumbers.parse(number)
+    except phonenumbers.NumberParseException:
+        return "unknown"
+    region = phonenumbers.region_code_for_number(parsed) or ""
+    return region if region.isalpha() else f"+{parsed.country_code}"

@@ -146,6 +146,11 @@ class WorkerMetrics(ProcessMetrics):
             "Times that a workflow's files were invalid, so that runs used an earlier version",
             "template",
         )
+        self.sms_capped = self._counter(
+            "notify_sms_capped",
+            "SMS that were not sent because a cap for their country or prefix was reached",
+            "country",
+        )
         self.heartbeats = self._counter(
             "notify_heartbeats",
             "Heartbeats consumed, by result",

@@ -162,6 +162,20 @@ groups:
             may have arrived. The channel's send.unknown setting decides what happens next.
           runbook_url: "{{ $externalURL }}/user/notify/unknown-outcomes.md"
 
+      # A country's series begins with its first capped SMS, in which increase() sees nothing.
+      - alert: NotifySmsCapped
+        expr: >-
+          sum by (country) (increase(notify_sms_capped_total[15m])) > 0
+          or sum by (country) (notify_sms_capped_total
+          unless last_over_time(notify_sms_capped_total[1h] offset 15m)) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "SMS to {{ $labels.country }} are capped"
+          description: >-
+            A cap for a country or prefix is reached, by SMS pumping or by real traffic. Further SMS
+            to those numbers become dead letters, including real users' login codes.
+          runbook_url: "{{ $externalURL }}/user/notify/sms-capped.md"
+
       # A template's series begins with its first failure, in which increase() sees nothing.
       - alert: NotifyTemplateUnreadable
         expr: >-

@@ -56,6 +56,7 @@ SMS = (
     'profile = "generic-http"\nvalues.url = "${NOTIFY_SANDBOX_HTTP}/sms"\n'
     "takes_idempotency_key = true\n"
     '[providers.breaker]\nwindow = "10s"\nminimum = 5\nopen_for = "60s"\nlongest = "60s"\n'
+    '[[caps]]\nto = ["NG"]\nmessages = 0\nper = "1h"\n'
 )
 HOOKS = (
     '[[providers]]\nname = "hooks"\ntype = "profile"\n'
@@ -215,6 +216,7 @@ def test_each_alert_is_seen_firing(stage: Stage) -> None:
         stage.start(name)
     healthy(stage)
     a_template_breaks(stage)
+    an_sms_is_capped(stage)
     a_worker_stalls(stage)
     somebody_opts_out(stage)
     the_last_receipts_come(stage)
@@ -279,6 +281,11 @@ def a_template_breaks(stage: Stage) -> None:
         (config / "templates" / "code" / "sms.txt").write_text("{{")
         client.send(run)
     stage.witness.until("NotifyTemplateUnreadable", seconds=60)
+
+
+def an_sms_is_capped(stage: Stage) -> None:
+    stage.deployment.send(sms(recipient="+2348031234567"))
+    stage.witness.until("NotifySmsCapped", seconds=60)
 
 
 def a_worker_stalls(stage: Stage) -> None:

@@ -29,7 +29,7 @@ from notify.ledger.runs import FixedStep, Runs, RunState
 from notify.ledger.sessions import Sessions
 from notify.ledger.stream import RecordStream
 from notify.ledger.template_versions import TemplateVersions
-from notify.limits import Limits, ProviderAccount, Sample
+from notify.limits import CapWindow, Limits, ProviderAccount, Sample
 from notify.schedules.store import Schedules
 from tests.deployment import sms
 from tests.ledger.driver import ID, LedgerDriver
@@ -131,6 +131,7 @@ def fill_every_family(stores, driver):
     stores.limits.set_mode(ACCOUNT, "disabled", by="ada")
     throttle = ThrottleSettings(per_recipient=(Window(messages=1, per=600),))
     stores.limits.throttle("sms", sms().recipient, "d1", OWNER, throttle)
+    stores.limits.count_in([CapWindow("NG", frozenset(), 600, 1)], OWNER, unless="none")
     stores.ledger.holds.note(Envelope(notification=sms(id=OWNER), first_queued=now), now, 600)
     silence = stores.limits.report_receiver_command(URL, "silent")
     driver.raw.eval(silence.script, *silence.args[2:])

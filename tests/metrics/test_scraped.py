@@ -138,6 +138,7 @@ def test_nothing_is_counted_by_what_is_not_known_before() -> None:
     labels = {label for names in declared().values() for label in names}
     assert labels <= {
         "loop",
+        "country",  # one of about 250 codes
         "template",  # only the name of a folder on the worker's host
         *("channel", "priority", "provider", "outcome", "reason", "done", "why", "state"),
         *("queue", "role", "node", "kind", "version", "config", "rule"),

@@ -1,0 +1,68 @@
+"""Applies the caps on SMS for each country or prefix, which limit the cost of SMS pumping."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from notify.config.caps import DestinationCap
+from notify.core.notification import Notification
+from notify.core.outcomes import PermanentFailure, Reason
+from notify.core.times import duration_text
+from notify.errors import LedgerUnavailable
+from notify.limits import CapWindow, Limits
+from notify.recipients import canonical, country_of, load_numbering_plans
+
+
+class Capped(PermanentFailure):
+    """A cap is reached. The detail names no block of numbers, which may be most of a number."""
+
+    def __init__(self, cap: DestinationCap, group: str, country: str) -> None:
+        where = f"a block of numbers in {country}" if cap.digits else group
+        limit = f"{cap.messages} SMS per {duration_text(cap.per)}"
+        super().__init__(Reason.CAPPED, f"the cap of {limit} for {where} is reached")
+        self.country = country
+
+
+class Counted(NamedTuple):
+    """The windows in which a notification has just been counted."""
+
+    id: str
+    windows: Sequence[CapWindow]
+
+
+class DestinationCaps:
+    """Counts each SMS before it reserves anything of a provider's limits. Thread-safe."""
+
+    def __init__(self, limits: Limits, caps: Sequence[DestinationCap]) -> None:
+        self._limits = limits
+        self._caps = caps
+        if caps:
+            load_numbering_plans()  # now, and not on the event loop
+
+    def __bool__(self) -> bool:
+        return bool(self._caps)
+
+    def take(self, notification: Notification, suppression_key: str) -> Counted | None:
+        """Counts an SMS in all of its windows, or in none.
+
+        A suppressed recipient is not counted. Raises ``Capped`` and ``LedgerUnavailable``.
+        """
+        number = canonical(notification.channel, notification.recipient)
+        country = country_of(number)
+        caps = {
+            CapWindow(group, frozenset(cap.priorities), cap.per, cap.messages): cap
+            for cap in self._caps
+            for group in cap.groups(number, country, notification.priority)
+        }
+        if not caps:
+            return None
+        full, counted = self._limits.count_in(list(caps), notification.id, unless=suppression_key)
+        if full:
+            raise Capped(caps[full], full.group, country)
+        return Counted(notification.id, counted) if counted else None
+
+    def give_back(self, counted: Counted | None) -> None:
+        """Takes back the count of an SMS that was not sent after all. Never raises."""
+        if counted is not None:
+            with suppress(LedgerUnavailable):
+                self._limits.uncount(counted.windows, counted.id)

@@ -31,6 +31,7 @@ PLACEHOLDERS = frozenset(
 # Placeholders that only the channel push fills.
 PUSH_PLACEHOLDERS = frozenset(
     {"link", "collapse_key", "push.data", "push.apns", "push.browser", "push.topic"}
+    | {"push.apns_priority", "push.urgency"}
 )
 # The keys of a table that is optional, or that is repeated with the placeholders of an item.
 IF, EACH = "{if}", "{each}"
@@ -429,6 +430,9 @@ class ResponseSpec(Strict):
     """The JSON path of the number of seconds to wait, used if no header gives it."""
     retry_after_ms: str | None = Field(default=None, min_length=1)
     """Like retry_after, for a number of milliseconds."""
+    gone_since_ms: str | None = Field(default=None, min_length=1)
+    """For push: the JSON path of the time since which a token is invalid, in milliseconds since
+    1970. A device that was registered later is not suppressed."""
     retry_after_header: HeaderName | None = None
     """The only header to trust for that delay."""
     retry_after_first: bool = False
@@ -499,6 +503,8 @@ class ReceiptSpec(Strict):
     unsubscribes: tuple[EventValues | Scalar, ...] = ()
     # Bounces with these values and without a failure status are automatic replies.
     auto_replies: tuple[EventValues, ...] = ()
+    # Bounces with these values were never sent, and suppress nobody.
+    not_tried: tuple[EventValues, ...] = ()
     # The codes that only classify a mail server's reply. If the event quotes it, the reply decides.
     bounce_classes: tuple[Scalar, ...] = ()
     # Instead of answers.codes, for a vendor whose receipts have codes of their own.

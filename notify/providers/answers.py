@@ -95,6 +95,7 @@ class ParsedBody:
     id: str = ""
     wait: str = ""
     parts: int | None = None
+    gone_since_ms: int | None = None
     accepted: tuple[bool, ...] = ()
     """For each part of a long SMS, whether its code is a success."""
 
@@ -128,6 +129,8 @@ def classify(
         code = str(parsed.code) if isinstance(parsed.code, int | str) else ""
         if code.isascii() and 0 < len(code) <= MAX_CODE_LENGTH and may_quote(code):
             failure.code = code
+    if failure is not None and failure.suppress:
+        failure.gone_since_ms = parsed.gone_since_ms
     if failure is not None and any(parsed.accepted):
         return _partly_accepted(failure, parsed.accepted, is_listed=listed is not None)
     return failure
@@ -306,12 +309,14 @@ def _read_fields(response: Response, answers: ResponseSpec) -> ParsedBody:
         milliseconds = find(value, answers.retry_after_ms)
         if type(milliseconds) is int and milliseconds >= 0:
             wait = min(milliseconds, MAX_WAIT * 1000) / 1000
+    gone_since = find(value, answers.gone_since_ms) if answers.gone_since_ms else None
     return ParsedBody(
         code=code,
         message=message if isinstance(message, str) else "",
         id=id if PROVIDER_ID.fullmatch(id) else "",
         wait=str(wait) if isinstance(wait, str | int | float) else "",
         parts=read_parts(value, answers.parts),
+        gone_since_ms=gone_since if type(gone_since) is int and gone_since > 0 else None,
         accepted=accepted,
     )
 

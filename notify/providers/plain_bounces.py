@@ -24,6 +24,9 @@ _BOUNCE_SUBJECT: Final = phrases(
     "returned mail",
     "failure (?:notice|delivery)",
     "mail (?:system error|failure)",
+    "(?:not|t|unable to|failed to) (?:be |been )?deliver*",
+    "(?:user|recipient|address|mailbox) (?:is )?(?:unknown|not found)",
+    "(?:unknown|no such) (?:user|recipient|mailbox)",
 )
 _FAILED: Final = phrases(
     "undeliver*",

@@ -3,11 +3,13 @@
 from base64 import urlsafe_b64encode
 from dataclasses import replace
 from hashlib import sha256
-from typing import Any
+from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 from notify.core.notification import Notification
 from notify.providers.http import Request
+
+_URGENCIES: Final = {"urgent": "high", "normal": "normal", "bulk": "low"}
 
 
 def push_values(notification: Notification) -> dict[str, Any]:
@@ -23,6 +25,8 @@ def push_values(notification: Notification) -> dict[str, Any]:
         "push.apns": content.for_apns(),
         "push.browser": content.for_browser(),
         "push.topic": topic,
+        "push.apns_priority": "5" if notification.priority == "bulk" else "10",
+        "push.urgency": _URGENCIES[notification.priority],
     }
 
 

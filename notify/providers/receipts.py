@@ -165,6 +165,9 @@ def read_receipt(
         if automatic and state is ReceiptState.UNDELIVERED and not (reply and reply.code):
             state = ReceiptState.PENDING
             failure = DeliveryFailure(Reason.REFUSED, "an automatic reply, such as out of office")
+        elif any(has_values(event, each) for each in spec.not_tried):
+            detail = "the provider did not try to send to this address"
+            failure = DeliveryFailure(Reason.RECIPIENT_REFUSED, detail, code=failure.code)
     undelivered = state is ReceiptState.UNDELIVERED
     suppress = state is ReceiptState.OPTED_OUT or (undelivered and failure.suppress)
     return DeliveryReceipt(

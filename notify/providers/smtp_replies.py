@@ -180,6 +180,8 @@ _NO_SUCH_ADDRESS: Final = phrases(
     f"{_ADDRESSEE}(?: (?:name|recipient|is|was))*"
     " (?:unknown|not (?:found|known|exists?)|does(?: not|n t) exist|no longer exists)",
     "no mailbox (?:here|by that name|found)",
+    f"{_ADDRESSEE} (?:does(?: not|n t) have|has no) ... account",
+    "not (?:listed|found) in ... (?:directory|address book)",
     "resolver adr (?:ex)?recip(?:ient)?notfound",
     "(?:no such|unknown) (?:domain|host)",
     "(?:domain|host)(?: name)? (?:unknown|not found|does(?: not|n t) exist)",
@@ -369,7 +371,7 @@ RULES: Final = (
             "blocked (?:using|see)",
             "(?:in (?:a|the|our)|on our) (?:black|block) ?list",
             "black ?listed",
-            "listed (?:at|by|in|on)",
+            "(?<!not )listed (?:at|by|in|on)",
             "(?:black|bad|banned|invalid|dynamic|unauthori[sz]ed) (?:sender |sending )?ips?",
             "ips? ... (?:block*|black*|banned|reject*|hangup|listed|spamhaus)",
             "ip based",

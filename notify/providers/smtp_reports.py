@@ -5,7 +5,7 @@ from typing import Final
 
 from notify.core.outcomes import DeliveryFailure, Reason
 from notify.providers.explanations import enhanced_code, enhanced_meaning
-from notify.providers.smtp_replies import SmtpStage, judge
+from notify.providers.smtp_replies import NO_MAILBOX, SmtpStage, judge
 
 _MAX_EXAMINED: Final = 4000
 # A basic code stands alone, unlike the digits in a host name, a size or a time.
@@ -20,6 +20,11 @@ AFTER_RCPT: Final = re.compile(
 )
 # The exact replies of the spam filters of Docomo and au, which they give after DATA.
 _FILTERED: Final = re.compile(r"550[-:' ]+Unknown user [^\s<@]+@|550:? : User unknown")
+# Only a bounce's own words count. In an SMTP reply, the account may be the one we log in to.
+_DISABLED: Final = re.compile(
+    r"(?i)\b(?<!your )(?<!sender )(?:account|mailbox|user)(?:\s+(?:is|was|has|been|now)){0,3}"
+    r"\s+(?:disabled|discontinued|deactivated)\b(?!\s+temporar)"
+)
 _ADDRESS: Final = re.compile(r"(?<![^\s<(])[^\s<(@]*@[^\s>)]*")
 
 
@@ -39,6 +44,8 @@ def judge_report(text: str, *, status: str = "", recipient: str = "") -> Deliver
     # Sendmail reports any 553 as 5.1.3, a bad address, even one that is about a blocklist.
     vague = bool(basic) and reported == "5.1.3"
     status = quoted or reported
+    if not (basic or status) and _DISABLED.search(text):
+        return DeliveryFailure(NO_MAILBOX.reason, "the mailbox is disabled", suppress=True)
     temporary = status.startswith("4") or bool(basic and basic[1].startswith("4"))
     code = 450 if temporary else int(basic[1]) if basic else 550
     # Content and policy are usually checked at the end.

@@ -111,7 +111,7 @@ POSTMARK = {"MessageID": "m", "RecordType": "SubscriptionChange"}
         ("sendgrid-api", {"notify_id": "n", "event": "spamreport"}, False),
         ("mailgun", mailgun(event="unsubscribed"), True),
         ("mailgun", mailgun(severity="permanent", reason="suppress-unsubscribe"), True),
-        ("mailgun", mailgun(severity="permanent", reason="suppress-bounce"), False),
+        ("mailgun", mailgun(severity="permanent", reason="suppress-complaint"), False),
         ("mailgun", mailgun(event="complained"), False),
         ("postmark", {"MessageID": "m", "Type": "Unsubscribe"}, True),
         (

@@ -71,6 +71,7 @@ def effects(mail, settings):
         ("failed", "5.0.0", "550 No such user here", ("undelivered", "5.0.0", True)),
         ("failed", "5.4.4", "Host or domain name not found", ("undelivered", "5.4.4", True)),
         ("failed", "5.0.0", f"550 Unknown user {ADA}", ("undelivered", "5.0.0", False)),
+        ("error", "5.2.2", "552 Full", ("undelivered", "5.2.2", False)),
         ("failed", "5.2.2", "552 Full", ("undelivered", "5.2.2", False)),
         ("failed", "5.1.1", "552 5.1.1 Over quota", ("undelivered", "5.1.1", False)),
         ("failed", "5.1.1", "550 Client host blocked", ("undelivered", "5.1.1", False)),
@@ -189,11 +190,23 @@ This is only a warning; the server will keep trying."""
         (f"{ADA}: 550 Rejected\n\nTip: perhaps the address does not exist.", "undelivered", False),
         ("550 5.1.1 User unknown", "undelivered", True),
         (WARNING, "pending", False),
+        (QMAIL.format("This user doesn't have a yahoo.com account [0]"), "undelivered", True),
+        (QMAIL.format("This account has been disabled or discontinued."), "undelivered", True),
+        (QMAIL.format("User ada not listed in Domino Directory"), "undelivered", True),
+        (QMAIL.format("Your account has been disabled."), "undelivered", False),
+        (QMAIL.format("The mailbox is disabled temporarily."), "undelivered", False),
     ],
 )
 def test_a_bounce_in_plain_text(settings, original, text, state, suppress):
     receipt = read(plain(original, text), settings)
     assert (receipt.state, receipt.suppress) == (state, suppress)
+
+
+@pytest.mark.parametrize("subject", ["Mail could not be delivered", "User unknown"])
+def test_a_bounce_from_an_ordinary_sender_is_known_by_its_subject(settings, original, subject):
+    head = f"From: gateway@example.net\nSubject: {subject}\n"
+    receipt = read(plain(original, f"{ADA}: 550 5.1.1 Who?", head), settings)
+    assert (receipt.state, receipt.suppress) == ("undelivered", True)
 
 
 def test_the_original_may_be_quoted_or_encoded(settings, original):

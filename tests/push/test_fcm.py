@@ -98,9 +98,13 @@ def test_the_requests_are_those_of_the_sdk(google, sdk_send, target):
             headers={
                 "apns-expiration": f"{NOW.timestamp() + 3600:.0f}",
                 "apns-collapse-id": "order 7",
-            }
+                "apns-priority": "10",
+            },
+            payload=messaging.APNSPayload(messaging.Aps(sound="default")),
         ),
-        webpush=messaging.WebpushConfig(headers={"TTL": "3600", "Topic": topic}),
+        webpush=messaging.WebpushConfig(
+            headers={"TTL": "3600", "Topic": topic, "Urgency": "normal"}
+        ),
     )
 
     ours, theirs = google.messages
@@ -145,8 +149,14 @@ def test_a_plain_message_has_no_empty_fields_and_lives_for_28_days(google, expir
         "token": FCM_TOKEN,
         "notification": {"body": CONTENT["body"]},
         "android": {"priority": "normal", "ttl": "2419200s"},
-        "apns": {"headers": {"apns-expiration": f"{NOW.timestamp() + 2419200:.0f}"}},
-        "webpush": {"headers": {"TTL": "2419200"}},
+        "apns": {
+            "headers": {
+                "apns-expiration": f"{NOW.timestamp() + 2419200:.0f}",
+                "apns-priority": "5",
+            },
+            "payload": {"aps": {"sound": "default"}},
+        },
+        "webpush": {"headers": {"TTL": "2419200", "Urgency": "low"}},
     }
 
 

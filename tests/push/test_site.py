@@ -9,6 +9,8 @@ import pytest
 
 from notify import Client, InvalidNotification
 from notify.batches.replay_rules import ReplayEdits
+from notify.core.person import person_key
+from notify.ledger.consent.people import PersonUpdate
 from notify.operations.heartbeat import heartbeat
 from notify.providers.web_push import public_key
 from notify.stores import Stores
@@ -82,6 +84,21 @@ def test_a_dead_device_is_suppressed_and_its_token_is_never_shown(site, kind):
     assert all(shown)
     for text in (*shown, *(process.text() for process in site.processes)):
         assert token_of(address) not in text
+
+
+@pytest.mark.parametrize(("year", "suppressed"), [(2017, False), (2117, True)])
+def test_a_device_that_was_registered_after_apples_timestamp_stays(site, year, suppressed):
+    address = new_device("ios")
+    gone = {
+        "reason": "Unregistered",
+        "timestamp": int(datetime(year, 1, 1, tzinfo=UTC).timestamp() * 1000),
+    }
+    site.sandbox.script(address, Answer(status=410, body=json.dumps(gone)))
+    with Stores(site.settings) as stores:
+        stores.people.update(PersonUpdate(key=person_key(address), register=[address]), by="app")
+        site.send(notification := push(address))
+        assert site.until_settled(notification.id).attempts[-1]["reason"] == "recipient_refused"
+        assert (stores.suppressions.get("push", address) is not None) == suppressed
 
 
 def test_a_status_alone_does_not_suppress_a_phone(site):

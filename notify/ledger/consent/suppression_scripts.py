@@ -85,6 +85,18 @@ return {redis.call('GET', KEYS[2]) or '', unpack(redis.call('HGETALL', KEYS[1]))
 
 ADD: Final = Script(_PRELUDE + "return suppress(unpack(ARGV, 3))")
 
+# Adds nothing if the device was registered after the time ARGV[4]. ARGV[3] is the keys' prefix, and
+# ``person_scripts`` describes the two hashes.
+ADD_UNLESS_RENEWED: Final = Script(
+    _PRELUDE
+    + """
+local owner = redis.call('HGET', ARGV[3] .. ':device:' .. recipient_key, 'owner')
+local device = owner and redis.call('HGET', ARGV[3] .. ':person:' .. owner, 'd:' .. recipient_key)
+if device and tonumber(string.match(device, '^%d+')) > tonumber(ARGV[4]) then return {} end
+return suppress(unpack(ARGV, 5))
+"""
+)
+
 # KEYS[7] remembers that it has run.
 ADD_ONCE: Final = Script(
     _PRELUDE

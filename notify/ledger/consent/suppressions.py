@@ -265,14 +265,25 @@ class SuppressionList:
         channel, recipient, settings = notification.channel, notification.recipient, self._endpoints
         unreported = channel == _WEBHOOK and settings.report_channel is not None
         if failure.suppress:
-            return self.add(
+            reason, source = str(failure.reason), provider[:32]
+            by = "".join(filter(str.isprintable, failure.detail))[:64]
+            if failure.gone_since_ms is None:
+                return self.add(
+                    channel, recipient, reason=reason, source=source, by=by, unreported=unreported
+                )
+            since = self._prefix, failure.gone_since_ms * 1000
+            added = self._command(
+                scripts.ADD_UNLESS_RENEWED,
                 channel,
                 recipient,
-                reason=str(failure.reason),
-                source=provider[:32],
-                by="".join(filter(str.isprintable, failure.detail))[:64],
-                unreported=unreported,
+                *since,
+                recipient,
+                reason,
+                source,
+                by,
             )
+            self._replication.confirm(self._prefix, added)
+            return self._read_added(channel, recipient, added.reply)
         if channel != _WEBHOOK or failure.reason in _OUR_FAULTS:
             return None
         threshold = int(settings.give_up_after * 1e6), settings.minimum_failures

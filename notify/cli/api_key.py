@@ -17,6 +17,10 @@ from notify.operations.api_keys import check_name_is_free, create_key, revoke_ke
 
 _COLUMNS: Final = ("id", "name", "state", "scopes", "channels", "priorities", "rate", "expires")
 _OTHER_HOSTS: Final = f"If other hosts serve the API, copy {KEYS_FILE} to them."
+_PEOPLE_UNLIMITED: Final = (
+    "--channel and --rate limit only sending. The scope people reads and changes every person's"
+    " addresses and inbox, at any rate"
+)
 _MAX_DAYS: Final = 3660
 
 
@@ -111,6 +115,8 @@ def create(context: Context, /, name: str, like: str | None, **options: Any) -> 
     except (ConfigError, StoreUnavailable) as error:
         # Keys can be created before the archive is set up, and while it is down.
         echo(f'notify: warning: cannot check whether a batch is named "{name}": {error}', err=True)
+    if "people" in values["scopes"] and (values.get("channels") or values.get("rate")):
+        echo(f"notify: warning: {_PEOPLE_UNLIMITED}", err=True)
     id, token = create_key(directory, **values)
     echo(token)
     shown = f"Key {id} of {name} is shown only this once. It works within 5 seconds."

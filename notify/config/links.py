@@ -16,12 +16,15 @@ from pydantic import AfterValidator, Field, SecretStr, model_validator
 
 from notify.config.preference_page import PageTexts
 from notify.config.types import BaseUrl, LanguageKey, RandomSecret, Strict
+from notify.core.person import person_key
 from notify.core.recipient_syntax import unsubscribe_problem
 
 LINKS_PATH: Final = "/p"
 """Where ``notify api`` serves the links."""
 LINKS_SECRET: Final = "links-secret"
 """The file in the folder ``secrets`` that ``notify init`` and the installer create."""
+TEST_PERSON: Final = person_key("")
+"""The person in a test key's links. Nobody has the empty id, and nothing is stored for it."""
 Purpose = Literal["preferences", "inbox"]
 
 _NO_CATEGORY: Final = "-"

@@ -17,6 +17,7 @@ from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.request import SendRequest
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
 from notify.recipients import canonical, read_recipient
+from notify.templates.links import break_links, mark
 
 # Operators cancel and replay by these labels, and trust that Notify has set them.
 _RESERVED_LABELS: Final = (BATCH, IN_BATCH, REPLAY, SCHEDULE, "planned", "callback")
@@ -45,6 +46,8 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
     for name in (*_RESERVED_LABELS, *_RUN_LABELS, APPLICATION_LABEL):
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
+    if key.templates is not None:
+        request = _with_harmless_name(request)
     return replace(
         request,
         id=_checked_id(key, request.id),
@@ -65,6 +68,14 @@ def _authorize_email_fields(request: SendRequest, key: ApiKey) -> None:
     if sender is not None and not allows_sender(key.senders, sender):
         names = f"only {', '.join(key.senders)}" if key.senders else "none"
         raise NotAllowed(f"sender: the key may use {names}")
+
+
+def _with_harmless_name(request: SendRequest) -> SendRequest:
+    """A display name is usually typed at sign-up, so it is as untrusted as a template's value."""
+    if request.recipient_name:
+        check_encodable("recipient_name", request.recipient_name)
+        return replace(request, recipient_name=break_links(mark(request.recipient_name)))
+    return request
 
 
 def require_listed(field: str, value: str | None, allowed: tuple[str, ...] | None) -> None:

@@ -95,3 +95,9 @@ def test_an_error_in_the_file_stops_no_channel_and_no_other_key(
     keys_file().write_text("[broken")
     assert load_settings().channel("sms")
     assert (offline(*CREATE, "--scope", "send").code, keys_file().read_text()) == (3, "[broken")
+
+
+@pytest.mark.parametrize("limit", [("--channel", "sms"), ("--rate", "6/m"), ()])
+def test_limits_that_do_not_cover_the_scope_people_are_pointed_out(offline, limit):
+    ran = offline("api-key", "create", "shop", "--scope", "people", *limit)
+    assert (ran.code, "limit only sending" in ran.err) == (0, bool(limit))

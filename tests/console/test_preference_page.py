@@ -10,6 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 from notify.config import load_settings
+from notify.config.links import TEST_PERSON
 from notify.core.person import person_key
 from notify.ledger.consent.people import PersonUpdate
 from notify.stores import Stores
@@ -178,6 +179,23 @@ def test_a_post_without_a_known_request_changes_nothing(site, url, people, key):
 
 
 @pytest.mark.promise
+def test_opting_in_is_limited_and_opting_out_never_is(url, people, key):
+    on = {"action": "save", "news.email.was": "off", "news.email": "on"}
+    off = {"action": "save", "news.email.was": "on"}
+    with httpx.Client() as client:
+        statuses = [client.post(url, data=form).status_code for form in [on, off] * 32]
+        assert statuses == [200, 200] * 30 + [429, 200] * 2
+        both = client.post(url, data=on | {"comments.email.was": "on"})
+    assert (both.status_code, int(both.headers["Retry-After"]) > 0) == (429, True)
+    assert chosen(people, key) == {("news", "*"): False, ("comments", "*"): False}
+
+
+def test_the_link_of_a_test_key_stores_nothing(site, people):
+    url = site.settings.links.preferences_url(TEST_PERSON, "news")
+    assert httpx.post(url, data=ONE_CLICK).status_code == 200
+    assert chosen(people, TEST_PERSON) == {}
+
+
 def test_a_forged_token_reveals_nothing_and_changes_nothing(site, url, people, key):
     people.update(PersonUpdate(key=key, id="ada", fields={"language": "de"}), by="shop")
     forged = [

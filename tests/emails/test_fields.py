@@ -281,3 +281,19 @@ def test_what_a_key_that_is_limited_to_templates_may_add(field):
             authorize(request, key, Settings())
     else:
         assert getattr(authorize(request, key, Settings()), field) == EACH_FIELD[field]
+
+
+@pytest.mark.parametrize(
+    ("templates", "name", "sent"),
+    [
+        (["code"], "Locked, see https://example.org/x", "Locked, see https:/ /example. org/x"),
+        (["code"], "J.Smith", "J.Smith"),
+        (None, "Example.org", "Example.org"),
+    ],
+)
+def test_a_key_that_is_limited_to_templates_sends_no_link_in_a_name(templates, name, sent):
+    key = ApiKey(name="shop", scopes=["send"], sha256="0" * 64, templates=templates)
+    request = SendRequest(
+        id="1", channel="email", recipient="ada@example.com", template="code", recipient_name=name
+    )
+    assert authorize(request, key, Settings()).recipient_name == sent

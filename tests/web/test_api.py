@@ -116,6 +116,17 @@ def test_a_text_is_found_by_its_recipient_as_delivered(shop: Application, site: 
     assert site.ledger.admission("shop:first") is None
 
 
+@pytest.mark.parametrize(
+    ("header", "prefix"), [("/notify", "/notify"), ("/a/b/", "/a/b"), ("//evil.example", "")]
+)
+def test_the_apis_own_urls_have_the_proxys_prefix(shop: Application, header, prefix) -> None:
+    headers = {"X-Forwarded-Prefix": header}
+    answer = shop.call("POST", "notifications", TEXT | {"id": "prefixed"}, headers=headers)
+    assert answer.headers["Location"] == f"{prefix}/v1/notifications/shop:prefixed"
+    document = shop.call("GET", "openapi.json", headers=headers).json()
+    assert [each["url"] for each in document["servers"]] == [prefix or "/"]
+
+
 def test_it_is_queued_at_once_and_a_repeat_is_told(shop: Application, site: Deployment) -> None:
     before = site.ready("sms", "urgent")
     assert shop.send("17", priority="urgent").status_code == 202

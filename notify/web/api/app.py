@@ -25,7 +25,8 @@ from notify.web.api.problems import answer_with_problems
 from notify.web.preferences import routes as preferences
 from notify.web.services import Services
 
-_DESCRIPTION: Final = """Sends SMS, email and webhooks, and reports their delivery status.
+_DESCRIPTION: Final = """Sends SMS, email, push notifications, inbox items and webhooks, to
+addresses or to people, and reports their delivery status.
 
 Give each notification an id. Retrying a request is then always safe: it is delivered once.
 Errors are problem details (RFC 9457), whose `type` is the path of a page that says what to do.
@@ -40,10 +41,8 @@ def build_api(services: Services) -> FastAPI:
         version="1",
         description=_DESCRIPTION,
         servers=[{"url": "/", "description": "The server that this document came from."}],
-        openapi_url="/v1/openapi.json",
-        # These pages would load their scripts from the internet; `docs` replaces them.
-        docs_url=None,
-        redoc_url=None,
+        # FastAPI's pages would load their scripts from the internet; `docs` replaces them.
+        openapi_url=None,
         # A redirect would not know the scheme that the proxy speaks.
         redirect_slashes=False,
         generate_unique_id_function=lambda route: route.name,

@@ -1,4 +1,4 @@
-"""``GET /v1/docs``: the OpenAPI document as one page, without scripts or other resources."""
+"""The OpenAPI document: as JSON, and as one page without scripts or other resources."""
 
 import json
 from collections.abc import Mapping
@@ -6,10 +6,12 @@ from functools import cache
 from typing import Any, Final
 
 from fastapi import APIRouter, FastAPI, Request
-from fastapi.responses import HTMLResponse
+from fastapi.responses import HTMLResponse, JSONResponse
 from jinja2 import Environment, PackageLoader
 from markdown_it import MarkdownIt
 from markupsafe import Markup
+
+from notify.web.api.prefix import PREFIX_HEADER, path_prefix
 
 router = APIRouter(include_in_schema=False)
 
@@ -24,6 +26,13 @@ _LIMITS: Final = {
     "maxProperties": "at most {} entries",
 }
 Schema = Mapping[str, Any]
+
+
+@router.api_route("/v1/openapi.json", methods=["GET", "HEAD"])
+def show_document(request: Request) -> JSONResponse:
+    document = request.app.openapi()
+    server = document["servers"][0] | {"url": path_prefix(request) or "/"}
+    return JSONResponse(document | {"servers": [server]}, headers={"Vary": PREFIX_HEADER})
 
 
 @router.get("/v1/docs")

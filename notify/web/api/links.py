@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from fastapi import APIRouter, Response
 from pydantic import BaseModel, ConfigDict
 
+from notify.config.links import TEST_PERSON
 from notify.core.person import person_key
 from notify.web.api.access import KeyedRoute, PeopleKey
 from notify.web.api.person_paths import PersonId
@@ -33,8 +34,7 @@ async def create_links(
 ) -> PersonLinks:
     """Returns a person's links. The person need not be stored, and nothing is changed."""
     settings = services.settings
-    # A test key must not reach real people, and nobody has the empty id.
-    person = person_key("" if key.test or key.isolated else id)
+    person = TEST_PERSON if key.test or key.isolated else person_key(id)
     preferences_url = settings.links.preferences_url(person)
     if preferences_url is None:
         raise ProblemError("misconfigured", "Links need the table [links] in notify.toml")

@@ -28,6 +28,7 @@ from notify.web.api.models import (
     NewNotification,
     Problem,
 )
+from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import RETRY_AFTER, ProblemError, documented, problem_of
 from notify.web.services import ServicesDep
 
@@ -83,7 +84,7 @@ async def send_notification(new: NewNotification, request: Request) -> Response:
     return Response(
         accepted.model_dump_json(),
         200 if accepted.duplicate else 202,
-        headers | {"Location": f"{router.prefix}/{accepted.id}"},
+        headers | {"Location": f"{path_prefix(request)}{router.prefix}/{accepted.id}"},
         "application/json",
     )
 

@@ -6,6 +6,7 @@ because emails are forwarded.
 
 import hashlib
 import logging
+import math
 import re
 import time
 from base64 import b64encode
@@ -21,7 +22,7 @@ from fastapi.responses import HTMLResponse, PlainTextResponse
 from jinja2 import Environment, PackageLoader
 from markupsafe import Markup
 
-from notify.config.links import LINKS_PATH, Link
+from notify.config.links import LINKS_PATH, TEST_PERSON, Link
 from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
@@ -37,6 +38,7 @@ router = APIRouter(prefix=LINKS_PATH, include_in_schema=False, max_body_size=262
 _BY_PAGE: Final = "recipient (preference page)"
 _BY_ONE_CLICK: Final = "recipient (one-click unsubscribe)"
 _MAX_FIELDS: Final = 4000
+_OPT_INS_PER_HOUR: Final = 30
 _STYLE: Final = (files(__package__) / "page.css").read_text(encoding="utf-8")
 # Some mail clients send this without the content type of a form, or with a line break.
 _ONE_CLICK: Final = re.compile(rb"\s*List-Unsubscribe=One-Click\s*", re.IGNORECASE)
@@ -102,17 +104,45 @@ def _requested_change(
 def _respond(
     request: Request, services: Services, link: Link, change: tuple[Choices, str] | None
 ) -> Response:
-    people = services.stores.people
-    if change and change[0]:
-        person = people.set_preferences(link.person, change[0], by=change[1])
+    people, (choices, by) = services.stores.people, change or ({}, "")
+    wait = _wait_before_opting_in(services, link, choices)
+    if wait:
+        choices = _only_opt_outs(choices)
+    if choices and link.person != TEST_PERSON:
+        person = people.set_preferences(link.person, choices, by=by)
     else:
         person = people.get_by_key(link.person)
+    if wait:
+        response = _render(request, services, 429, person, problem="unavailable")
+        response.headers["Retry-After"] = str(math.ceil(wait))
+        return response
     shown = sections(services.settings.categories, _offered_channels(services), person)
     optional = (each for each in shown if not each.category.required)
     linked = next((each for each in optional if each.name == link.category), None)
     return _render(
         request, services, 200, person, sections=shown, linked=linked, saved=bool(change)
     )
+
+
+def _wait_before_opting_in(services: Services, link: Link, choices: Choices) -> float:
+    """Limits how often a person switches something on, because each change is stored permanently.
+
+    That also limits the opt-outs that change anything, without ever refusing one.
+    """
+    if not any(on for channels in choices.values() for on in channels.values()):
+        return 0.0
+    allowance = services.stores.admissions.take_tokens(
+        f"/p/{link.person}", 1, rate=_OPT_INS_PER_HOUR / 3600, burst=_OPT_INS_PER_HOUR
+    )
+    return allowance.wait if allowance and not allowance.granted else 0.0
+
+
+def _only_opt_outs(choices: Choices) -> Choices:
+    off = {
+        category: {channel: on for channel, on in channels.items() if not on}
+        for category, channels in choices.items()
+    }
+    return {category: channels for category, channels in off.items() if channels}
 
 
 def _offered_channels(services: Services) -> dict[str, list[str]]:

@@ -4,7 +4,7 @@ import click
 
 from notify.cli.context import Context, echo, json_option, pass_context
 from notify.cli.tables import show_rows
-from notify.config import ProfileProvider, load_settings, settings_directory
+from notify.config import ProfileProvider, SmtpProvider, load_settings, settings_directory
 from notify.config.toml_files import misnamed_files
 from notify.config.users import read_users
 from notify.delivery.stopping import stop_problem
@@ -14,7 +14,7 @@ from notify.operations.push_keys import push_key_problems
 from notify.schedules.files import read_folder
 from notify.schedules.schedule import Schedule
 from notify.templates import check_templates
-from notify.workflows.checks import check_workflows
+from notify.workflows.checks import check_workflows, workflow_warnings
 
 
 @click.group()
@@ -57,9 +57,9 @@ def check(context: Context) -> None:
         if problem := stop_problem(settings, channel):
             echo(f"warning: {problem}")
         for provider in settings.channel(channel).providers:
-            if isinstance(provider, ProfileProvider) and provider.suggestion:
+            if isinstance(provider, ProfileProvider | SmtpProvider) and provider.suggestion:
                 echo(f"warning: provider {provider.name}: {provider.suggestion}")
-    for problem in libcurl_problems(settings):
+    for problem in (*libcurl_problems(settings), *workflow_warnings(settings)):
         echo(f"warning: {problem}")
     if context.templates.names():
         echo(f"templates are valid: {', '.join(context.templates.names())}")

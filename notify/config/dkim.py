@@ -78,7 +78,8 @@ class DkimSettings(Strict):
     selector: Selector
     """The selector. Publish the public key as a TXT record at SELECTOR._domainkey.DOMAIN."""
     key_file: KeyFile
-    """The private key: RSA of at least 1024 bits (2048 are usual) or Ed25519, in PEM."""
+    """The private key: RSA of at least 1024 bits (2048 are usual) or Ed25519, in PEM. Gmail and
+    Outlook verify only RSA."""
 
     @property
     def key(self) -> SigningKey:

@@ -63,6 +63,9 @@ from notify.core.email_features import FEATURES, features_of
 from notify.core.notification import Notification
 from notify.core.outcomes import CannotSend, no_provider_can_send
 
+_LOCAL_CONTACT = re.compile(
+    r"(?i)(?:@|://)(?:[^./:?]*|127[0-9.]+|[^/:?]*\.(?:localhost|local|internal))(?:[/:?]|$)"
+)
 HTTP = re.compile(r"https?://[^/?#]+", re.IGNORECASE)
 ProviderName = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,31}$")]
 TopicArn = Annotated[str, Field(pattern=r"^arn:aws[a-z-]*:sns:[a-z0-9-]+:[0-9]{12}:[\w-]+$")]
@@ -367,6 +370,9 @@ class ProfileProvider(AnyProvider):
     @property
     def suggestion(self) -> str | None:
         """A setting that ``config check`` recommends, if there is one."""
+        contact = self._values.get("contact", "")
+        if self.profile.request.signer == "web-push" and _LOCAL_CONTACT.search(contact):
+            return "set values.contact to a public address; Apple refuses every push with this one"
         if self.countries or not self.profile.ambiguous_countries:
             return None
         return (
@@ -532,6 +538,16 @@ class SmtpProvider(AnyProvider):
     """The key with which the provider signs its receipts."""
     receipts_topics: tuple[TopicArn, ...] = ()
     """The ARNs of the Amazon SNS topics from which receipts are accepted."""
+
+    @property
+    def suggestion(self) -> str | None:
+        """A setting that ``config check`` recommends, if there is one."""
+        if self.dkim and self.dkim.key.algorithm == "ed25519-sha256":
+            return (
+                "use an RSA key for dkim. Gmail and Outlook do not verify Ed25519, and offer"
+                " one-click unsubscribe only for signed email"
+            )
+        return None
 
     @model_validator(mode="after")
     def _check(self) -> Self:

@@ -71,7 +71,7 @@ class SampleApplication:
             _, self.key = create_key(
                 config,
                 name=name,
-                scopes=("send", "read", "suppress"),
+                scopes=("send", "read", "suppress", "people"),
                 priorities=PRIORITIES,
                 callback=name if callbacks_to else None,
             )

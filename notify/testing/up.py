@@ -38,6 +38,7 @@ from notify.testing.processes import (
 )
 from notify.testing.sandbox import Sandbox
 from notify.testing.second_terminal import forget_earlier_run, write_instructions
+from notify.workflows.checks import check_workflows
 
 _NAME: Final = "notify-up"
 _APPLICATION: Final = "dev"
@@ -93,6 +94,8 @@ def run_up(
             links=settings.links.url is None,
         )
         environ |= application.environ
+        for problem in check_workflows(load_settings(config, environ)):
+            announce(f"warning: {problem}")
         if "NOTIFY_RECEIPTS_URL" in application.environ:
             sandbox.post_replies_to(_replies_url(load_settings(config, environ)))
         console = settings.console.listen or _CONSOLE

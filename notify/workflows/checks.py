@@ -1,12 +1,15 @@
 """Finds workflows that cannot work with a site's channels, categories, receipts and links."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from typing import Final
 
 from notify.config import Settings, cron
 from notify.config.categories import CATEGORIES_FILE
+from notify.config.channels import GiveUpAfter
+from notify.config.person import PersonSettings
+from notify.config.toml_files import read_toml
 from notify.core.quiet_hours import quiet_period
 from notify.core.runs import PERSON
 from notify.core.times import duration_text
@@ -29,6 +32,25 @@ def check_workflows(settings: Settings) -> list[str]:
     """
     if PERSON not in settings.channels or settings.application.channels:
         return []
+    return _problems_of_each(settings, lambda workflow: workflow_problems(workflow, settings))
+
+
+def workflow_warnings(settings: Settings) -> list[str]:
+    """On a site without people, returns the workflows that would take too long once it has them.
+
+    ``notify up`` switches that channel on, with the file in ``channels/optional``.
+    """
+    if PERSON in settings.channels:
+        return []
+    try:
+        values = read_toml(settings.directory / "channels" / "optional" / f"{PERSON}.toml")
+        limits = PersonSettings.model_validate(values).retry.give_up_after
+    except (OSError, ValueError):
+        return []
+    return _problems_of_each(settings, lambda workflow: _timing_problems(workflow, limits))
+
+
+def _problems_of_each(settings: Settings, check: Callable[[Workflow], Iterable[str]]) -> list[str]:
     problems, templates = [], Templates(settings.templates)
     for name in templates.names():
         try:
@@ -37,7 +59,7 @@ def check_workflows(settings: Settings) -> list[str]:
             continue
         if workflow is not None:
             path = settings.templates / name / WORKFLOW
-            problems += [f"{path}: {each}" for each in workflow_problems(workflow, settings)]
+            problems += [f"{path}: {each}" for each in check(workflow)]
     return problems
 
 
@@ -61,7 +83,10 @@ def workflow_problems(workflow: Workflow, settings: Settings) -> Iterator[str]:
             if step.wait and step.wait >= settings.channel(channel).send.retention:
                 limit = f"send.retention in channels/{channel}.toml"
                 yield f"steps.{number}.wait: must be shorter than {limit}"
-    limits = settings.channel(PERSON).retry.give_up_after
+    yield from _timing_problems(workflow, settings.channel(PERSON).retry.give_up_after)
+
+
+def _timing_problems(workflow: Workflow, limits: GiveUpAfter) -> Iterator[str]:
     waits = sum(step.wait or 0.0 for step in workflow.steps)
     for priority, longest in (("urgent", waits), ("normal", longest_run(workflow))):
         if longest > (limit := getattr(limits, priority)):

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from notify.config.profiles import shipped_names
+from notify.providers.web_push import new_key
 from notify.testing.sandbox import Answer, Sandbox
 from tests.cli.conftest import Ran
 from tests.unit.configs import SMS, WEBHOOK, write
@@ -174,3 +175,29 @@ def test_a_providers_template_can_be_tried(offline, tmp_path):
     ran = offline(*test, "--provider-template", "login", "--provider-var", "code=0552")
     assert "TemplateCode=SMS_7&TemplateParam=%7B%22code%22%3A%220552%22%7D" in ran.out
     assert "unsupported: needs a provider_template" in offline(*test).out
+
+
+@pytest.mark.parametrize(
+    ("contact", "warned"),
+    [("mailto:ops@localhost", True), ("https://127.0.0.1:8000/", True), ("mailto:a@b.de", False)],
+)
+def test_config_check_warns_of_a_contact_that_apple_refuses(offline, tmp_path, contact, warned):
+    (tmp_path / "vapid").write_text(new_key())
+    provider = (
+        '[[providers]]\nname = "web"\ntype = "profile"\nprofile = "web-push"\n'
+        f'values.contact = "{contact}"\nsecrets.key_file = "{tmp_path}/vapid"\n'
+    )
+    write(tmp_path, {"channels/push.toml": provider})
+    checked = offline("config", "check")
+    assert (checked.code, "warning: provider web: set values.contact" in checked.out) == (0, warned)
+
+
+def test_config_check_warns_of_a_dkim_key_that_gmail_ignores(offline, tmp_path):
+    (tmp_path / "seed").write_text("A" * 43 + "=")
+    provider = (
+        '[[providers]]\nname = "relay"\ntype = "smtp"\nhost = "mail.example.com"\n'
+        'sender = "a@example.com"\n'
+        f'dkim = {{ domain = "example.com", selector = "s", key_file = "{tmp_path}/seed" }}\n'
+    )
+    write(tmp_path, {"channels/email.toml": provider})
+    assert "warning: provider relay: use an RSA key" in offline("config", "check").out

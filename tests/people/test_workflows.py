@@ -75,6 +75,16 @@ def test_config_check_reports_a_workflow_that_cannot_work(config, capsys):
     assert "login/workflow.toml: steps.1.until: delivered needs" in capsys.readouterr().err
 
 
+def test_config_check_warns_before_the_channel_is_switched_on(config, capsys):
+    (config / "channels/person.toml").unlink()
+    file = config / "templates/comments/workflow.toml"
+    file.write_text(file.read_text().replace('wait = "10m"', 'cron = "0 9 * * MON"'))
+    with pytest.raises(SystemExit) as left:
+        main(["--config", str(config), "config", "check"])
+    assert not left.value.code
+    assert f"warning: {file}: a run can take " in capsys.readouterr().out
+
+
 EMAIL_RECEIPT = (
     'steps = [{ send = ["email"], until = "delivered", wait = "1m" }, { send = ["sms"] }]'
 )

@@ -7,14 +7,28 @@ from typing import Any, Final
 
 from notify.batches.batch import Row
 from notify.batches.person_cells import read_to_cell
+from notify.batches.recipient_cells import (
+    check_apostrophes,
+    check_single,
+    likely_headings,
+    person_id_cell,
+)
 from notify.config import Settings
-from notify.core.channels import CHANNELS
+from notify.core.channels import ADDRESS_CHANNELS, CHANNELS, PERSON_ID, recipient_kind
 from notify.core.recipient_syntax import trim
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification
 from notify.intake import SendRequest, build
 from notify.intake.request import FIELDS, RENDERED, TIMING
-from notify.tables import Columns, Notation, TableRow, cell_text, plain_name, spreadsheet_damage
+from notify.tables import (
+    NULLS,
+    Columns,
+    Notation,
+    TableRow,
+    cell_text,
+    plain_name,
+    spreadsheet_damage,
+)
 from notify.templates import Templates
 
 # A cell holds one text, so these fields have a column for each name, such as ``label.city``.
@@ -36,8 +50,6 @@ _LOWER_CASE: Final = ("channel", "priority")
 # In JSON, null for one of these means "none", even if an option or a schedule gives a default.
 _OPTIONAL: Final = (*RENDERED, "collapse_key", "unsubscribe", "callback")
 
-# How databases, pandas and R write "no value". In a text these may be real: Null is a surname.
-_NULLS: Final = frozenset(("null", "NULL", "\\N", "None", "NaN", "NaT", "NA", "<NA>"))
 _NEVER_TEXT: Final = (
     "priority",
     "expires_at",
@@ -48,6 +60,10 @@ _NEVER_TEXT: Final = (
     "bcc",
     "reply_to",
 )
+# An export may use these headings for something else: Mailchimp's CC is a country code.
+_SKIPPABLE: Final = ("cc", "bcc", "sender", "reply_to", "language", "link", "priority", "id")
+_OTHER_RECIPIENTS: Final = {f"to.{channel}": channel for channel in ADDRESS_CHANNELS}
+_OTHER_RECIPIENTS.update(dict.fromkeys(("cc", "bcc", "reply_to"), "email"))
 _CONVERSIONS: Final = {
     "number": Notation.number,
     "integer": Notation.integer,
@@ -57,15 +73,16 @@ _CONVERSIONS: Final = {
 }
 
 
-def file_columns(defaults: Mapping[str, str], *, ignore_extra: bool = False) -> Columns:
+def file_columns(defaults: Mapping[str, str]) -> Columns:
     """The columns of a file in which ``defaults`` fill the empty cells."""
     return Columns(
         name_of=_column_name,
         key="recipient",
+        likely_keys=likely_headings(defaults.get("channel", "")),
         known=", ".join((*COLUMNS, *(f"{prefix}.NAME" for prefix in _MAPPINGS))),
         required={} if "channel" in defaults else {"channel": "add it, or use --channel"},
         json_keys=_JSON_ONLY,
-        ignore_extra=ignore_extra,
+        optional=_SKIPPABLE,
     )
 
 
@@ -122,6 +139,8 @@ class RowBuilder:
         # A template would report this as its own problem, and quote the cell.
         if "channel" in values and values["channel"] not in CHANNELS:
             raise InvalidNotification("channel", f"must be one of {', '.join(CHANNELS)}")
+        if "recipient" in own:
+            values["recipient"] = _recipient(source, own["recipient"], values.get("channel", ""))
         if template is None and values.get("variables"):
             name = next(iter(values["variables"]))
             raise InvalidNotification(f"variables.{name}", "needs a template")
@@ -152,7 +171,7 @@ class RowBuilder:
         if cell == "null" and kind in ("number", "integer", "boolean"):
             # The template reads these types as JSON, so this is standard text already.
             return "null"
-        return None if cell == "" or cell in _NULLS else _CONVERSIONS[kind](self.notation, cell)
+        return None if cell == "" or cell in NULLS else _CONVERSIONS[kind](self.notation, cell)
 
     def _json_value(self, kind: str, value: Any) -> Any:
         if isinstance(value, str) and (problem := spreadsheet_damage(value)):
@@ -165,6 +184,16 @@ class RowBuilder:
             return value if exact else self._cell_value(kind, value)
         has_type = kind == "number" or (kind, type(value)) in (("integer", int), ("boolean", bool))
         return value if has_type else self._cell_value(kind, value)
+
+
+def _recipient(source: TableRow, read: Any, channel: str) -> Any:
+    """``read`` is the cell as any other text is read. That would alter a person's id."""
+    if source.apostrophes:
+        check_apostrophes(source, {"recipient": channel, **_OTHER_RECIPIENTS})
+    if recipient_kind(channel) is PERSON_ID:
+        return person_id_cell(source, "recipient")
+    check_single("recipient", read, channel)
+    return read
 
 
 def _is_plain_decimal(text: str) -> bool:
@@ -184,7 +213,7 @@ def _read_cells(cells: Mapping[str, Any]) -> dict[str, Any]:
                 values[column] = read_json(text)
             except ValueError as error:
                 raise InvalidNotification("data", f"is not valid JSON: {error}") from None
-        elif text not in _NULLS or not (column in _NEVER_TEXT or column.startswith("to.")):
+        elif text not in NULLS or not (column in _NEVER_TEXT or column.startswith("to.")):
             values[column] = text.lower() if column in _LOWER_CASE else text
     return values
 

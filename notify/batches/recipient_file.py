@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field
 from typing import Any, BinaryIO, Final
@@ -32,6 +32,9 @@ class FileFormat:
     decimal: str = ""
     date_order: str = ""
     ignore_extra_columns: bool = False
+    column: Sequence[str] = ()
+    skip_column: Sequence[str] = ()
+    apostrophes: str = ""
 
     def to_dict(self) -> dict[str, Any]:
         """The stored form. It omits unused options, so that an earlier release can read it."""
@@ -49,14 +52,19 @@ class RecipientFile:
         self, file_format: FileFormat, file: BinaryIO, settings: Settings, templates: Templates
     ) -> None:
         """Hashes the file. Raises ``InvalidInput`` if it cannot be read, and ``UsageError`` for an
-        unknown encoding."""
+        unknown encoding or contradicting options."""
         self.name = "standard input" if file_format.path == STDIN else file_format.path
         self._format = file_format
         self._settings = settings
         self._templates = templates
-        columns = file_columns(file_format.defaults, ignore_extra=file_format.ignore_extra_columns)
+        self._columns = file_columns(file_format.defaults).with_options(
+            column=file_format.column,
+            skip_column=file_format.skip_column,
+            apostrophes=file_format.apostrophes,
+            ignore_extra=file_format.ignore_extra_columns,
+        )
         self._table = Table(
-            file, self.name, columns, encoding=file_format.encoding, sheet=file_format.sheet
+            file, self.name, self._columns, encoding=file_format.encoding, sheet=file_format.sheet
         )
         self._content = hashlib.sha256()
         for chunk in self._table.chunks():
@@ -88,6 +96,10 @@ class RecipientFile:
     def layout(self) -> Layout:
         """Where the rows were found, once they have been read."""
         return self._table.layout
+
+    def error(self, row: Row) -> InvalidInput:
+        """The error of an invalid row, with the option that skips its column if that can help."""
+        return InvalidInput(f"{row.error(self.name)}{self._table.skip_remedy(row.column)}")
 
     def keep_template(self, versions: TemplateVersions) -> None:
         """Keeps the template for a new batch of this file."""
@@ -139,8 +151,8 @@ class RecipientFile:
     def _fingerprint(self, version: str) -> str:
         """A fingerprint is a stored format: an option counts only if it is given.
 
-        ``ignore_extra_columns`` never counts. It changes no row that is valid without it, and
-        adding it must not send a file again.
+        ``ignore_extra_columns`` and keeping apostrophes never count. They change no row that is
+        valid without them, and adding them must not send a file again.
         """
         options: list[object] = [self._table.encoding, _set_only(self._format.defaults), version]
         if reading := self._reading_options():
@@ -153,7 +165,13 @@ class RecipientFile:
     def _reading_options(self) -> dict[str, str]:
         given = self._format
         return _set_only(
-            {"sheet": given.sheet, "decimal": given.decimal, "date_order": given.date_order}
+            {
+                "sheet": given.sheet,
+                "decimal": given.decimal,
+                "date_order": given.date_order,
+                "columns": "\n".join(self._columns.choices()),
+                "apostrophes": "strip" if given.apostrophes == "strip" else "",
+            }
         )
 
 

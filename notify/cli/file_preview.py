@@ -7,6 +7,7 @@ from textwrap import indent
 from typing import Any, Final
 
 from notify.batches.preview import BatchPreview, estimate
+from notify.cli.table_layout import counted, layout_lines
 from notify.config import Settings
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
@@ -14,10 +15,9 @@ from notify.core.segments import count
 from notify.core.times import duration
 from notify.intake.request import RENDERED
 from notify.recipients import mask
-from notify.tables import Layout, shown_name
+from notify.tables import Layout
 
 _SHOWN_CHARACTERS: Final = 1000
-_SHOWN_COLUMNS: Final = 10
 
 
 def preview_facts(
@@ -61,25 +61,14 @@ def _message(line: int, notification: Notification) -> dict[str, Any]:
 
 
 def preview_text(facts: Mapping[str, Any]) -> str:
-    lines = [*_layout_lines(facts["layout"])]
+    lines = [*layout_lines(facts["layout"])]
     for message in facts["messages"]:
         lines += _message_lines(message)
     return "\n".join([*lines, *_total_lines(facts), *_warning_lines(facts)])
 
 
-def _layout_lines(layout: Mapping[str, Any]) -> Iterator[str]:
-    if layout["sheet"]:
-        yield f"sheet: {shown_name(layout['sheet'])}"
-    if layout["title_rows"]:
-        skipped = _counted(layout["title_rows"], "row")
-        yield f"the header is in line {layout['header_line']}; skipped above it: {skipped}"
-    if ignored := layout["ignored"]:
-        more = ", …" if len(ignored) > _SHOWN_COLUMNS else ""
-        yield f"ignored columns: {', '.join(map(shown_name, ignored[:_SHOWN_COLUMNS]))}{more}"
-
-
 def _message_lines(message: Mapping[str, Any]) -> Iterator[str]:
-    segments = f", {_counted(message['segments'], 'segment')}" if "segments" in message else ""
+    segments = f", {counted(message['segments'], 'segment')}" if "segments" in message else ""
     yield f"line {message['line']}: {message['channel']} to {message['recipient']}{segments}"
     if "subject" in message:
         yield f"  Subject: {message['subject']}"
@@ -97,10 +86,10 @@ def _message_lines(message: Mapping[str, Any]) -> Iterator[str]:
 
 def _total_lines(facts: Mapping[str, Any]) -> Iterator[str]:
     for channel, load in facts["channels"].items():
-        segments = f", {_counted(load['segments'], 'segment')}" if "segments" in load else ""
+        segments = f", {counted(load['segments'], 'segment')}" if "segments" in load else ""
         time = load["seconds"]
         at_limits = "no limit is configured" if time is None else f"about {duration(time)}"
-        yield f"{channel}: {_counted(load['messages'], 'notification')}{segments}; {at_limits}"
+        yield f"{channel}: {counted(load['messages'], 'notification')}{segments}; {at_limits}"
     if rate := facts["rate"]:
         valid = facts["rows"] - facts["rejected"]
         yield f"publishing at {rate:g} rows a second: about {duration(valid / rate)}"
@@ -108,7 +97,7 @@ def _total_lines(facts: Mapping[str, Any]) -> Iterator[str]:
 
 def _warning_lines(facts: Mapping[str, Any]) -> Iterator[str]:
     if facts["reformatted"]:
-        yield f"{_counted(facts['reformatted'], 'phone number')} reformatted, most changed first:"
+        yield f"{counted(facts['reformatted'], 'phone number')} reformatted, most changed first:"
     for each in facts["most_changed"]:
         written = "".join(filter(str.isprintable, " ".join(each["written"].split())))
         yield f"  line {each['line']}: {written} is {each['number']}"
@@ -121,8 +110,4 @@ def _warning_lines(facts: Mapping[str, Any]) -> Iterator[str]:
     }
     for key, note in notes.items():
         if facts[key]:
-            yield f"{_counted(facts[key], 'row')} {note}"
-
-
-def _counted(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"
+            yield f"{counted(facts[key], 'row')} {note}"

@@ -13,7 +13,6 @@ from notify.cli.context import (
     echo,
     json_option,
     pass_context,
-    show,
     warn,
     yes_option,
 )
@@ -23,9 +22,11 @@ from notify.cli.table_files import (
     create_file,
     on_error_option,
     open_table,
+    reading_options,
+    show_import,
     valid_rows,
 )
-from notify.cli.table_options import table_options
+from notify.cli.table_options import TableOptions
 from notify.errors import LedgerUnavailable
 from notify.ledger.consent.people import PersonUpdate
 from notify.operations.people.directory import People
@@ -40,7 +41,7 @@ from notify.operations.people.people_files import people_columns, read_people, w
     help="Also switch on what recipients have switched off themselves.",
 )
 @on_error_option
-@table_options
+@reading_options
 @yes_option
 @json_option
 @by_option
@@ -51,9 +52,7 @@ def import_(
     path: str,
     override_opt_outs: bool,
     on_error: str,
-    encoding: str | None,
-    sheet: str | None,
-    ignore_extra_columns: bool,
+    reading: TableOptions,
     yes: bool,
     as_json: bool,
 ) -> None:
@@ -63,12 +62,11 @@ def import_(
     an address under each channel's name (such as email or sms), language, zone, quiet, devices,
     and preference.CATEGORY or preference.CATEGORY.CHANNEL with on or off. An empty cell changes
     nothing, and an import can be repeated. An opt-out that the recipient made stays, and the rows
-    that contradict one are counted.
+    that contradict one are counted. --column maps the headings of another product's export.
     """
-    columns = people_columns(ignore_extra=ignore_extra_columns)
-    with open_table(context, path, columns, encoding, sheet) as table:
+    with open_table(context, path, people_columns(), reading) as table:
         read = partial(read_people, table, context.settings)
-        kinds, invalid = check_rows(table.name, read(), on_error, lambda row: row.action)
+        kinds, invalid = check_rows(table, read(), on_error, lambda row: row.action)
         rows, changed = valid_rows(read()), None
         contradicting: int | None
         if yes:
@@ -92,7 +90,7 @@ def import_(
         lines.append(f"{changed} stored or changed, {valid - changed} unchanged")
     facts = {"done": yes, "valid": valid, "rejected": invalid, "changed": changed}
     facts["against_opt_outs"] = contradicting
-    show(facts, "\n".join(lines), as_json=as_json)
+    show_import(table, facts, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
 
 

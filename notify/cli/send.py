@@ -63,7 +63,10 @@ from notify.intake.building import check_sender
 from notify.intake.sms import preview_sms
 
 _STDOUT: Final = "-"
-_READING: Final = ("default_channel", "sheet", "ignore_extra_columns", "decimal", "date_order")
+_READING: Final = (
+    *("default_channel", "sheet", "decimal", "date_order"),
+    *("ignore_extra_columns", "column", "skip_column", "apostrophes"),
+)
 
 
 @click.command()
@@ -277,6 +280,9 @@ def _send_file(
         decimal=file.decimal or "",
         date_order=file.date_order or "",
         ignore_extra_columns=file.ignore_extra_columns,
+        column=file.column,
+        skip_column=file.skip_column,
+        apostrophes=file.apostrophes or "",
     )
     run = send_file if preview is None else preview_file
     command.exit(run(context, file_format, file, as_json=as_json))

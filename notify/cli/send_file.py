@@ -17,10 +17,11 @@ from notify.batches.recipient_file import STDIN, FileFormat, RecipientFile, open
 from notify.batches.store import BatchStore
 from notify.cli.batch import open_named, publish_and_report
 from notify.cli.caller import Caller
-from notify.cli.context import FAILED, PARTLY, Context, echo, show
+from notify.cli.context import FAILED, PARTLY, Context, echo, show, warn
 from notify.cli.file_preview import preview_facts, preview_text
 from notify.cli.progress import progress
 from notify.cli.send_options import FileOptions
+from notify.cli.table_layout import hidden_note
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
 from notify.ledger.template_versions import TemplateVersions
 from notify.operations.spreadsheets import csv_cell
@@ -142,7 +143,7 @@ def _report_invalid(summary: BatchPreview, file: RecipientFile, given: FileOptio
     listed = f"all are in {given.rejects}" if given.rejects else "--rejects FILE lists all"
     if given.on_error == "stop":
         more = summary.rejected - 1
-        error = summary.first_rejected.error(file.name)
+        error = file.error(summary.first_rejected)
         raise InvalidInput(f"{error} (and {more} more rows; {listed})" if more else str(error))
     echo(f"{summary.rejected} of {summary.rows} rows are invalid; {listed}", err=True)
 
@@ -156,6 +157,8 @@ def _confirm(
     as_json: bool,
 ) -> bool:
     """A person at a terminal sees the preview and is asked. A program has decided already."""
+    if file.layout.hidden_rows and (as_json or not sys.stdout.isatty()):
+        warn(f"{file.name}: {hidden_note(file.layout.hidden_rows)}")
     if not sys.stdout.isatty():
         return True
     if not as_json:

@@ -12,7 +12,7 @@ from notify.cli.context import (
     option_group,
     pairs,
 )
-from notify.cli.table_options import notation_options, table_options
+from notify.cli.table_options import TableOptions, notation_options, table_options
 from notify.config.limits import parse_rate
 from notify.core.channels import ADDRESS_CHANNELS, CHANNELS
 from notify.errors import UsageError
@@ -115,7 +115,7 @@ def _default_rejects(command: click.Context, option: click.Parameter, value: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class FileOptions:
+class FileOptions(TableOptions):
     """The options for sending a file. ``rate`` is in rows per second; 0 means no limit."""
 
     path: str | None
@@ -124,9 +124,6 @@ class FileOptions:
     on_error: str
     rejects: str | None
     default_channel: str | None
-    encoding: str | None
-    sheet: str | None
-    ignore_extra_columns: bool
     decimal: str | None
     date_order: str | None
     yes: bool

@@ -13,7 +13,6 @@ from notify.cli.context import (
     echo,
     json_option,
     pass_context,
-    show,
     yes_option,
 )
 from notify.cli.table_files import (
@@ -22,9 +21,11 @@ from notify.cli.table_files import (
     create_file,
     on_error_option,
     open_table,
+    reading_options,
+    show_import,
     valid_rows,
 )
-from notify.cli.table_options import table_options
+from notify.cli.table_options import TableOptions
 from notify.core.channels import CHANNELS
 from notify.operations.people.suppression_files import (
     import_columns,
@@ -40,12 +41,11 @@ from notify.operations.people.suppression_files import (
     type=click.Choice(CHANNELS),
     help="Use this channel for rows without one (default: by the form of the recipient).",
 )
-@click.option("--column", metavar="NAME", help="Read the recipients from this column.")
 @click.option(
     "--reason", default="imported", show_default=True, help="Record this for rows without a reason."
 )
 @on_error_option
-@table_options
+@reading_options
 @yes_option
 @json_option
 @by_option
@@ -55,28 +55,24 @@ def import_(
     /,
     path: str,
     channel: str | None,
-    column: str | None,
     reason: str,
     on_error: str,
-    encoding: str | None,
-    sheet: str | None,
-    ignore_extra_columns: bool,
+    reading: TableOptions,
     yes: bool,
     as_json: bool,
 ) -> None:
     """Suppress every recipient in a file.
 
     FILE is CSV, a workbook or JSON, or - for standard input. It needs a column "recipient", or one
-    with a name such as "email" or "phone". Existing suppressions stay as they are, so an import can
-    be repeated.
+    with a name such as "email" or "phone"; --column chooses any other. Existing suppressions stay
+    as they are, so an import can be repeated.
     """
-    columns = import_columns(column, ignore_extra=ignore_extra_columns)
     region = context.settings.texts.default_region
-    with open_table(context, path, columns, encoding, sheet) as table:
+    with open_table(context, path, import_columns(channel), reading) as table:
         read = partial(
             read_suppressions, table, channel=channel, reason=reason, by=context.by, region=region
         )
-        channels, invalid = check_rows(table.name, read(), on_error, lambda row: row.channel)
+        channels, invalid = check_rows(table, read(), on_error, lambda row: row.channel)
         added = context.stores.suppressions.add_many(valid_rows(read())) if yes else None
     valid = channels.total()
     facts = {"done": yes, "valid": valid, "rejected": invalid, "added": added}
@@ -87,7 +83,7 @@ def import_(
         lines.append("nothing was imported; repeat with --yes")
     else:
         lines.append(f"{added} suppressed, {valid - added} suppressed before")
-    show(facts | {"channels": dict(channels)}, "\n".join(lines), as_json=as_json)
+    show_import(table, facts | {"channels": dict(channels)}, lines, as_json=as_json)
     click.get_current_context().exit(PARTLY if invalid else 0)
 
 

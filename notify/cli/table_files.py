@@ -2,14 +2,18 @@
 
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import asdict
 from pathlib import Path
-from typing import Final, TextIO, TypeVar
+from typing import Any, Final, TextIO, TypeVar
 
 import click
 
-from notify.cli.context import Context, echo
+from notify.batches import Row
+from notify.cli.context import Context, echo, option_group, show
+from notify.cli.table_layout import layout_lines
+from notify.cli.table_options import TableOptions, table_options
 from notify.errors import InvalidInput
 from notify.tables import Columns, Table, seekable_copy
 
@@ -17,6 +21,7 @@ _T = TypeVar("_T")
 STREAM: Final = "-"
 _SHOWN_ERRORS: Final = 20
 
+reading_options = option_group("reading", TableOptions, table_options)
 on_error_option = click.option(
     "--on-error",
     type=click.Choice(["stop", "skip"]),
@@ -28,17 +33,23 @@ on_error_option = click.option(
 
 @contextmanager
 def open_table(
-    context: Context, path: str, columns: Columns, encoding: str | None, sheet: str | None
+    context: Context, path: str, columns: Columns, given: TableOptions
 ) -> Iterator[Table]:
     """Opens a copy of the file, or of standard input, which cannot change between two readings."""
+    columns = columns.with_options(
+        column=given.column,
+        skip_column=given.skip_column,
+        apostrophes=given.apostrophes,
+        ignore_extra=given.ignore_extra_columns,
+    )
     source = sys.stdin.buffer if path == STREAM else context.caller.open(Path(path))
     name = "standard input" if path == STREAM else path
     with seekable_copy(source) as file:
-        yield Table(file, name, columns, encoding=encoding or "", sheet=sheet or "")
+        yield Table(file, name, columns, encoding=given.encoding or "", sheet=given.sheet or "")
 
 
 def check_rows(
-    name: str, rows: Iterable[_T | InvalidInput], on_error: str, kind: Callable[[_T], str]
+    table: Table, rows: Iterable[_T | Row], on_error: str, kind: Callable[[_T], str]
 ) -> tuple[Counter[str], int]:
     """Counts the valid rows by kind, and the invalid ones. Prints the first errors.
 
@@ -46,22 +57,30 @@ def check_rows(
     """
     kinds, invalid = Counter[str](), 0
     for row in rows:
-        if not isinstance(row, InvalidInput):
+        if not isinstance(row, Row):
             kinds[kind(row)] += 1
             continue
         invalid += 1
         if invalid <= _SHOWN_ERRORS:
-            echo(f"notify: {row}", err=True)
+            echo(f"notify: {row.error(table.name)}{table.skip_remedy(row.column)}", err=True)
     if invalid and on_error == "stop":
         raise InvalidInput(
-            f"{name}: nothing was imported; correct the invalid rows ({invalid}),"
+            f"{table.name}: nothing was imported; correct the invalid rows ({invalid}),"
             " or use --on-error skip"
         )
     return kinds, invalid
 
 
-def valid_rows(rows: Iterable[_T | InvalidInput]) -> Iterator[_T]:
-    return (row for row in rows if not isinstance(row, InvalidInput))
+def valid_rows(rows: Iterable[_T | Row]) -> Iterator[_T]:
+    return (row for row in rows if not isinstance(row, Row))
+
+
+def show_import(
+    table: Table, facts: Mapping[str, Any], lines: Iterable[str], *, as_json: bool
+) -> None:
+    """Prints how the table was read, and then the result of its import or dry run."""
+    layout = asdict(table.layout)
+    show({**facts, "layout": layout}, "\n".join((*layout_lines(layout), *lines)), as_json=as_json)
 
 
 def create_file(context: Context, path: str) -> AbstractContextManager[TextIO]:

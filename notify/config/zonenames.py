@@ -54,6 +54,18 @@ def zone(name: str) -> ZoneInfo:
         raise ValueError(f"is not a known time zone{_suggestion(name)}") from None
 
 
+def usual_spelling(name: str) -> str:
+    """Corrects Mailchimp's ``europe/berlin`` and HubSpot's ``europe_slash_berlin``. Any other name
+    is returned as it is."""
+    return _places().get(name.lower().replace("_slash_", "/"), name)
+
+
+@lru_cache(maxsize=1)
+def _places() -> dict[str, str]:
+    places = (each for each in available_timezones() if "/" in each)
+    return {each.lower(): each for each in places if not each.startswith("Etc/")}
+
+
 def remark(name: str) -> str:
     """A warning about a zone that is not named after a place and may surprise; usually ""."""
     winter, summer = _offsets(name)

@@ -3,6 +3,7 @@
 import re
 from typing import Any, Final
 
+from notify.tables import spreadsheet_damage
 from notify.telemetry.logs import legible
 
 # The characters that start a formula, full-width forms included, wherever a cell may begin: at the
@@ -34,3 +35,14 @@ def reversible_cell(text: str) -> str:
 def original_text(cell: str) -> str:
     """Undoes ``reversible_cell``."""
     return _ESCAPE.sub(r"\1\2", cell)
+
+
+def id_cell(id: str) -> str:
+    """Escapes a person's id, also one that looks like a phone number or a spreadsheet's error."""
+    cell = reversible_cell(id)
+    return f"'{cell}" if _NUMBER.fullmatch(cell) or spreadsheet_damage(cell) else cell
+
+
+def possible_texts(cell: str) -> tuple[str, ...]:
+    """What an exported cell may stand for. The hash beside it tells which."""
+    return original_text(cell), cell, cell.removeprefix("'")

@@ -31,7 +31,7 @@ from notify.core.email_fields import (
 )
 from notify.core.notification import Notification
 from notify.core.provider_templates import read_provider_template, read_provider_variables
-from notify.errors import ConfigError, InvalidInput, InvalidNotification
+from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
 from notify.intake import SendRequest, build, prepare
 from notify.intake.building import check_callback, check_sender, occurrence_variables
 from notify.intake.person_fields import read_to
@@ -122,6 +122,9 @@ class Schedule(Recurrence):
     encoding: str = ""
     sheet: str = ""
     ignore_extra_columns: bool = False
+    column: tuple[str, ...] = ()
+    skip_column: tuple[str, ...] = ()
+    apostrophes: Literal["", "strip", "keep"] = ""
     decimal: Literal["", "point", "comma"] = ""
     date_order: Literal["", "dmy", "mdy"] = ""
     python: str | None = Field(default=None, pattern=f"^{_FUNCTION}$")
@@ -234,7 +237,10 @@ class Schedule(Recurrence):
         return values
 
 
-FILE_OPTIONS: Final = ("encoding", "sheet", "ignore_extra_columns", "decimal", "date_order")
+FILE_OPTIONS: Final = (
+    *("encoding", "sheet", "decimal", "date_order"),
+    *("ignore_extra_columns", "column", "skip_column", "apostrophes"),
+)
 """The fields that say how to read the ``file``; ``FileFormat`` has them under the same names."""
 REQUEST_FIELDS: Final = tuple(name for name in FIELDS if name in Schedule.model_fields)
 """The fields that a schedule shares with a ``SendRequest``."""
@@ -371,6 +377,16 @@ def validation_problems(error: ValidationError) -> Iterator[str]:
         yield f"{key}: {text[:1].lower()}{text[1:]}" if key else text
 
 
+def _column_problems(schedule: Schedule) -> Iterator[str]:
+    # Imported late: batches need the database's libraries.
+    from notify.batches.columns import file_columns
+
+    try:
+        file_columns({}).with_options(column=schedule.column, skip_column=schedule.skip_column)
+    except UsageError as error:
+        yield f"column: {str(error).partition(': ')[2]}"
+
+
 def _problems(
     schedule: Schedule, settings: Settings, templates: Templates, now: datetime
 ) -> Iterator[str]:
@@ -395,6 +411,8 @@ def _problems(
     ):
         yield "expires_after: must be longer than jitter, spread and quiet hours put it off"
     if schedule.for_many:
+        if schedule.column:
+            yield from _column_problems(schedule)
         if schedule.channel is not None and schedule.channel not in settings.channels:
             yield f"channel: {schedule.channel} is not configured"
         if schedule.callback is not None:

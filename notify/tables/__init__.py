@@ -7,11 +7,13 @@ Errors name the file, line and column, and never quote a cell.
 
 from notify.tables.csv_text import csv_table
 from notify.tables.damage import spreadsheet_damage
-from notify.tables.notation import Notation, cell_text
-from notify.tables.rows import Columns, Layout, TableRow, plain_name, shown_name
+from notify.tables.headings import Columns, plain_name, shown_name
+from notify.tables.notation import NULLS, Notation, cell_text
+from notify.tables.rows import Layout, TableRow
 from notify.tables.table import Table, seekable_copy
 
 __all__ = [
+    "NULLS",
     "Columns",
     "Layout",
     "Notation",

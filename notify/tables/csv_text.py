@@ -9,12 +9,12 @@ from typing import Final, Self
 from notify.core.recipient_syntax import INVISIBLE
 from notify.errors import InvalidInput
 from notify.tables.grid import Grid, GridLine
+from notify.tables.headings import Columns
 from notify.tables.rows import (
     LAST_HEADER_LINE,
     LONGEST_ROW,
     MAX_COLUMNS,
     ROW_TOO_LONG,
-    Columns,
     Layout,
     TableRow,
 )
@@ -36,23 +36,25 @@ class _RowSource:
         self._lines = lines
         self._size = 0
         self.number = number
-        self.last = ""
+        self.row: list[str] = []
+        """The lines of the current row."""
 
     def begin_row(self) -> int:
         """Returns the number of the row's first line."""
-        self._size = 0
+        self._size, self.row = 0, []
         return self.number + 1
 
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> str:
-        self.last = next(self._lines)
+        line = next(self._lines)
+        self.row.append(line)
         self.number += 1
-        self._size += len(self.last)
+        self._size += len(line)
         if self._size > LONGEST_ROW:
             raise _RowTooLong(ROW_TOO_LONG)
-        return self.last
+        return line
 
 
 def csv_table(lines: Iterable[str], name: str, columns: Columns) -> Iterator[TableRow]:
@@ -86,13 +88,25 @@ def csv_lines(lines: Iterable[str], name: str, columns: Columns) -> Iterator[Gri
                 ) from error
             if isinstance(error, _RowTooLong):
                 # The beginning of the line shows which cell is too long.
-                cells = next(csv.reader([source.last], delimiter=separator))
+                cells = next(csv.reader(source.row, delimiter=separator))
                 yield GridLine(number, cells[:MAX_COLUMNS], problem=ROW_TOO_LONG)
             else:
                 remedy = "check the quotation marks, and double those within a quoted text"
                 yield GridLine(number, [], problem=f"{error}; {remedy}")
         else:
-            yield GridLine(number, cells, source.number if source.number > number else 0)
+            last = source.number if source.number > number else 0
+            yield GridLine(number, cells, last, indented=_indented(source.row, cells, separator))
+
+
+def _indented(lines: list[str], cells: list[str], separator: str) -> list[int]:
+    """The positions of the cells from which the reader has removed leading spaces."""
+    text = separator + "".join(lines)
+    if f"{separator} " not in text:
+        return []
+    # Each match is one cell. In a quoted one, a doubled quotation mark begins another quoted part.
+    sign = re.escape(separator)
+    found = re.findall(f'{sign}( *)((?:"[^"]*")+|[^{sign}]*)', text)[: len(cells)]
+    return [at for at, (spaces, cell) in enumerate(found) if spaces and not cell.startswith('"')]
 
 
 def _detect(
@@ -107,8 +121,8 @@ def _detect(
         size += len(line)
         for separator, rank in ranks.items():
             cells = line.split(separator, MAX_COLUMNS)
-            names = [columns.name_of(cell.strip(_PADDING)) for cell in cells]
-            ranks[separator] = max(rank, (columns.key in names, sum(map(bool, names))))
+            familiar = [*filter(columns.is_familiar, (cell.strip(_PADDING) for cell in cells))]
+            ranks[separator] = max(rank, (any(map(columns.is_key, familiar)), len(familiar)))
         has_header = max(ranks.values())[0]
         if has_header or len(read) >= LAST_HEADER_LINE or size > LONGEST_ROW:
             break

@@ -1,23 +1,22 @@
 """Turns the cells of a CSV file or a sheet into rows: finds the header, and checks each row."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 from notify.core.recipient_syntax import trim
 from notify.errors import InvalidInput
 from notify.tables.damage import Unreadable, has_undecoded_bytes, spreadsheet_damage
+from notify.tables.headings import Columns, shown_name
 from notify.tables.notation import cell_text
 from notify.tables.rows import (
     IGNORE_REMEDY,
     LAST_HEADER_LINE,
     LONGEST_CELL,
     MAX_COLUMNS,
-    Columns,
     Layout,
     TableRow,
-    shown_name,
 )
 
 # An email address, a URL or a phone number, but not a date.
@@ -29,17 +28,48 @@ _LISTED_COLUMNS: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class GridLine:
-    """The cells of a row, by position. ``last`` is the last line of a row that spans several."""
+    """The cells of a row, by position. ``last`` is the last line of a row that spans several.
+
+    ``indented`` are the positions of cells whose leading spaces were taken for layout.
+    """
 
     number: int
     cells: list[Any]
     last: int = 0
     problem: str = ""
+    indented: Collection[int] = ()
+    hidden: bool = False
 
 
-def is_header(line: GridLine, columns: Columns) -> bool:
-    texts = (cell for cell in line.cells if isinstance(cell, str))
-    return not line.problem and any(columns.name_of(text) == columns.key for text in texts)
+def find_header(
+    lines: Iterable[GridLine], columns: Columns
+) -> tuple[GridLine | None, list[GridLine]]:
+    """Returns the header if there is one, and the rows above it that are not empty."""
+    above: list[GridLine] = []
+    for line in lines:
+        if _is_empty(line):
+            continue
+        if line.number > LAST_HEADER_LINE:
+            return None, above or [GridLine(line.number, [])]
+        has_key = not line.problem and any(map(columns.is_key, _headings(line)))
+        if has_key and not _is_data(line, above, columns):
+            return line, above
+        above.append(line)
+    return None, above
+
+
+def _is_data(line: GridLine, above: Sequence[GridLine], columns: Columns) -> bool:
+    """A cell of data can look like a heading, as do a phone's label "Mobile" and the country "ID".
+
+    Its row is then below the real header, which has a heading for each of its cells.
+    """
+    cells = _headings(line)
+    has_contact = any(_CONTACT.fullmatch(part) for cell in cells for part in cell.split(" ::: "))
+    return any(
+        (len(headings) > len(cells) and any(map(columns.is_likely_key, headings)))
+        or (has_contact and len(headings) >= len(cells))
+        for headings in map(_headings, above)
+    )
 
 
 class Grid:
@@ -61,58 +91,68 @@ class Grid:
         self._name = name
         self._columns = columns
         self._undecoded = undecoded
-        header, titles = self._find_header()
+        self._layout = layout
+        header, titles = find_header(lines, columns)
+        if header is None:
+            raise self._no_header(titles)
         headings = [_heading(cell) for cell in header.cells]
         self._width = len(headings)
         while not headings[-1]:
             headings.pop()
-        # An unknown column is None, and one without a heading is "".
-        self._header = [heading and columns.name_of(heading) for heading in headings]
-        pairs = zip(headings, self._header, strict=True)
-        extra = [heading for heading, column in pairs if column is None]
-        self._check_header(header.number, extra)
-        self._check_repeats(header.number, headings)
+        if len(headings) > MAX_COLUMNS:
+            raise self._error(header.number, f"has more than {MAX_COLUMNS} columns")
+        if problem := self._absent_problem(headings):
+            raise self._error(header.number, problem)
+        # The columns that each position fills: None if its heading is unknown or empty.
+        self._header = columns.resolve(headings)
+        named = [pair for pair in zip(headings, self._header, strict=True) if pair[0]]
+        self._check_header(header.number, [heading for heading, names in named if names is None])
+        layout.used = self._used(header.number, headings)
+        self._key = headings.index(layout.used[columns.key])
         self._check_titles(header.number, titles)
-        layout.header_line, layout.title_rows = header.number, len(titles)
-        layout.ignored = extra
+        self._is_padded = self._key in header.indented or _is_padded(header.cells[self._key])
+        layout.header_line, layout.title_rows, layout.hidden_rows = header.number, len(titles), 0
+        layout.ignored = [heading for heading, names in named if not names]
+        self._skips_columns = columns.ignore_extra or bool(layout.ignored)
 
     def rows(self, after: int) -> Iterator[TableRow]:
         for line in self._lines:
             if line.number > after and not _is_empty(line):
+                self._layout.hidden_rows += line.hidden
                 yield self._row(line)
 
-    def _find_header(self) -> tuple[GridLine, list[GridLine]]:
-        """Returns the header, and the rows above it that are not empty."""
-        above: list[GridLine] = []
-        for line in self._lines:
-            if line.number > LAST_HEADER_LINE and not _is_empty(line):
-                raise self._no_header(above)
-            if is_header(line, self._columns):
-                return line, above
-            if not _is_empty(line):
-                above.append(line)
-        if not above:
-            raise InvalidInput(f"{self._name}: is empty; the first line must name the columns")
-        raise self._no_header(above)
-
     def _no_header(self, lines: Sequence[GridLine]) -> InvalidInput:
-        """No cell is quoted here. The first line may be somebody's number, or a password from a
-        file to which a schedule's recipients were linked."""
-        key, name_of = self._columns.key, self._columns.name_of
+        """No unknown cell is quoted here. The first line may be somebody's number, or a password
+        from a file to which a schedule's recipients were linked."""
+        columns, key = self._columns, self._columns.key
+        if not lines:
+            return InvalidInput(f"{self._name}: is empty; the first line must name the columns")
         for line in lines:
             if line.problem:
                 return self._error(line.number, line.problem)
-            if any(name_of(_heading(cell)) for cell in line.cells):
-                remedy = f"give this name to the column with {self._columns.key_holds}"
-                return self._error(line.number, f"column {key!r} is missing; {remedy}")
+            if any(map(columns.is_familiar, headings := _headings(line))):
+                problem = self._absent_problem(headings) or (
+                    f"column {key!r} is missing; give this name to the column with"
+                    f" {columns.key_holds}, or {columns.key_remedy(headings)}"
+                )
+                return self._error(line.number, problem)
+        if key in columns.chosen:
+            cells = [cell for line in lines for cell in _headings(line)]
+            problem = self._absent_problem(cells) or columns.absent_problem(())
+            return InvalidInput(f"{self._name}: {problem}")
         return InvalidInput(
             f"{self._name}: has no header; one of the first {LAST_HEADER_LINE} lines must name the"
-            f" columns, and one column must be named {key!r}"
+            f" columns, and one column must be named {key!r}; if it has another name,"
+            f" {columns.key_remedy()}"
         )
 
+    def _absent_problem(self, headings: Sequence[str]) -> str:
+        """A heading that an option names may be there, in another encoding."""
+        problem = self._columns.absent_problem(headings)
+        is_garbled = problem and self._undecoded and any(map(has_undecoded_bytes, headings))
+        return f"{problem}, or {self._undecoded}" if is_garbled else problem
+
     def _check_header(self, number: int, extra: Sequence[str]) -> None:
-        if len(self._header) > MAX_COLUMNS:
-            raise self._error(number, f"has more than {MAX_COLUMNS} columns")
         if extra and not self._columns.ignore_extra:
             names = ", ".join(map(shown_name, extra[:_LISTED_COLUMNS]))
             if len(extra) > _LISTED_COLUMNS:
@@ -124,22 +164,26 @@ class Grid:
                 f" known: {self._columns.known}",
             )
         for column, remedy in self._columns.required.items():
-            if column not in self._header:
+            if not any(column in names for names in self._header if names):
                 raise self._error(number, f"column {column!r} is missing; {remedy}")
 
-    def _check_repeats(self, number: int, headings: Sequence[str]) -> None:
-        seen: dict[str, str] = {}
-        for heading, column in zip(headings, self._header, strict=True):
-            if column in seen:
-                both = f"as {shown_name(seen[column])} and {shown_name(heading)}"
-                problem = f"column {shown_name(column)} appears twice, {both}; keep only one"
-                raise self._error(number, problem)
-            if column:
-                seen[column] = heading
+    def _used(self, number: int, headings: Sequence[str]) -> dict[str, str]:
+        """Returns the heading of each column, and refuses a column that has several."""
+        found: dict[str, list[str]] = {}
+        for heading, names in zip(headings, self._header, strict=True):
+            for name in names or ():
+                found.setdefault(name, []).append(heading)
+        for name, (first, *others) in found.items():
+            if others:
+                both = f"as {shown_name(first)} and {shown_name(others[0])}"
+                problem = f"column {shown_name(name)} appears twice, {both}; keep only one"
+                remedy = self._columns.repeat_remedy(name, found[name])
+                raise self._error(number, f"{problem}{remedy}")
+        return {name: first for name, (first, *_) in found.items()}
 
     def _check_titles(self, number: int, titles: Sequence[GridLine]) -> None:
         """Sorting a sheet can move its header down. The rows above it must not be dropped."""
-        position = self._header.index(self._columns.key)
+        position = self._key
         for line in titles:
             if any(_CONTACT.fullmatch(_heading(c)) for c in line.cells[position : position + 1]):
                 raise self._error(
@@ -150,7 +194,7 @@ class Grid:
 
     def _row(self, line: GridLine) -> TableRow:
         def invalid(position: int, problem: str) -> TableRow:
-            column = self._column(position) or f"number {position + 1}"
+            column = (self._names(position) or (f"number {position + 1}",))[0]
             return TableRow(number=line.number, column=column, problem=problem)
 
         for position, cell in enumerate(line.cells):
@@ -158,20 +202,35 @@ class Grid:
                 return invalid(position, f"has more than {LONGEST_CELL} characters")
         if problem := line.problem or self._width_problem(line):
             return TableRow(number=line.number, problem=problem)
-        cells = {}
-        for position, cell in enumerate(line.cells):
-            column = self._column(position)
-            if _is_blank(cell) or (not column and self._columns.ignore_extra):
+        cells, apostrophes = {}, list[str]()
+        for position, given in enumerate(line.cells):
+            names = self._names(position)
+            if _is_blank(given) or names == () or (not names and self._columns.ignore_extra):
                 continue
-            if not column:
+            if not names:
                 problem = f"has a value, but no name in the header; name it, {IGNORE_REMEDY}"
                 return invalid(position, problem)
+            cell = given
+            if isinstance(cell, str) and cell.startswith("'"):
+                if not self._columns.apostrophes:
+                    apostrophes += names
+                elif self._columns.apostrophes == "strip" and _is_blank(cell := cell[1:]):
+                    continue
             if problem := self._cell_problem(cell):
                 return invalid(position, problem)
-            cells[column] = cell
-        return TableRow(number=line.number, cells=cells)
+            if position == self._key and isinstance(cell, str):
+                cell = self._key_text(cell, line)
+            for name in names:
+                cells[name] = cell
+        return TableRow(number=line.number, cells=cells, apostrophes=apostrophes)
 
-    def _column(self, position: int) -> str | None:
+    def _key_text(self, cell: str, line: GridLine) -> str:
+        """A key may be an id, so spaces around it are layout only if its heading has some too."""
+        if self._is_padded:
+            return cell.strip(" ")
+        return f" {cell}" if self._key in line.indented else cell
+
+    def _names(self, position: int) -> tuple[str, ...] | None:
         return self._header[position] if position < len(self._header) else None
 
     def _width_problem(self, line: GridLine) -> str:
@@ -179,7 +238,7 @@ class Grid:
         surplus = line.cells[self._width :]
         # An unquoted separator shifts the rest of a text into the next column. If that column is
         # ignored, an empty cell too many is the only sign of it.
-        too_many = surplus and (self._columns.ignore_extra or not all(map(_is_blank, surplus)))
+        too_many = surplus and (self._skips_columns or not all(map(_is_blank, surplus)))
         if count >= expected and not too_many:
             return ""
         upto = f" (up to line {line.last})" if line.last else ""
@@ -199,6 +258,14 @@ class Grid:
 
 def _heading(cell: Any) -> str:
     return "" if isinstance(cell, Unreadable) else trim(cell_text(cell))
+
+
+def _headings(line: GridLine) -> list[str]:
+    return [text for cell in line.cells if (text := _heading(cell))]
+
+
+def _is_padded(cell: Any) -> bool:
+    return isinstance(cell, str) and cell != cell.strip(" ")
 
 
 def _is_blank(cell: Any) -> bool:

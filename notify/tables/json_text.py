@@ -8,18 +8,17 @@ from typing import Any, Final, TextIO
 from notify.core.untrusted_json import TooDeep, read_json
 from notify.errors import InvalidInput
 from notify.tables.damage import has_undecoded_bytes, spreadsheet_damage
+from notify.tables.headings import Columns, plain_name
 from notify.tables.rows import (
     IGNORE_REMEDY,
     LONGEST_ROW,
     ROW_TOO_LONG,
-    Columns,
     Layout,
     TableRow,
-    plain_name,
 )
 
 # A key of another form may be personal data, and is not shown.
-_NAME: Final = re.compile(r"[A-Za-z_ ]{1,32}")
+_NAME: Final = re.compile(r"[A-Za-z_ :]{1,32}")
 _KEY: Final = re.compile(rf'"({_NAME.pattern})"\s*:')
 # A string, which may be cut off by the end of the text, a bracket or a comma.
 _TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[\[\]{},]', re.DOTALL)
@@ -54,9 +53,8 @@ def array_items(file: TextIO, name: str) -> Iterator[tuple[int, str]]:
     while True:
         end = _item_end(text, start)
         if (len(text) if end is None else end) - start > LONGEST_ROW:
-            raise InvalidInput(
-                f"{name}:{line}: {ROW_TOO_LONG}: is a bracket or a quotation mark missing?"
-            )
+            remedy = _size_remedy(text[start:end]) or ": is a bracket or a quotation mark missing?"
+            raise InvalidInput(f"{name}:{line}: {ROW_TOO_LONG}{remedy}")
         if end is None:
             if not (more := file.read(_CHUNK)):
                 raise InvalidInput(f"{name}:{line}: is not valid JSON: the array is not closed")
@@ -98,7 +96,7 @@ def json_row(number: int, text: str, columns: Columns, layout: Layout, undecoded
         return TableRow(number=number, column=column, problem=problem)
 
     if len(text) > LONGEST_ROW:
-        return invalid(ROW_TOO_LONG, _key_of_longest_value(text))
+        return invalid(ROW_TOO_LONG + _size_remedy(text), _key_of_longest_value(text))
     if has_undecoded_bytes(text):
         return invalid(undecoded)
     try:
@@ -112,22 +110,37 @@ def json_row(number: int, text: str, columns: Columns, layout: Layout, undecoded
     if not isinstance(values, dict):
         return invalid("is not a JSON object")
     cells: dict[str, Any] = {}
-    for key, value in values.items():
-        plain = plain_name(key)
-        column = plain if plain in columns.json_keys else columns.name_of(key)
-        if column is None:
-            shown = key if _NAME.fullmatch(key) else "of another name"
-            if not columns.ignore_extra:
-                return invalid(f"is not a known field; rename or remove it, {IGNORE_REMEDY}", shown)
+    headings: dict[str, str] = {}
+    for (key, value), found in zip(values.items(), columns.resolve([*values]), strict=True):
+        names = found
+        if names is None and (plain := plain_name(key)) in columns.json_keys:
+            names = (plain,)
+        if not names:
+            shown = key if names == () or _NAME.fullmatch(key) else "of another name"
+            if names is None and not columns.ignore_extra:
+                remedy = f"rename or remove it, {IGNORE_REMEDY}"
+                return invalid(f"is not a known field; {remedy}", shown)
             if shown not in layout.ignored and len(layout.ignored) < _LISTED_KEYS:
                 layout.ignored.append(shown)
-        elif column in cells:
-            return invalid("appears twice", column)
-        elif isinstance(value, str) and (problem := spreadsheet_damage(value)):
-            return invalid(problem, column)
-        else:
-            cells[column] = value
+        for name in names or ():
+            if name in cells:
+                remedy = columns.repeat_remedy(name, [headings[name], key])
+                return invalid(f"appears twice; keep only one{remedy}", name)
+            if isinstance(value, str) and (why := spreadsheet_damage(value)):
+                return invalid(why, name)
+            cells[name], headings[name] = value, key
+            if name in columns.chosen or len(layout.used) < _LISTED_KEYS:
+                layout.used.setdefault(name, key)
+    if columns.key not in cells and any(
+        values[key] for key in filter(columns.is_likely_key, values)
+    ):
+        return invalid(f"is missing; {columns.key_remedy(values)}", columns.key)
     return TableRow(number=number, cells=cells, is_json=True)
+
+
+def _size_remedy(text: str) -> str:
+    remedy = "; name a large attachment as a file in a folder, or send it through the API"
+    return remedy if '"attachments"' in text else ""
 
 
 def _key_of_longest_value(text: str) -> str:

@@ -14,6 +14,8 @@ from typing import Any, Final
 
 DECIMAL_MARKS: Final = {"point": ".", "comma": ","}
 DATE_ORDERS: Final = ("dmy", "mdy")
+NULLS: Final = frozenset(("null", "NULL", "\\N", "None", "NaN", "NaT", "NA", "<NA>"))
+"""How databases, pandas and R write "no value". In a text these may be real: Null is a surname."""
 
 # Digits in groups of three, and as India groups them.
 _THOUSANDS: Final = r"[1-9]\d{0,2}(?P<group>[.,' ])\d{3}(?:(?P=group)\d{3})*"

@@ -1,7 +1,8 @@
-"""Inspects a workbook before calamine loads it, for two things that calamine does not tell.
+"""Inspects a workbook before calamine loads it, for what calamine does not tell.
 
 calamine holds each sheet as a full rectangle with a copy of every text, so a small file can need
 gigabytes. It also reports a formula's error as an empty cell, which would be sent as "no value".
+It drops the tabs and line breaks within an OpenDocument paragraph, and does not know hidden rows.
 """
 
 import io
@@ -14,7 +15,7 @@ from xml.parsers import expat
 from zipfile import ZipFile
 
 from notify.tables.damage import Unreadable, formula_problem, is_formula_error
-from notify.tables.rows import shown_name
+from notify.tables.headings import shown_name
 
 MAX_UNPACKED: Final = 256 << 20
 """In bytes, for the files within a workbook, and again for the texts of all its cells."""
@@ -24,6 +25,7 @@ MAX_CELLS: Final = 5_000_000
 XLSX_PART: Final = "xl/workbook.xml"
 ODS_PART: Final = "content.xml"
 _REFERENCE: Final = re.compile(r"([A-Za-z]{1,3})(\d+)")
+_ODS_BREAKS: Final = {"tab": "\t", "line-break": "\n"}
 _SAVE_AS_CSV: Final = "save the list as CSV, which has no such limit"
 _NOT_COMPUTED: Final = Unreadable(
     "is a formula without a saved result; open the workbook in a spreadsheet program and save it"
@@ -42,18 +44,20 @@ def check_unpacked(size: int) -> None:
 class Survey:
     """Collects the cells of a workbook, and raises ``TooLarge`` as soon as a limit is exceeded.
 
-    ``unreadable`` has cells by sheet, row and column. Rows and columns count from 1.
+    ``corrected`` has the cells that calamine misreads, by sheet, row and column, and ``hidden`` has
+    each sheet's hidden rows. Rows and columns count from 1.
     """
 
     def __init__(self) -> None:
-        self.unreadable: dict[str, dict[int, dict[int, Unreadable]]] = {}
+        self.corrected: dict[str, dict[int, dict[int, Unreadable | str]]] = {}
+        self.hidden: dict[str, list[range]] = {}
         self._sheet = ""
         self._earlier_cells = self._rows = self._columns = self._text = 0
 
     def begin_sheet(self, name: str) -> None:
         self._earlier_cells += self._rows * self._columns
         self._sheet, self._rows, self._columns = name, 0, 0
-        self.unreadable[name] = {}
+        self.corrected[name], self.hidden[name] = {}, []
 
     def add(self, row: int, column: int, text_length: int) -> None:
         self._text += text_length
@@ -65,8 +69,14 @@ class Survey:
                 f" {self._rows} and column {self._columns}; delete stray cells, or {_SAVE_AS_CSV}"
             )
 
-    def mark(self, row: int, column: int, cell: Unreadable) -> None:
-        self.unreadable[self._sheet].setdefault(row, {})[column] = cell
+    def mark(self, row: int, column: int, cell: Unreadable | str) -> None:
+        self.corrected[self._sheet].setdefault(row, {})[column] = cell
+
+    def hide(self, rows: range) -> None:
+        hidden = self.hidden[self._sheet]
+        if hidden and hidden[-1].stop == rows.start:
+            rows = range(hidden.pop().start, rows.stop)
+        hidden.append(rows)
 
 
 @lru_cache(maxsize=64)
@@ -142,6 +152,8 @@ class _XlsxSheet(_Part):
         self._tag = tag
         if tag == "row":
             self._row, self._column = int(attributes.get("r", self._row + 1)), 0
+            if attributes.get("hidden") in ("1", "true") or attributes.get("ht") in ("0", "0.0"):
+                self._survey.hide(range(self._row, self._row + 1))
         elif tag == "c":
             self._column += 1
             if reference := _REFERENCE.fullmatch(attributes.get("r", "")):
@@ -201,6 +213,8 @@ class _OdsContent(_Part):
         self._rows = self._columns = range(1)
         self._cell: Mapping[str, str] = {}
         self._shown, self._length = "", 0
+        self._paragraphs: list[list[str]] = []
+        self._in_paragraph = self._in_annotation = self._has_break = False
 
     def start(self, tag: str, attributes: Mapping[str, str]) -> None:
         if tag == "table":
@@ -209,20 +223,40 @@ class _OdsContent(_Part):
         elif tag == "table-row":
             self._rows = _following(self._rows, attributes.get("number-rows-repeated"))
             self._columns = range(1)
+            if attributes.get("visibility") in ("collapse", "filter"):
+                self._survey.hide(self._rows)
         elif tag in ("table-cell", "covered-table-cell"):
             self._columns = _following(self._columns, attributes.get("number-columns-repeated"))
             self._cell, self._shown = attributes, ""
             self._length = len(attributes.get("string-value", "") + attributes.get("formula", ""))
+            self._paragraphs, self._has_break = [], False
+        elif tag == "annotation":
+            self._in_annotation = True
+        elif tag == "p" and not self._in_annotation:
+            self._in_paragraph = True
+            self._paragraphs.append([])
         elif tag == "s":
-            self._length += int(attributes.get("c", 1))
+            count = int(attributes.get("c", 1))
+            check_unpacked(self._length + count)
+            self._append(" " * count)
+        elif tag in _ODS_BREAKS and self._in_paragraph:
+            self._has_break = True
+            self._append(_ODS_BREAKS[tag])
 
     def text(self, text: str) -> None:
         self._shown = (self._shown + text.strip())[-100:]
+        self._append(text)
+
+    def _append(self, text: str) -> None:
         self._length += len(text)
+        if self._in_paragraph:
+            self._paragraphs[-1].append(text)
 
     def end(self, tag: str) -> None:
-        if tag == "annotation":
-            self._shown = ""
+        if tag == "p":
+            self._in_paragraph = False
+        elif tag == "annotation":
+            self._shown, self._in_annotation = "", False
         if tag not in ("table-cell", "covered-table-cell"):
             return
         if "value-type" not in self._cell and "formula" not in self._cell:
@@ -230,9 +264,14 @@ class _OdsContent(_Part):
         count = len(self._rows) * len(self._columns)
         self._survey.add(self._rows[-1], self._columns[-1], count * self._length)
         if self._cell.get("value-type") == "error" or is_formula_error(self._shown):
-            for row in self._rows:
-                for column in self._columns:
-                    self._survey.mark(row, column, _error_cell(self._shown))
+            self._mark(_error_cell(self._shown))
+        elif self._has_break and self._cell.get("value-type") == "string":
+            self._mark("\n".join(map("".join, self._paragraphs)))
+
+    def _mark(self, cell: Unreadable | str) -> None:
+        for row in self._rows:
+            for column in self._columns:
+                self._survey.mark(row, column, cell)
 
 
 def _following(previous: range, repeats: str | None) -> range:
@@ -250,11 +289,15 @@ def survey_xls(content: bytes) -> Survey:
 
     survey = Survey()
     options = {"logfile": io.StringIO(), "ragged_rows": True, "on_demand": True}
-    with xlrd.open_workbook(file_contents=content, **options) as book:
+    with xlrd.open_workbook(file_contents=content, formatting_info=True, **options) as book:
         for sheet in book:
             survey.begin_sheet(sheet.name)
+            for index in sorted(index for index, row in sheet.rowinfo_map.items() if row.hidden):
+                survey.hide(range(index + 1, index + 2))
             for row, cells in enumerate(sheet.get_rows(), 1):
                 for column, cell in enumerate(cells, 1):
+                    if cell.ctype in (xlrd.XL_CELL_EMPTY, xlrd.XL_CELL_BLANK):
+                        continue
                     is_text = cell.ctype == xlrd.XL_CELL_TEXT
                     survey.add(row, column, len(cell.value) if is_text else 0)
                     if cell.ctype == xlrd.XL_CELL_ERROR:

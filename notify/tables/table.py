@@ -15,8 +15,9 @@ from typing import BinaryIO, Final, TextIO, cast
 from notify.errors import InvalidInput, UsageError
 from notify.tables.csv_text import csv_lines
 from notify.tables.grid import Grid
+from notify.tables.headings import Columns, skip_option
 from notify.tables.json_text import array_items, json_row, line_items
-from notify.tables.rows import LONGEST_ROW, Columns, Layout, TableRow
+from notify.tables.rows import LONGEST_ROW, Layout, TableRow
 
 _CHUNK: Final = 1 << 16
 _GZIP: Final = b"\x1f\x8b"
@@ -94,6 +95,12 @@ class Table:
         if self._size_and_mtime() != self._opened_as:
             raise InvalidInput(f"{self.name}: was changed while it was read")
 
+    def skip_remedy(self, column: str) -> str:
+        """Continues an error about a column with the option that skips it, if that can help."""
+        if column not in self._columns.optional or column not in self.layout.used:
+            return ""
+        return f"; {skip_option(self.layout.used[column])} leaves this column out"
+
     def _sheet_rows(self, after: int) -> Iterator[TableRow]:
         # Imported late: most files are text, and need no library for workbooks.
         from notify.tables.workbooks import sheet_lines
@@ -122,6 +129,10 @@ class Table:
             for number, item in items:
                 if number > after:
                     yield json_row(number, item, columns, self.layout, undecoded)
+            # Only now are all keys known. An object need not have one that is to be skipped.
+            seen = self.layout.used.values()
+            if seen and not after and (problem := columns.absent_problem(seen, with_skipped=False)):
+                raise InvalidInput(f"{self.name}: {problem}")
 
     def _check_start(self) -> None:
         """Refuses other formats, and compares the byte order mark with the declared encoding."""

@@ -1,9 +1,8 @@
 """Reads the cells of one sheet of an Excel or OpenDocument workbook."""
 
 import io
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from itertools import islice
 from typing import Any, BinaryIO, Final
 from zipfile import ZipFile
 
@@ -11,8 +10,9 @@ from python_calamine import CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
 
 from notify.errors import InvalidInput, NotifyError
 from notify.tables.damage import LOST_DIGITS, Unreadable
-from notify.tables.grid import GridLine, is_header
-from notify.tables.rows import LAST_HEADER_LINE, Columns, Layout, shown_name
+from notify.tables.grid import GridLine, find_header
+from notify.tables.headings import Columns, shown_name
+from notify.tables.rows import Layout
 from notify.tables.survey import (
     ODS_PART,
     XLSX_PART,
@@ -42,9 +42,11 @@ def sheet_lines(
         file.seek(0)
         with CalamineWorkbook.from_filelike(file) as book:
             layout.sheet = (
-                _named_sheet(book, name, sheet) if sheet else _only_list(book, name, columns)
+                _named_sheet(book, name, sheet)
+                if sheet
+                else _only_list(book, name, columns, survey)
             )
-            yield from _lines(book, layout.sheet, survey.unreadable[layout.sheet])
+            yield from _lines(book, layout.sheet, survey)
 
 
 def _survey(file: BinaryIO, name: str) -> Survey:
@@ -87,7 +89,7 @@ def _named_sheet(book: CalamineWorkbook, name: str, sheet: str) -> str:
     return found
 
 
-def _only_list(book: CalamineWorkbook, name: str, columns: Columns) -> str:
+def _only_list(book: CalamineWorkbook, name: str, columns: Columns, survey: Survey) -> str:
     visible = [
         each.name
         for each in book.sheets_metadata
@@ -95,13 +97,7 @@ def _only_list(book: CalamineWorkbook, name: str, columns: Columns) -> str:
     ]
     if len(visible) == 1:
         return visible[0]
-    lists = [
-        sheet
-        for sheet in visible
-        if any(
-            is_header(line, columns) for line in islice(_lines(book, sheet, {}), LAST_HEADER_LINE)
-        )
-    ]
+    lists = [sheet for sheet in visible if find_header(_lines(book, sheet, survey), columns)[0]]
     if len(lists) > 1:
         raise InvalidInput(
             f"{name}: has several sheets with recipients: {_listed(lists)}; choose one with --sheet"
@@ -109,7 +105,8 @@ def _only_list(book: CalamineWorkbook, name: str, columns: Columns) -> str:
     if not lists:
         raise InvalidInput(
             f"{name}: no visible sheet has a column {columns.key!r}; give this name to the column"
-            f" with the numbers or addresses; sheets: {_listed(book.sheet_names)}"
+            f" with {columns.key_holds}, or {columns.key_remedy()};"
+            f" sheets: {_listed(book.sheet_names)}"
         )
     return lists[0]
 
@@ -118,23 +115,25 @@ def _listed(sheets: Sequence[str]) -> str:
     return ", ".join(map(shown_name, sheets))
 
 
-def _lines(
-    book: CalamineWorkbook, name: str, unreadable: Mapping[int, Mapping[int, Unreadable]]
-) -> Iterator[GridLine]:
+def _lines(book: CalamineWorkbook, name: str, survey: Survey) -> Iterator[GridLine]:
     """Rows and columns keep the positions that a spreadsheet program shows."""
     sheet = book.get_sheet_by_name(name)
     if sheet.start is None or sheet.end is None:
         return
     # calamine's rows begin at the top, but at the first column that has a value.
     margin, rows = [""] * sheet.start[1], sheet.iter_rows()
-    height = max([sheet.end[0] + 1, *unreadable])
-    width = max([sheet.end[1] + 1, *(max(marked) for marked in unreadable.values())])
+    corrected = survey.corrected[name]
+    height = max([sheet.end[0] + 1, *corrected])
+    width = max([sheet.end[1] + 1, *(max(marked) for marked in corrected.values())])
+    hidden = {
+        row for rows in survey.hidden[name] for row in rows[: max(0, height + 1 - rows.start)]
+    }
     for number in range(1, height + 1):
         cells = [*margin, *map(_exact, next(rows, ()))]
         cells += [""] * (width - len(cells))
-        for column, cell in unreadable.get(number, {}).items():
+        for column, cell in corrected.get(number, {}).items():
             cells[column - 1] = cell
-        yield GridLine(number, cells)
+        yield GridLine(number, cells, hidden=number in hidden)
 
 
 def _exact(cell: Any) -> Any:

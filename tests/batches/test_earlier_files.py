@@ -110,6 +110,7 @@ def test_options_that_are_no_longer_needed_or_change_no_row_do_not_send_it_again
     configure(tmp_path)
     assert identity(tmp_path, FILES["utf-16"][0]) == EARLIER["utf-16"]
     assert identity(tmp_path, FILES["plain"][0], ignore_extra_columns=True) == EARLIER["plain"]
+    assert identity(tmp_path, FILES["plain"][0], apostrophes="keep") == EARLIER["plain"]
 
 
 def test_sheet_channel_language_and_notation_count_when_they_are_given(tmp_path):
@@ -118,6 +119,7 @@ def test_sheet_channel_language_and_notation_count_when_they_are_given(tmp_path)
     given = [{}, {"sheet": "People"}, {"decimal": "comma"}, {"decimal": "point"}]
     given += [{"date_order": "dmy"}, {"defaults": {"channel": "sms"}}]
     given += [{"defaults": {"language": "de"}}, {"defaults": {"language": "fr"}}]
+    given += [{"column": ["body=Body"]}, {"apostrophes": "strip"}]
     assert len({identity(tmp_path, content, **options)[0] for options in given}) == len(given)
 
 

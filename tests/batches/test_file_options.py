@@ -14,10 +14,14 @@ from tests.templates import folders
 
 pytestmark = [pytest.mark.broker, pytest.mark.redis]
 
-ROWS = [["Name", "recipient", "var.number", "var.date"], ["Ada", PHONE, "2.500", "01.02.2027"]]
+ROWS = [
+    ["Name", "Cell Phone", "CC", "var.number", "var.date"],
+    ["Ada", PHONE, "DE", "'2.500", "01.02.2027"],
+]
 OPTIONS = (
     *("--template", "bill", "--sheet", "March", "--ignore-extra-columns"),
     *("--decimal", "comma", "--date-order", "dmy"),
+    *("--column", "Cell Phone", "--skip-column", "CC", "--apostrophes", "strip"),
 )
 
 
@@ -52,4 +56,5 @@ def test_a_schedule_reads_its_file_with_the_same_options(deployment, path, monke
     with path.open("rb") as file:
         (row,) = Audience(deployment.settings, entry.schedule, datetime.now(UTC), file).rows("b")
     assert row.notification.body == "Got 2500 2027-02-01"
+    assert "is given twice" in shell(*command, "--file", str(path), *OPTIONS, "--column", "x").err
     assert "--sheet: applies only to --file" in shell(*command, PHONE, "--sheet", "March").err

@@ -34,6 +34,7 @@ def test_it_shows_messages_segments_and_reformatted_numbers(preview, tmp_path):
     assert ran.out.splitlines() == [
         "sheet: 'March'",
         "the header is in line 2; skipped above it: 1 row",
+        "used columns: 'Recipient', 'var.number', 'var.line'",
         "ignored columns: 'Name'",
         "line 3: sms to +49***67, 2 segments",
         f"  | Got {'x' * 160} 2500",

@@ -29,6 +29,8 @@ def test_an_import_is_a_dry_run_first_and_can_be_repeated(import_, stored):
     stored.add("email", "ada@example.com", reason="complaint", source="ses")
     content = xlsx([["Opt-outs"], ["Recipient"], [1701234567], ["ADA@example.com"]])
     assert import_(content).out == (
+        "sheet: 'People'\nthe header is in line 2; skipped above it: 1 row\n"
+        "used columns: 'Recipient'\n"
         "email: 1 in the file\nsms: 1 in the file\nnothing was imported; repeat with --yes\n"
     )
     assert stored.count("sms") == 0

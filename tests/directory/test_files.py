@@ -14,7 +14,10 @@ from hypothesis import strategies as st
 from notify import People, load_settings
 from notify.core.person import person_key
 from notify.operations.spreadsheets import original_text, reversible_cell
+from notify.stores import Stores
+from notify.tables import spreadsheet_damage
 from tests.directory.conftest import EMAIL, NUMBER, PHONE, TABLET
+from tests.directory.ids import IDS
 
 pytestmark = pytest.mark.redis
 
@@ -111,6 +114,60 @@ def test_an_export_has_no_formula_and_imports_into_an_equal_directory(
     assert run("person", "import", "all.csv", "--yes").code == 0
     with People(load_settings()) as copy:
         assert {each.key: each for each in copy} == {each.key: each for each in people}
+
+
+def test_any_id_is_exported_safely_and_imported_as_it_was(run, people, stores, monkeypatch):
+    plain = [id for id in IDS if not spreadsheet_damage(id)]
+    assert imported(run, "".join(f"{json.dumps({'id': id})}\n" for id in plain)).code == 0
+    assert sorted(each.id for each in people) == sorted(plain)
+    for id in IDS:
+        people.put(id)
+        stores.suppressions.add("inbox", id, reason="asked", source="test", by="test")
+    for kind in ("person", "suppression"):
+        run(kind, "export", f"{kind}.csv")
+        text = Path(f"{kind}.csv").read_text(encoding="utf-8")
+        cells = [cell for row in csv.reader(io.StringIO(text)) for cell in row]
+        assert [each for each in cells if re.search(r'(^|[;|])[ "]*[=+@-]', each)] == []
+
+    monkeypatch.setenv("NOTIFY_REDIS_PREFIX", f"{stores.settings.redis.prefix}b")
+    for kind in ("person", "suppression"):
+        assert run(kind, "import", f"{kind}.csv", "--yes").code == 0
+    with Stores(load_settings()) as copy:
+        assert sorted(each.id for each in copy.people.scan()) == sorted(IDS)
+        assert sorted(each.recipient for each in copy.suppressions.scan("inbox")) == sorted(IDS)
+
+
+@pytest.mark.parametrize(
+    ("cell", "problem"),
+    [
+        ("42.0", "with a decimal place"),
+        ("NULL", "word for no value"),
+        ("nan", "word for no value"),
+        ("u1 ", "a space"),
+        (" u1", "a space"),
+        ('" u1"', "a space"),
+        ("u1\u200b", "invisible"),
+        ("'u1", "--apostrophes"),
+    ],
+)
+def test_no_command_alters_an_id_in_a_file(run, cell, problem):
+    for header, command in (
+        ("id", ("person", "import", "ids")),
+        ("recipient", ("suppression", "import", "ids", "--channel", "inbox")),
+        ("recipient", ("send", "--file", "ids", "--channel", "inbox", "--preview")),
+    ):
+        Path("ids").write_text(f'note,{header}\n"a, b",{cell}\n', encoding="utf-8")
+        ran = run(*command, "--ignore-extra-columns")
+        assert (ran.code, f"ids:2: column {header}" in ran.err, problem in ran.err) == (
+            2,
+            True,
+            True,
+        )
+
+
+def test_spaces_around_ids_are_layout_if_the_header_has_them_too(run, people):
+    assert imported(run, "language, id , zone\nde, org/7 a , UTC\n").code == 0
+    assert [each.id for each in people] == ["org/7 a"]
 
 
 def test_importing_an_old_export_keeps_a_newer_opt_out(run, people):

@@ -7,6 +7,7 @@ from datetime import date, datetime, time, timedelta
 from pathlib import Path
 
 import pytest
+import xlwt
 
 from notify.tables import cell_text, survey
 from tests.tables.files import (
@@ -162,3 +163,46 @@ def test_the_unpacked_size_is_limited(monkeypatch):
     for content in (padded, xlsx(repeated), xls(repeated)):
         assert len(content) < 100_000
         assert refusal(content).startswith("list: has more than 1 MiB when unpacked; save the list")
+
+
+def opendocument(rows):
+    """LibreOffice's file with other rows."""
+    parts = unzipped((SAMPLES / "libreoffice.ods").read_bytes())
+    start = parts["content.xml"].partition(b"<table:table ")[0].decode()
+    end = "</table:table></office:spreadsheet></office:body></office:document-content>"
+    parts["content.xml"] = f'{start}<table:table table:name="People">{rows}{end}'
+    return zipped(parts)
+
+
+def ods_row(content, attributes=""):
+    cell = f'<table:table-cell office:value-type="string">{content}</table:table-cell>'
+    return f"<table:table-row {attributes}>{cell}</table:table-row>"
+
+
+def test_opendocument_keeps_tabs_and_line_breaks():
+    content = (
+        "<office:annotation><text:p>a<text:tab/>comment</text:p></office:annotation>"
+        '<text:p>a<text:tab/><text:span>b</text:span><text:s text:c="2"/>c</text:p>'
+        "<text:p>d<text:line-break/>e</text:p>"
+    )
+    file = opendocument(ods_row("<text:p>recipient</text:p>") + ods_row(content))
+    assert texts(file) == {2: {"recipient": "a\tb  c\nd\ne"}}
+
+
+def test_hidden_rows_of_opendocument_and_xls_are_counted():
+    rows = [
+        ods_row("<text:p>recipient</text:p>"),
+        ods_row("<text:p>a</text:p>", 'table:visibility="filter" table:number-rows-repeated="2"'),
+        ods_row("<text:p>b</text:p>"),
+        ods_row("<text:p>c</text:p>", 'table:visibility="collapse"'),
+        '<table:table-row table:visibility="filter" table:number-rows-repeated="1000000">'
+        "<table:table-cell/></table:table-row>",
+    ]
+    assert read(opendocument("".join(rows)))[1].hidden_rows == 3
+
+    book = xlwt.Workbook()
+    sheet = book.add_sheet("People")
+    for number, cell in enumerate(("recipient", "a", "b")):
+        sheet.write(number, 0, cell)
+    sheet.row(2).hidden = True
+    assert read(saved(book))[1].hidden_rows == 1

@@ -8,7 +8,14 @@ from datetime import UTC, date, datetime, time, timedelta
 from typing import Any, Final, TextIO
 
 from notify.batches import Row
+from notify.batches.recipient_cells import (
+    check_apostrophes,
+    check_single,
+    likely_headings,
+    person_id_cell,
+)
 from notify.config import Settings
+from notify.config.zonenames import usual_spelling
 from notify.core.channels import ADDRESS_CHANNELS, PREFERENCE_CHANNELS
 from notify.core.person import (
     ALL_CHANNELS,
@@ -21,20 +28,21 @@ from notify.core.person import (
 )
 from notify.core.preferences import CATEGORY_NAME
 from notify.core.recipient_syntax import trim
+from notify.core.runs import PERSON
 from notify.core.times import read_time
 from notify.core.untrusted_json import read_json
-from notify.errors import InvalidInput, InvalidNotification
+from notify.errors import InvalidNotification
 from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
 from notify.ledger.consent.people import PersonUpdate
 from notify.operations.people.person_facts import person_facts
-from notify.operations.spreadsheets import original_text, reversible_cell
-from notify.tables import Columns, Notation, Table, TableRow, cell_text, plain_name
+from notify.operations.spreadsheets import id_cell, original_text, possible_texts, reversible_cell
+from notify.tables import NULLS, Columns, Notation, Table, TableRow, cell_text, plain_name
 
 COLUMNS: Final = ("id", "key", *PERSON_FIELDS, "devices", "preferences")
 _OTHER_HEADINGS: Final = {
     "id": ("person", "person_id", "user_id"),
-    "email": ("e_mail", "email_address", "e_mail_address"),
-    "sms": ("phone", "phone_number", "mobile", "mobile_number"),
+    "email": ("e_mail", "email_address", "e_mail_address", "e_mail_1_value"),
+    "sms": ("phone", "phone_number", "mobile", "mobile_number", "mobile_phone_number"),
     "language": ("locale",),
     "zone": ("time_zone", "timezone"),
     "quiet": ("quiet_hours",),
@@ -44,30 +52,37 @@ _NAMES: Final = {
     heading: name for name in COLUMNS for heading in (name, *_OTHER_HEADINGS.get(name, ()))
 }
 _PREFERENCE: Final = "preference."
-_PREFERENCE_HEADING: Final = re.compile(r"preference\.[a-z0-9_-]{1,40}(?:\.[a-z*]{1,16})?")
+_PREFERENCE_HEADING: Final = re.compile(
+    r"preference(?:\.|\s*:\s*)([a-z0-9_-]{1,40}(?:\.[a-z*]{1,16})?)"
+)
+_RECIPIENTS: Final = {"id": PERSON} | {channel: channel for channel in ADDRESS_CHANNELS}
 _KEY: Final = re.compile("[0-9a-f]{32}")
 _SWITCHES: Final = {"on": True, "off": False}
 _EARLIEST: Final = datetime(1970, 1, 2, tzinfo=UTC)
 _NOT_AS_EXPORTED: Final = "is not as notify person export writes it"
 
 
-def people_columns(*, ignore_extra: bool) -> Columns:
+def people_columns() -> Columns:
     return Columns(
         name_of=_column_of,
         key="id",
         key_holds="the people's ids",
+        likely_keys=likely_headings(PERSON),
         known=", ".join((*COLUMNS, "preference.CATEGORY", "preference.CATEGORY.CHANNEL")),
-        ignore_extra=ignore_extra,
+        optional=("key", *PERSON_FIELDS, "devices"),
+        also_key=ADDRESS_CHANNELS,
+        # HubSpot has both, and the first is often a landline.
+        superseded={"phone_number": "mobile_phone_number"},
     )
 
 
 def _column_of(heading: str) -> str | None:
-    lower = trim(heading).lower()
-    return lower if _PREFERENCE_HEADING.fullmatch(lower) else _NAMES.get(plain_name(heading))
+    found = _PREFERENCE_HEADING.fullmatch(trim(heading).lower())
+    return _PREFERENCE + found[1] if found else _NAMES.get(plain_name(heading))
 
 
-def read_people(table: Table, settings: Settings) -> Iterator[PersonUpdate | InvalidInput]:
-    """Yields each row's change, or its error. Raises ``InvalidInput`` if the file cannot be read.
+def read_people(table: Table, settings: Settings) -> Iterator[PersonUpdate | Row]:
+    """Yields each row's change, or the invalid row. Raises ``InvalidInput`` for an invalid file.
 
     An empty cell changes nothing.
     """
@@ -75,30 +90,43 @@ def read_people(table: Table, settings: Settings) -> Iterator[PersonUpdate | Inv
         try:
             if row.problem:
                 raise InvalidNotification(row.column, row.problem)
-            yield _update(_filled_cells(row), settings)
+            yield _update(row, settings)
         except InvalidNotification as error:
-            yield Row.invalid(row.number, error).error(table.name)
+            yield Row.invalid(row.number, error)
 
 
 def _filled_cells(row: TableRow) -> dict[str, Any]:
-    """Returns text for every cell, except for the arrays and objects of JSON."""
+    """Returns text for every cell but the id, except for the arrays and objects of JSON."""
     cells: dict[str, Any] = {}
+    is_exported = bool(row.cells.get("key"))
     for name, cell in row.cells.items():
+        if name == "id":
+            continue
         is_time = isinstance(cell, date | time | timedelta)
         if (is_time or isinstance(cell, bool)) and not name.startswith(_PREFERENCE):
             stored_as = "a date or time" if is_time else "true or false"
             raise InvalidNotification(name, f"is stored as {stored_as}; format its column as text")
         if isinstance(cell, list | dict):
             cells[name] = cell
-        elif cell is not None and (text := trim(cell_text(cell))):
+        elif cell is not None and not _is_empty(name, text := trim(cell_text(cell))):
             # Only an export has a key, and only an export escapes formulas.
-            cells[name] = original_text(text) if row.cells.get("key") else text
+            cells[name] = original_text(text) if is_exported else text
     return cells
 
 
-def _update(cells: dict[str, Any], settings: Settings) -> PersonUpdate:
-    id, key = _identity(cells.get("id"), cells.get("key"))
+def _is_empty(column: str, text: str) -> bool:
+    """As a preference, "None" may mean that the person wants nothing."""
+    return not text or (text in NULLS and not (text == "None" and column.startswith(_PREFERENCE)))
+
+
+def _update(row: TableRow, settings: Settings) -> PersonUpdate:
+    cells = _filled_cells(row)
+    id, key = _identity(row, cells.get("key"))
     fields = {name: cells[name] for name in PERSON_FIELDS if cells.get(name)}
+    for channel in ADDRESS_CHANNELS:
+        check_single(channel, fields.get(channel), channel)
+    if isinstance(fields.get("zone"), str):
+        fields["zone"] = usual_spelling(fields["zone"])
     if isinstance(fields.get("quiet"), str):
         fields["quiet"] = fields["quiet"].split(";")
     register, known_devices = _devices(cells.get("devices", []), settings)
@@ -123,22 +151,27 @@ def _update(cells: dict[str, Any], settings: Settings) -> PersonUpdate:
     )
 
 
-def _identity(id: Any, key: Any) -> tuple[str | None, str]:
+def _identity(row: TableRow, key: Any) -> tuple[str | None, str]:
     """A key identifies a person whose id is unknown, and reveals an id that was changed."""
     if key is not None and not (isinstance(key, str) and _KEY.fullmatch(key)):
         raise InvalidNotification("key", "must be a key from notify person export, or empty")
-    if id is None:
+    cell = row.cells.get("id")
+    if cell is None or cell == "":
         if key is None:
             raise InvalidNotification("id", "is missing")
         return None, key
-    own_key = person_key(read_person_id(id))
-    if key not in (None, own_key):
-        raise InvalidNotification(
-            "key",
-            "belongs to another id; a spreadsheet may have changed the id, as from 007 to 7. For a"
-            " new person, leave the key empty",
-        )
-    return id, own_key
+    if key is None:
+        check_apostrophes(row, _RECIPIENTS)
+        id = read_person_id(person_id_cell(row, "id"))
+        return id, person_key(id)
+    for id in possible_texts(cell_text(cell)):
+        if person_key(id) == key:
+            return read_person_id(id), key
+    raise InvalidNotification(
+        "key",
+        "belongs to another id; a spreadsheet may have changed the id, as from 007 to 7. For a"
+        " new person, leave the key empty",
+    )
 
 
 def _parsed(column: str, cell: Any) -> Any:
@@ -207,9 +240,8 @@ def write_people(people: Iterable[Person], file: TextIO) -> int:
         texts = (facts[name] or "" for name in (*ADDRESS_CHANNELS, "language", "zone"))
         writer.writerow(
             (
-                *map(
-                    reversible_cell, (person.id or "", person.key, *texts, "; ".join(person.quiet))
-                ),
+                id_cell(person.id or ""),
+                *map(reversible_cell, (person.key, *texts, "; ".join(person.quiet))),
                 *map(_json_cell, (facts["devices"], facts["preferences"])),
             )
         )

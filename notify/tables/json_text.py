@@ -139,7 +139,7 @@ def json_row(number: int, text: str, columns: Columns, layout: Layout, undecoded
 
 
 def _size_remedy(text: str) -> str:
-    remedy = "; name a large attachment as a file in a folder, or send it through the API"
+    remedy = "; send a large attachment through the API, from Python, or with --attach"
     return remedy if '"attachments"' in text else ""
 
 

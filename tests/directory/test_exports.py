@@ -225,4 +225,4 @@ def test_a_large_attachment_is_refused_with_a_remedy(run):
     row = {"recipient": ADA, "attachments": [{"filename": "a.pdf", "content": "A" * 1_200_000}]}
     for content in (row, [row]):
         write(json.dumps(content))
-        assert "name a large attachment as a file in a folder" in run(*SEND).err
+        assert "send a large attachment through the API" in run(*SEND).err

@@ -22,13 +22,14 @@ _STRAY_PERCENT: Final = re.compile("%(?![0-9A-Fa-f]{2})")
 
 
 class RawPathRouting:
-    """ASGI middleware: only a literal slash separates segments, and an id stays encoded."""
+    """ASGI middleware: below ``/v1/people``, only a literal slash separates segments, and the id
+    stays encoded. Other routes get the decoded path."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if b"%" in scope.get("raw_path", b""):
+        if b"%" in scope.get("raw_path", b"") and scope["path"].startswith("/v1/people/"):
             raw = scope["raw_path"].decode("latin-1").split("/")
             segments = [unquote(each).replace("/", "%2F") for each in raw]
             if segments[:3] == _PEOPLE:

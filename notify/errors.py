@@ -108,7 +108,16 @@ class ForgedReceipt(NotifyError):
 
 
 class Unavailable(NotifyError):
-    """A service that Notify depends on does not respond."""
+    """A service that Notify depends on does not respond.
+
+    ``lasting`` means that waiting will not help, as with a wrong password.
+    """
+
+    lasting = False
+
+    def lasting_if(self, lasting: bool) -> Self:
+        self.lasting = lasting
+        return self
 
 
 class BrokerUnavailable(Unavailable):
@@ -121,6 +130,8 @@ class BrokerBlocked(BrokerUnavailable):
 
 class BrokerUntrusted(BrokerUnavailable):
     """The certificate of RabbitMQ is not one to trust; nothing was sent to it."""
+
+    lasting = True
 
 
 class ManagementUnavailable(Unavailable):

@@ -3,6 +3,7 @@
 import json
 import logging
 import os
+import re
 import sqlite3
 import stat
 import time
@@ -91,6 +92,11 @@ SELECT set_config('lock_timeout', '0', true), set_config('statement_timeout', '0
 # transactions, logins, names, resources, states, operators, the system.
 _SAFE_SQLSTATES: Final = ("08", "25", "28", "3D", "40", "42", "53", "55", "57", "58")
 _MAX_MESSAGE: Final = 300
+# A failed connection has no SQLSTATE, so only its text tells a refusal from an outage.
+_REFUSED: Final = re.compile(
+    r"authentication failed|no password supplied|pg_hba\.conf|does not exist|permission denied"
+    r"|not permitted to log in|certificate|does not support SSL|invalid \w+ value"
+)
 
 _TIME_LIMIT: Final[ContextVar[float | None]] = ContextVar("time_limit", default=None)
 # SQLite looks at the clock after so many steps of its virtual machine: every few milliseconds.
@@ -125,6 +131,12 @@ class Database:
             disable_timeouts(connection)
             migrations.migrate(connection, "upgrade", migrations.NEWEST)
             additions.add_missing(connection)
+
+    def postgresql_identity(self) -> str:
+        """Return what tells this database from all others, through any address or replica."""
+        query = "SELECT system_identifier, current_database(), current_schema()"
+        with self.reading() as connection:
+            return str(tuple(connection.exec_driver_sql(f"{query} FROM pg_control_system()").one()))
 
     def downgrade(self, schema: int) -> None:
         """Migrate back to the schema of an earlier release, in one transaction."""
@@ -383,13 +395,24 @@ def translated() -> Iterator[None]:
     try:
         yield
     except SQLAlchemyError as error:
-        raise StoreUnavailable(f"the archive cannot be used: {_describe(error)}") from error
+        raise _unusable(_describe(error), error) from error
     except sqlite3.Error as error:  # while a connection is set up
-        raise StoreUnavailable(f"the archive cannot be used: {error}") from error
+        raise _unusable(str(error), error) from error
     except ImportError as error:
-        raise StoreUnavailable(f"the archive needs a Python package: {error.name}") from error
+        problem = f"the archive needs a Python package: {error.name}"
+        raise StoreUnavailable(problem).lasting_if(True) from error
     except OSError as error:
-        raise StoreUnavailable(f"the archive cannot be used: {error.strerror}") from error
+        raise _unusable(error.strerror or "", error) from error
+
+
+def _unusable(problem: str, error: Exception) -> StoreUnavailable:
+    """Only a server that is away or starting, and a file that is locked, are worth waiting for."""
+    original = error.orig if isinstance(error, DBAPIError) else error
+    if isinstance(original, sqlite3.Error):
+        passing = "locked" in problem
+    else:
+        passing = isinstance(error, OperationalError) and not _REFUSED.search(problem)
+    return StoreUnavailable(f"the archive cannot be used: {problem}").lasting_if(not passing)
 
 
 def _describe(error: SQLAlchemyError) -> str:

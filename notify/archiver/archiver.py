@@ -41,6 +41,7 @@ log = logging.getLogger(__name__)
 _Item = TypeVar("_Item", contravariant=True)
 
 CONNECTING: Final = "connecting to RabbitMQ"
+ARCHIVING: Final = "archiving from"
 _STOP_TIMEOUT: Final = 1.5
 _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 10.0
@@ -165,7 +166,7 @@ class Archiver:
         ) as consumer:
             log.info(self._queue.consuming, extra=event(queue=self._queue.name))
             self._outage_began = None
-            self._on_status(f"archiving from {self._queue.name}")
+            self._on_status(f"{ARCHIVING} {self._queue.name}")
             writer = _BatchWriter(consumer, self._store, self._options, self._on_archived)
             while not self._stop.is_set():
                 writer.step()

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 from typing import Final
 
 from notify.archiver.addresses import indexing
-from notify.archiver.archiver import CONNECTING, RECEIPTS_QUEUE, Archiver
+from notify.archiver.archiver import ARCHIVING, CONNECTING, RECEIPTS_QUEUE, Archiver
 from notify.archiver.callbacks import CallbackRelay
 from notify.archiver.consent import consent_jobs
 from notify.archiver.erasures import LateLetters
@@ -16,12 +16,18 @@ from notify.archiver.letters import CountedArchive, Redriver
 from notify.archiver.mover import moving
 from notify.archiver.retention import purging
 from notify.archiver.settling import ReceiptArchive
+from notify.broker.queues import count_queues
+from notify.broker.topology import DEAD
 from notify.config import Settings
+from notify.config.platform import require_shared_archive, waits_for_servers
 from notify.core.inbox import INBOX_CHANNEL
 from notify.stores import Stores
+from notify.stores.sharing import announcing_archive
+from notify.stores.waiting import when_available
 from notify.telemetry.logs import set_up_logging
 from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.metrics import ArchiverMetrics
+from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter
 
@@ -34,9 +40,14 @@ _SWEEP_SECONDS: Final = 30.0
 def run_archiver(settings: Settings) -> None:
     """Archive dead letters and purge expired ones, until SIGTERM or SIGINT.
 
-    Raises ``StoreUnavailable`` if the archive does not answer at the start.
+    Raises ``StoreUnavailable`` if the archive does not answer at the start, unless it waits for
+    its servers.
     """
     set_up_logging(settings.log.level, settings.log.format)
+    require_shared_archive(settings.archive.url)
+    open_port(settings, "archiver")
+    if waits_for_servers():
+        when_available(lambda: _reach_servers(settings))
     stop, reporter = threading.Event(), Reporter(begins=CONNECTING)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
@@ -50,7 +61,7 @@ def run_archiver(settings: Settings) -> None:
     Reloader(settings, adopt=adopt, sections=_CONFIG_SECTIONS, then=reporter.resumed).watch()
     metrics = ArchiverMetrics()
     metrics.serve(settings, "archiver")
-    with Stores(settings, metrics) as stores:
+    with Stores(settings, metrics) as stores, announcing_archive(settings, "archiver"):
         store, publisher = stores.dead_letters, stores.publisher
         receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
         relay = CallbackRelay(stores.database, publisher, metrics)
@@ -78,6 +89,14 @@ def run_archiver(settings: Settings) -> None:
                 settings.broker,
                 CountedArchive(Redriver(store, publisher), metrics),
                 stop=stop,
-                on_status=reporter.status,
+                on_status=lambda text: reporter.status(text, working=text.startswith(ARCHIVING)),
                 on_alive=lambda: reporter.alive() if running.alive() else None,
             ).run()
+
+
+def _reach_servers(settings: Settings) -> None:
+    """Raises ``Unavailable`` unless each server answers, and the topology has been declared."""
+    with Stores(settings) as stores:
+        stores.dead_letters.create()
+        stores.ledger.health()
+    count_queues(settings.broker, [DEAD])

@@ -107,7 +107,9 @@ class Connection:
             if problem := certificate_problem(error, f"{host}:{parameters.port}"):
                 raise BrokerUntrusted(f"RabbitMQ: cannot connect: {problem}") from error
         problem = f"cannot connect to {host}:{parameters.port}: {_reason(errors[-1])}"
-        raise BrokerUnavailable(f"RabbitMQ: {problem}") from errors[-1]
+        # pika suspects the login also if a server stops meanwhile, or lacks the virtual host.
+        refused = "refused for user" in problem or "ACCESS_REFUSED" in problem
+        raise BrokerUnavailable(f"RabbitMQ: {problem}").lasting_if(refused) from errors[-1]
 
     def _open_channel(self, deadline: float) -> None:
         opened: list[Any] = []
@@ -368,6 +370,7 @@ def connect(
         return connection
     if any(isinstance(error, BrokerUntrusted) for error in failed):
         raise BrokerUntrusted("; ".join(dict.fromkeys(map(str, failed))))
+    failed.sort(key=lambda error: error.lasting)
     raise failed[-1] if failed else BrokerUnavailable("RabbitMQ: no time was left to connect")
 
 

@@ -245,7 +245,8 @@ class Management:
             404: f"virtual host {unquote(self._vhost)!r} is missing; run: notify queues declare",
         }
         reason = hint.get(response.status_code, f"HTTP {response.status_code}")
-        raise ManagementUnavailable(f"RabbitMQ management API at {self._base}: {reason}")
+        error = ManagementUnavailable(f"RabbitMQ management API at {self._base}: {reason}")
+        raise error.lasting_if(response.status_code in (401, 403))
 
 
 def _effective_policy(policies: Sequence[Mapping[str, Any]], queue: str) -> Mapping[str, Any]:

@@ -5,15 +5,25 @@ from typing import Any, Final, get_args
 
 import click
 
-from notify.cli.context import Context, by_option, echo, json_option, pass_context, seconds
+from notify.cli.context import (
+    Context,
+    by_option,
+    echo,
+    json_option,
+    pass_context,
+    print_option,
+    seconds,
+    warn,
+)
 from notify.cli.tables import show_rows
 from notify.config import settings_directory
 from notify.config.api_keys import KEY_ID, KEYS_FILE, Scope
+from notify.config.editing import EntryForm, entry_text
 from notify.config.shipped import require_config
 from notify.core.channels import CHANNELS
 from notify.core.notification import PRIORITIES
 from notify.errors import ConfigError, NotFound, StoreUnavailable, UsageError
-from notify.operations.api_keys import check_name_is_free, create_key, revoke_key
+from notify.operations.api_keys import check_name_is_free, create_key, new_key, revoke_key
 
 _COLUMNS: Final = ("id", "name", "state", "scopes", "channels", "priorities", "rate", "expires")
 _OTHER_HOSTS: Final = f"If other hosts serve the API, copy {KEYS_FILE} to them."
@@ -77,9 +87,12 @@ def api_key() -> None:
 @click.option("--expires", metavar="TIME", help="Let the key expire after this long, such as 90d.")
 @click.option("--test", is_flag=True, help="Make a key that sends nothing and sees no live data.")
 @click.option("--like", type=_key_id, metavar="ID", help="Start from the permissions of this key.")
+@print_option
 @by_option
 @pass_context
-def create(context: Context, /, name: str, like: str | None, **options: Any) -> None:
+def create(
+    context: Context, /, name: str, like: str | None, form: EntryForm | None, **options: Any
+) -> None:
     """Make a key for an application, and print it once.
 
     \b
@@ -89,10 +102,14 @@ def create(context: Context, /, name: str, like: str | None, **options: Any) -> 
 
     --scope, --channel, --priority, --template and --sender may be repeated. To rotate a key, make a
     second one with --like, give it to the application, and then revoke the first.
+
+    If the configuration is read-only, --print writes the key's entry to standard output, for
+    api-keys.toml or NOTIFY_API_KEYS, and the key itself to standard error.
     """
     context.caller.refuse_if_restricted("api-key create")
     directory = settings_directory(context.directory)
-    require_config(directory)
+    if form is None:
+        require_config(directory)
     values = {field: value for field, value in options.items() if value} | {"name": name}
     if like is not None:
         if like not in context.settings.api_keys:
@@ -114,9 +131,16 @@ def create(context: Context, /, name: str, like: str | None, **options: Any) -> 
         check_name_is_free(context.settings, name)
     except (ConfigError, StoreUnavailable) as error:
         # Keys can be created before the archive is set up, and while it is down.
-        echo(f'notify: warning: cannot check whether a batch is named "{name}": {error}', err=True)
+        if form is None or directory.exists():
+            warn(f'cannot check whether a batch is named "{name}": {error}')
     if "people" in values["scopes"] and (values.get("channels") or values.get("rate")):
-        echo(f"notify: warning: {_PEOPLE_UNLIMITED}", err=True)
+        warn(_PEOPLE_UNLIMITED)
+    if form is not None:
+        id, token, entry = new_key(**values)
+        echo(entry_text(KEYS_FILE, id, entry, form))
+        echo(f"Key {id} of {name} works once the API has this entry.", err=True)
+        echo(f"It is shown only this once:\n{token}", err=True)
+        return
     id, token = create_key(directory, **values)
     echo(token)
     shown = f"Key {id} of {name} is shown only this once. It works within 5 seconds."

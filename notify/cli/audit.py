@@ -14,6 +14,7 @@ from typing import Final
 import click
 
 from notify.config import load_settings
+from notify.config.load import load_log_settings
 from notify.errors import ConfigError, StoreUnavailable, UsageError
 from notify.telemetry.audit import log_action
 
@@ -44,9 +45,11 @@ def audited(
 ) -> Iterator[None]:
     """Records a command with its ``given`` parameters. ``directory`` has the configuration."""
     at = datetime.now(UTC)
-    log_action(user=user, by=by, command=f"{command.command_path} {_words(command, given)}".strip())
+    line = f"{command.command_path} {_words(command, given)}".strip()
+    log_action(load_log_settings(directory).audit, user=user, by=by, command=line)
     action = command.command_path.partition(" ")[2]
     changes = command.params.get("yes", True) and "reveal" not in command.params
+    changes = changes and not command.params.get("form")  # --print stores nothing
     wanted = changes and action not in _NOT_IN_ARCHIVE
     try:
         yield

@@ -77,7 +77,8 @@ def reference(word: str, as_json: bool) -> None:
     Durations are seconds, or strings such as "10s", "15m", "24h" and "7d". In strings, ${NAME} and
     ${NAME:-default} are replaced from the environment. A key that ends with _file names a file with
     a secret or certificates: a path, a systemd credential, or a file in the configuration's
-    "secrets" directory.
+    "secrets" directory; "env:NAME" takes the content from that variable. A key of notify.toml can
+    be set by the variable that is shown with it.
     """
     # Imported late: it parses the models' source, which no other command needs.
     from notify.config.reference import reference as all_keys

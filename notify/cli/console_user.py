@@ -6,10 +6,10 @@ from typing import Final
 
 import click
 
-from notify.cli.context import Context, by_option, echo, json_option, pass_context
+from notify.cli.context import Context, by_option, echo, json_option, pass_context, print_option
 from notify.cli.tables import show_rows
 from notify.config import settings_directory
-from notify.config.editing import set_table
+from notify.config.editing import EntryForm, entry_text, set_table
 from notify.config.users import USER_NAME, USER_NAME_RULE, USERS_FILE, hash_password, read_users
 from notify.config.web import ROLES
 from notify.errors import NotFound, UsageError
@@ -34,13 +34,19 @@ def console_user() -> None:
     type=click.Choice(["random", "ask"]),
     help="Print a new password, or read one from the terminal or standard input.",
 )
+@print_option
 @by_option
 @pass_context
-def set_(context: Context, name: str, role: str | None, source: str | None) -> None:
+def set_(
+    context: Context, name: str, role: str | None, source: str | None, form: EntryForm | None
+) -> None:
     """Add a user, or change their role or password.
 
     A new user gets a random password, unless you say otherwise. A new password ends the user's
     sessions.
+
+    If the configuration is read-only, --print writes the user's entry to standard output, for
+    console-users.toml or NOTIFY_CONSOLE_USERS, and a new password to standard error.
     """
     context.caller.refuse_if_restricted("console-user set")
     if not USER_NAME.fullmatch(name):
@@ -60,11 +66,16 @@ def set_(context: Context, name: str, role: str | None, source: str | None) -> N
     if len(password) < _MIN_PASSWORD:
         raise UsageError(f"the password must have at least {_MIN_PASSWORD} characters")
     hashed = old.password_hash if old and not source else hash_password(password)
-    set_table(directory, USERS_FILE, name, {"role": role, "password_hash": hashed})
-    echo(f"{name} has the role {role}.", err=True)
+    entry = {"role": role, "password_hash": hashed}
+    if form is None:
+        set_table(directory, USERS_FILE, name, entry)
+        echo(f"{name} has the role {role}.", err=True)
+    else:
+        echo(entry_text(USERS_FILE, name, entry, form))
+        echo(f"{name} has the role {role} once the API has this entry.", err=True)
     if source == "random":
         echo("The password is shown only this once:", err=True)
-        echo(password)
+        echo(password, err=form is not None)
 
 
 @console_user.command("list")

@@ -157,6 +157,12 @@ limit_option = click.option(
     show_default=True,
     help="Show at most this many.",
 )
+print_option = click.option(
+    "--print",
+    "form",
+    type=click.Choice(["file", "variable"]),
+    help="Store nothing; print the entry for a mounted file, or the new value of the variable.",
+)
 yes_option = click.option(
     "--yes", is_flag=True, help="Do it. Without this, only show what would be done."
 )

@@ -52,13 +52,14 @@ _SECTIONS: Final = {
     "Setting up": {
         "init": ("init", "Write the default configuration to ./config."),
         "config": ("config", "Check the configuration, or look up its keys."),
+        "prepare": ("prepare", "Declare the queues, and migrate the archive."),
         "api-key": ("api_key", "Create, list and revoke the keys of the HTTP API."),
         "console-user": ("console_user", "Manage who may log in to the console."),
         "template": ("template", "List and preview templates."),
         "callback": ("callback", "Test an application's endpoint for callbacks."),
         "schedule": ("schedule", "Manage notifications that are sent at set times."),
     },
-    "Services (systemd runs these)": {
+    "Services (systemd or containers run these)": {
         "worker": ("programs", "Deliver notifications from the queues."),
         "archiver": ("programs", "Move records, receipts and dead letters into the archive."),
         "beat": ("programs", "Fire the schedules."),

@@ -3,11 +3,38 @@
 Each imports its program when it is run, so that no process loads another's code.
 """
 
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import click
 
 from notify.cli.context import Context, echo, pass_context
+from notify.config.platform import in_container, waits_for_servers
+from notify.telemetry.open_files import raise_file_limit
+
+
+@contextmanager
+def _service() -> Iterator[None]:
+    """Prepares a long-running process. Until its program takes over the signals, it has nothing to
+    finish, and so ends at once."""
+
+    def end(*_: object) -> None:
+        os._exit(0)
+
+    before = {number: signal.signal(number, end) for number in (signal.SIGTERM, signal.SIGINT)}
+    try:
+        # A misspelt value must be reported now, not when it first matters.
+        in_container()
+        waits_for_servers()
+        raise_file_limit()
+        yield
+    finally:
+        for number, handler in before.items():
+            if signal.getsignal(number) is end:
+                signal.signal(number, handler)
 
 
 @click.command()
@@ -15,6 +42,7 @@ from notify.cli.context import Context, echo, pass_context
 @click.argument("kind", required=False, metavar="")
 @pass_context
 @click.pass_context
+@_service()
 def worker(command: click.Context, context: Context, name: str, kind: str | None) -> None:
     """Deliver notifications from the queues.
 
@@ -33,6 +61,7 @@ def worker(command: click.Context, context: Context, name: str, kind: str | None
 
 @click.command()
 @pass_context
+@_service()
 def archiver(context: Context) -> None:
     """Store records, receipts and dead letters in the archive, and publish callbacks."""
     from notify.archiver.process import run_archiver
@@ -43,6 +72,7 @@ def archiver(context: Context) -> None:
 @click.command()
 @pass_context
 @click.pass_context
+@_service()
 def beat(command: click.Context, context: Context) -> None:
     """Fire the schedules. Run two or more: one leads, the others stand by."""
     from notify.schedules.beat import run_beat
@@ -53,6 +83,7 @@ def beat(command: click.Context, context: Context) -> None:
 @click.command()
 @pass_context
 @click.pass_context
+@_service()
 def exporter(command: click.Context, context: Context) -> None:
     """Serve metrics of the queues and Redis to Prometheus, and publish heartbeats."""
     from notify.operations.exporter import run_exporter
@@ -62,6 +93,7 @@ def exporter(command: click.Context, context: Context) -> None:
 
 @click.command()
 @pass_context
+@_service()
 def api(context: Context) -> None:
     """Serve the HTTP API and the console, and receive providers' receipts."""
     from notify.web.server import run_api

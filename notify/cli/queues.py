@@ -22,10 +22,14 @@ from notify.cli.context import (
     show,
 )
 from notify.cli.tables import print_table
+from notify.config import Settings
+from notify.config.platform import waits_for_servers
 from notify.core.times import utc
 from notify.errors import Unavailable
 from notify.operations.queues import QueueOverview, delay_queues, read_queues
 from notify.stores import provision
+from notify.stores.waiting import when_available
+from notify.telemetry.logs import set_up_logging
 
 _WATCH_EVERY: Final = 2.0
 
@@ -107,12 +111,19 @@ def diff(command: click.Context, context: Context, as_json: bool) -> None:
 def declare(context: Context) -> None:
     """Declare missing queues and exchanges, and set the policies.
 
-    An existing queue is never changed.
+    An existing queue is never changed. With NOTIFY_WAIT_FOR_SERVERS=true, it waits for RabbitMQ.
     """
+    declare_topology(context.settings)
+
+
+def declare_topology(settings: Settings) -> None:
+    """Declares, and prints the result."""
     from notify.compat.schedules.draining import drain_warning
 
-    provision.declare_all(context.settings)
-    if warning := drain_warning(context.settings):
+    if waits_for_servers():
+        set_up_logging(settings.log.level, settings.log.format)
+    when_available(lambda: provision.declare_all(settings), declares=True)
+    if warning := drain_warning(settings):
         echo(f"notify: warning: {warning}", err=True)
-    plan = provision.wanted(context.settings)
+    plan = provision.wanted(settings)
     echo(f"declared {len(plan.exchanges)} exchanges and {len(plan.queues)} queues")

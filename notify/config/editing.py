@@ -1,18 +1,34 @@
-"""Changes one table in a file of the configuration, and keeps all other text."""
+"""Changes one entry in a file of the configuration and keeps all other text, or prints an entry."""
 
+import errno
 import fcntl
 import json
 import os
 import re
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Final, Literal
 
+from notify.config.entries import ENTRY_SOURCES, EntrySource
 from notify.config.folders import private_file
-from notify.config.shipped import require_config
+from notify.config.shipped import MAIN_FILE, require_config
 from notify.config.toml_files import decode_text, parse_toml
 from notify.errors import ConfigError
+
+EntryForm = Literal["file", "variable"]
+_READ_ONLY: Final = (errno.EROFS, errno.EACCES, errno.EPERM, errno.EBUSY)
+
+
+def entry_text(file: str, name: str, values: Mapping[str, Any], form: EntryForm) -> str:
+    """A table to add to the file, or the variable's new value, which keeps its other entries.
+
+    Raises ``ConfigError``.
+    """
+    if form == "file":
+        return _table(name, values)
+    entries = _in_variable(ENTRY_SOURCES[file]) | {name: values}
+    return json.dumps(entries, separators=(",", ":"), default=str)
 
 
 def set_table(directory: Path, file: str, name: str, values: Mapping[str, Any] | None) -> bool:
@@ -21,33 +37,73 @@ def set_table(directory: Path, file: str, name: str, values: Mapping[str, Any] |
     Returns whether it was there before. The file gets the owner and the group of ``notify.toml``,
     and nobody else may read it. Raises ``ConfigError`` and ``OSError``.
     """
+    source = ENTRY_SOURCES[file]
+    if name in _in_variable(source):
+        raise ConfigError([f"{source.variable}: has {name}; change it there, and restart the API"])
     require_config(directory)
-    path = (directory / file).resolve()
-    header = f"[{name if re.fullmatch('[0-9A-Za-z_-]+', name) else json.dumps(name)}]"
-    with (directory / "notify.toml").open() as main:
-        # Otherwise a command that runs at the same time could bring a removed table back.
-        fcntl.flock(main, fcntl.LOCK_EX)
+    path = source.path(directory).resolve()
+    with _locked(directory) as model:
         try:
             text = decode_text(path.read_bytes()) if path.exists() else ""
             others = parse_toml(text)
             existed = others.pop(name, None) is not None
             # The table ends before the comments that stand above the next one.
-            table = rf"^{re.escape(header)}.*?(?=^(?:#[^\n]*\n)*\[|\Z)"
+            table = rf"^{re.escape(_header(name))}.*?(?=^(?:#[^\n]*\n)*\[|\Z)"
             text = re.sub(table, "", text, flags=re.MULTILINE | re.DOTALL)
             if parse_toml(text) != others:
                 raise ConfigError([f"{path}: {name}: remove it with an editor"])
             if values is not None:
-                # Texts, truth values and lists of texts are the same in JSON and TOML.
-                lines = "".join(f"{key} = {json.dumps(value)}\n" for key, value in values.items())
-                text = f"{text.rstrip()}\n\n{header}\n{lines}".lstrip()
+                text = f"{text.rstrip()}\n\n{_table(name, values)}".lstrip()
                 parse_toml(text)
         except ValueError as error:
             raise ConfigError([f"{path}: {error}"]) from None
         if existed or values is not None:
-            model = os.fstat(main.fileno())
-            with private_file(path) as written:
-                with suppress(PermissionError):
-                    os.fchown(written.fileno(), model.st_uid, model.st_gid)
-                os.fchmod(written.fileno(), model.st_mode & 0o660)
-                written.write(text.encode())
+            try:
+                _write(path, text, model)
+            except OSError as error:
+                if error.errno not in _READ_ONLY:
+                    raise
+                remedy = "use --print" if values else f"remove {_header(name)} from its source"
+                reason = f"{error.strerror}; if it is a read-only mount, {remedy}"
+                raise OSError(error.errno, reason, str(source.path(directory))) from None
     return existed
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[os.stat_result]:
+    """Locks ``notify.toml``, or else the directory, and yields its owner and mode.
+
+    Otherwise a command that runs at the same time could bring a removed table back.
+    """
+    main = directory / MAIN_FILE
+    descriptor = os.open(main if main.exists() else directory, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield os.fstat(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _write(path: Path, text: str, model: os.stat_result) -> None:
+    with private_file(path) as written:
+        with suppress(PermissionError):
+            os.fchown(written.fileno(), model.st_uid, model.st_gid)
+        os.fchmod(written.fileno(), model.st_mode & 0o660)
+        written.write(text.encode())
+
+
+def _in_variable(source: EntrySource) -> dict[str, Any]:
+    try:
+        return source.in_variable()
+    except ValueError as error:
+        raise ConfigError([f"{source.variable}: {error}"]) from None
+
+
+def _header(name: str) -> str:
+    return f"[{name if re.fullmatch('[0-9A-Za-z_-]+', name) else json.dumps(name)}]"
+
+
+def _table(name: str, values: Mapping[str, Any]) -> str:
+    # Texts, truth values and lists of texts are the same in JSON and TOML.
+    lines = "".join(f"{key} = {json.dumps(value)}\n" for key, value in values.items())
+    return f"{_header(name)}\n{lines}"

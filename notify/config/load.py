@@ -10,21 +10,30 @@ from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pydantic import ValidationError
+from pydantic import SecretStr, ValidationError
 
 from notify.compat.config.keys import OldKeys
-from notify.config.api_keys import KEY_ID, KEYS_FILE, ApiKey
+from notify.config.api_keys import KEY_ID, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.channels import ChannelSettings, EmailSettings, SmsSettings, WebhookSettings
+from notify.config.entries import API_KEYS
+from notify.config.environment import (
+    FROM_VARIABLE,
+    OWN_FILES,
+    key_variables,
+    put_value,
+    read_secret,
+    set_variables,
+)
 from notify.config.inbox import InboxChannel
 from notify.config.person import PersonSettings
 from notify.config.profiles import MailProfile, Profile, shipped_names
 from notify.config.providers import ProfileProvider, SmtpProvider
 from notify.config.push import PushSettings
 from notify.config.secrets import find_file, with_passwords
-from notify.config.settings import Settings
-from notify.config.shipped import require_config
+from notify.config.settings import LogSettings, Settings
+from notify.config.shipped import MAIN_FILE, require_config
 from notify.config.toml_files import misnamed_files, read_toml
 from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS, CHANNELS
@@ -32,26 +41,8 @@ from notify.core.notification import CALLBACK_NAME, CALLBACK_NAME_RULE
 from notify.core.preferences import CATEGORY_NAME, CATEGORY_NAME_RULE
 from notify.errors import ConfigError
 
-ENVIRONMENT_KEYS = {
-    "NOTIFY_BROKER_URLS": ("broker", "urls"),
-    "NOTIFY_BROKER_PASSWORD_FILE": ("broker", "password_file"),
-    "NOTIFY_MANAGEMENT_URL": ("broker", "management_url"),
-    "NOTIFY_MANAGEMENT_PASSWORD_FILE": ("broker", "management_password_file"),
-    "NOTIFY_REDIS_URL": ("redis", "url"),
-    "NOTIFY_REDIS_PREFIX": ("redis", "prefix"),
-    "NOTIFY_ARCHIVE_URL": ("archive", "url"),
-    "NOTIFY_ARCHIVE_PASSWORD_FILE": ("archive", "password_file"),
-    "NOTIFY_LOG_FORMAT": ("log", "format"),
-    "NOTIFY_LOG_LEVEL": ("log", "level"),
-    "NOTIFY_METRICS_FIRST_PORT": ("metrics", "first_port"),
-    "NOTIFY_RECEIPTS_URL": ("receipts", "url"),
-    "NOTIFY_RECEIPTS_SECRET_FILE": ("receipts", "secret_file"),
-    "NOTIFY_LINKS_URL": ("links", "url"),
-    "NOTIFY_LINKS_SECRET_FILE": ("links", "secret_file"),
-    "NOTIFY_API_LISTEN": ("api", "listen"),
-    "NOTIFY_CONSOLE_LISTEN": ("console", "listen"),
-}
-"""Single keys from the environment, for services whose addresses are known at start only."""
+ENVIRONMENT_KEYS = {name: each.path for name, each in key_variables().items()}
+"""The path of the key that each variable sets."""
 WEBHOOK_SANDBOX = "NOTIFY_WEBHOOK_SANDBOX"
 """The variable that sets the key ``sandbox`` of every webhook provider; ``notify up`` uses it."""
 MODELS: Mapping[str, type[ChannelSettings]] = {
@@ -64,15 +55,9 @@ MODELS: Mapping[str, type[ChannelSettings]] = {
     "push": PushSettings,
     "inbox": InboxChannel,
 }
-OWN_FILES = {
-    "channels": "channels/NAME.toml",
-    "callbacks": CALLBACKS_FILE,
-    "categories": CATEGORIES_FILE,
-    "api_keys": KEYS_FILE,
-}
-"""The fields of ``Settings`` that are not read from ``notify.toml``."""
 _Model = TypeVar("_Model", bound=Strict)
 _FILE_KEY = re.compile(r"_file$|_files\.[0-9]+$")
+_VARIABLE_NAME = re.compile(r"[A-Z][A-Z0-9_]*")
 _VARIABLE = re.compile(r"\$\{([A-Z][A-Z0-9_]*)(?::-([^}]*))?\}")
 
 
@@ -81,6 +66,7 @@ def load_settings(
 ) -> Settings:
     """Loads the configuration from ``directory`` (default: ``NOTIFY_CONFIG``, else ``config``).
 
+    Variables such as NOTIFY_REDIS_URL override the keys of ``notify.toml``.
     In strings, ``${NAME}`` and ``${NAME:-default}`` are replaced from the environment. A channel
     with an invalid file is left out: ``Settings.problems`` lists its errors, and
     ``Settings.channel`` raises them. If ``notify.toml`` is invalid, this raises ``ConfigError``
@@ -91,13 +77,22 @@ def load_settings(
 
 
 def load_api_keys(directory: Path) -> tuple[dict[str, ApiKey] | None, list[str]]:
-    """Reads ``api-keys.toml`` alone, and returns its valid keys by id, and its problems.
+    """Reads the API keys alone, and returns the valid ones by id, and the problems.
 
     The keys are None if the file exists but cannot be read or parsed.
     """
     loader = _Loader(directory, os.environ)
     keys = loader.read_api_keys()
-    return keys, loader.problems[directory / KEYS_FILE]
+    return keys, loader.problems[API_KEYS.path(directory)]
+
+
+def load_log_settings(directory: Path | None) -> LogSettings:
+    """Reads ``[log]`` alone, whatever is wrong elsewhere; the defaults if it is invalid itself."""
+    loader = _Loader(settings_directory(directory), os.environ)
+    try:
+        return LogSettings.model_validate(loader.read_main().get("log", {}))
+    except ValidationError:
+        return LogSettings()
 
 
 def load_categories(directory: Path) -> tuple[dict[str, Category], list[str]]:
@@ -132,15 +127,18 @@ class _Loader:
         self.problems = defaultdict[Path, list[str]](list)
         self.for_application = False
         self.unset: set[str] = set()
+        # The variables to which the files refer, and the variable that has set each key.
+        self.referenced: set[str] = set()
+        self.set_by: dict[tuple[str, ...], str] = {}
+        self.secret_variables: dict[str, str] = {}
         # An invalid profile is None; its problems are listed under its own file.
         self.profiles: dict[str, Profile | MailProfile | None] = {}
         self.old = OldKeys(lambda name: find_file(name, root, environ))
 
     def load(self) -> Settings:
-        require_config(self.root)
-        main, folder = self.root / "notify.toml", self.root / "channels"
-        values = self.old.translate_main(main, self._read(main) or {})
-        settings = self._validate(Settings, self._with_environment(values), main)
+        require_config(self.root, environ=self.environ)
+        main, folder = self.root / MAIN_FILE, self.root / "channels"
+        settings = self._validate(Settings, self.read_main(), main)
         self.profiles = dict(self._read_profiles())
         channels: dict[str, ChannelSettings] = {}
         listed = settings.application.channels if settings else ()
@@ -175,6 +173,24 @@ class _Loader:
             }
         )
         return with_passwords(self.old.noted_in(settings.read_from(self.root, problems)))
+
+    def read_main(self) -> dict[str, Any]:
+        """The values of ``notify.toml``, which need not exist, with those of the variables."""
+        main = self.root / MAIN_FILE
+        values = self._read(main) if os.path.lexists(main) else None
+        values = self.old.translate_main(main, values or {})
+        for variable in set_variables(self.environ, self.referenced):
+            try:
+                value = variable.read(self.environ[variable.name])
+            except ValueError as error:
+                self.problems[main].append(f"{variable.name}: {error}")
+                continue
+            value = self._expand(value, main, ".".join(variable.path), literal=True)
+            path = put_value(values, variable, value)
+            other = self.set_by.setdefault(path, variable.name)
+            if path and self.environ[other] != self.environ[variable.name]:
+                self.problems[main].append(f"{variable.name}: {other} is set too; remove one")
+        return values
 
     def _read_profiles(self) -> Iterator[tuple[str, Profile | MailProfile | None]]:
         for path in sorted((self.root / "providers").glob("*.toml")):
@@ -227,20 +243,27 @@ class _Loader:
                 yield name, category
 
     def read_api_keys(self) -> dict[str, ApiKey] | None:
-        """Returns the valid tables of ``api-keys.toml``, or None if it exists but is unreadable."""
-        path = self.root / KEYS_FILE
-        if self.for_application or not os.path.lexists(path):
+        """Returns the valid keys of the file and the variable; None if the file is unreadable."""
+        if self.for_application:
             return {}
-        if (tables := self._read(path)) is None:
-            return None
-        keys = {}
+        path, variable = API_KEYS.path(self.root, self.environ), Path(API_KEYS.variable)
+        try:
+            keys = dict(self._valid_keys(API_KEYS.in_variable(self.environ), variable))
+        except ValueError as error:
+            keys = {}
+            self._add_problem(variable, str(error))
+        if variable in self.problems:
+            self.problems[path] += self.problems.pop(variable)
+        tables = self._read(path) if os.path.lexists(path) else {}
+        return None if tables is None else dict(self._valid_keys(tables, path)) | keys
+
+    def _valid_keys(self, tables: Mapping[str, Any], path: Path) -> Iterator[tuple[str, ApiKey]]:
         for id, values in tables.items():
             if not KEY_ID.fullmatch(id) or not isinstance(values, dict):
                 # Somebody may have pasted a whole key here.
                 self._add_problem(path, f"{id[:20]}: must be a table with a key's id as its name")
             elif key := self._validate(ApiKey, values, path, id):
-                keys[id] = key
-        return keys
+                yield id, key
 
     def _check_callbacks_of(self, keys: Mapping[str, ApiKey], callbacks: Container[str]) -> None:
         if self.root / CALLBACKS_FILE in self.problems:
@@ -248,7 +271,7 @@ class _Loader:
         for id, key in keys.items():
             if key.callback and key.callback not in callbacks:
                 problem = f"{id}.callback: is not a name in {CALLBACKS_FILE}"
-                self._add_problem(self.root / KEYS_FILE, problem)
+                self._add_problem(API_KEYS.path(self.root, self.environ), problem)
 
     def _read_channel(self, path: Path, settings: Settings) -> ChannelSettings | None:
         """Reads a channel's file; None if it is invalid or conflicts with other files."""
@@ -324,19 +347,24 @@ class _Loader:
             return {key: self._expand(value, path, key) for key, value in values.items()}
         return None
 
-    def _expand(self, value: Any, path: Path, key: str) -> Any:
-        """Resolves file names and ``${NAME}`` in all texts within ``value``."""
+    def _expand(self, value: Any, path: Path, key: str, *, literal: bool = False) -> Any:
+        """Resolves file names and, unless ``literal``, ``${NAME}`` in the texts of ``value``."""
         if isinstance(value, dict):
-            return {k: self._expand(v, path, f"{key}.{k}") for k, v in value.items()}
+            items = value.items()
+            return {k: self._expand(v, path, f"{key}.{k}", literal=literal) for k, v in items}
         if isinstance(value, list):
-            return [self._expand(v, path, f"{key}.{n}") for n, v in enumerate(value)]
+            numbered = enumerate(value)
+            return [self._expand(v, path, f"{key}.{n}", literal=literal) for n, v in numbered]
         if not isinstance(value, str):
             return value
         if _FILE_KEY.search(key):
+            if value.startswith(FROM_VARIABLE):
+                return self._secret_in(value.removeprefix(FROM_VARIABLE), path, key)
             value = find_file(value, self.root, self.environ)
 
         def replace(match: re.Match[str]) -> str:
             name, default = match.groups()
+            self.referenced.add(name)
             found: str | None = self.environ.get(name)
             if not found and default is not None:
                 found = default
@@ -345,16 +373,25 @@ class _Loader:
                 self._add_problem(path, f"{key}: environment variable {name} is not set")
             return found or ""
 
-        return _VARIABLE.sub(replace, value)
+        return value if literal else _VARIABLE.sub(replace, value)
 
-    def _with_environment(self, values: dict[str, Any]) -> dict[str, Any]:
-        for name, (section, key) in ENVIRONMENT_KEYS.items():
-            text = self.environ.get(name)
-            if text and isinstance(values.setdefault(section, {}), dict):
-                if key.endswith("_file"):
-                    text = find_file(text, self.root, self.environ)
-                values[section][key] = text.split(",") if key == "urls" else text
-        return values
+    def _secret_in(self, name: str, path: Path, key: str) -> SecretStr | str:
+        """The secret in a variable. Without one, the problem is noted, and the text is empty."""
+        self.referenced.add(name)
+        # Whatever else follows "env:" may be the secret itself.
+        problem = f"{FROM_VARIABLE} must be followed by a variable's name in capitals"
+        if _VARIABLE_NAME.fullmatch(name):
+            try:
+                secret = read_secret(self.environ[name])
+            except (KeyError, ValueError) as error:
+                state = "is not set" if isinstance(error, KeyError) else error
+                problem = f"environment variable {name} {state}"
+            else:
+                self.secret_variables[f"{path}: {key}"] = name
+                return secret
+        self.unset.add(f"{path}: {key}")
+        self._add_problem(path, f"{key}: {problem}")
+        return ""
 
     def _validate(
         self, model: type[_Model], values: dict[str, Any], path: Path, *tables: str
@@ -373,16 +410,31 @@ class _Loader:
                     # pydantic inserts the provider's type here, which is no key in the file.
                     del location[2]
                 key = ".".join(map(str, [*tables, *location]))
-                variable = next(
-                    (n for n, at in ENVIRONMENT_KEYS.items() if key.startswith(".".join(at))), ""
-                )
-                if self.environ.get(variable):
-                    self.problems[path].append(f"{variable}: {describe_error(item)}")
-                elif f"{path}: {key}" not in self.unset:
-                    self._add_problem(
-                        path, f"{key}: {describe_error(item)}" if key else describe_error(item)
-                    )
+                if f"{path}: {key}" in self.unset:
+                    continue
+                problem = describe_error(item)
+                if model is Settings and (line := self._blame_variable(key, problem)):
+                    self.problems[path].append(line)
+                    continue
+                if name := self.secret_variables.get(f"{path}: {key}", ""):
+                    problem = f"environment variable {name} {problem}"
+                self._add_problem(path, f"{key}: {problem}" if key else problem)
             return None
+
+    def _blame_variable(self, key: str, problem: str) -> str:
+        """Words a problem with the variable that has caused it; empty if none is involved."""
+        involved = []
+        for path, name in reversed(self.set_by.items()):
+            own = ".".join(path)
+            if path and f"{key}.".startswith(f"{own}."):
+                within = key.removeprefix(own).strip(".")
+                return ": ".join(filter(None, (name, "" if within.isdigit() else within, problem)))
+            # A check of several keys names the one at fault first.
+            if (whole := f"{key}.{problem}".lstrip(".")).startswith(f"{own}: "):
+                return name + whole.removeprefix(own)
+            if own.startswith(f"{key}."):
+                involved.append(name)
+        return f"{', '.join(sorted(involved))}: {key}: {problem}" if involved else ""
 
     def _add_problem(self, path: Path, problem: str) -> None:
         self.problems[path].append(f"{path}: {problem}")

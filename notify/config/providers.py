@@ -14,6 +14,7 @@ from pydantic import (
     AfterValidator,
     BeforeValidator,
     Field,
+    InstanceOf,
     SecretStr,
     ValidationInfo,
     model_validator,
@@ -468,7 +469,7 @@ class OAuth2Settings(Strict):
     # May contain a password.
     command: tuple[str, ...] | None = Field(default=None, min_length=1, repr=False)
     """A program that prints the token."""
-    token_file: Path | None = None
+    token_file: InstanceOf[SecretStr] | Path | None = None
     """A file that contains the token, which another program keeps up to date."""
     token_url: HttpUrl | None = None
     """The token endpoint for the client credentials grant."""

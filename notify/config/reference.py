@@ -16,7 +16,8 @@ from notify.config.api_keys import KEYS_FILE, ApiKey
 from notify.config.callbacks import CALLBACKS_FILE, CallbackSettings
 from notify.config.categories import CATEGORIES_FILE, Category
 from notify.config.channels import ChannelSettings
-from notify.config.load import ENVIRONMENT_KEYS, MODELS, OWN_FILES
+from notify.config.environment import OWN_FILES, key_variables
+from notify.config.load import MODELS
 from notify.config.settings import Settings
 from notify.config.types import parse_duration, read_age_or_zero
 
@@ -37,11 +38,14 @@ def reference() -> list[dict[str, str]]:
     for file, model in files.items():
         for owner, key in _keys(model, file):
             owners.setdefault(key, {})[owner] = None
-    variables = {".".join(path): name for name, path in ENVIRONMENT_KEYS.items()}
+    variables: dict[str, list[str]] = {}
+    for each in key_variables().values():
+        name = f"{each.name} for the content" if each.content else each.name
+        variables.setdefault(".".join(each.path).replace(".NAME.", "."), []).append(name)
     rows = [key._asdict() | {"of": ", ".join(names)} for key, names in owners.items()]
     for row in rows:
-        if name := variables.get(row["key"]):
-            row["meaning"] += f" Environment: {name}."
+        if row["of"] == "notify.toml" and row["key"] in variables:
+            row["meaning"] += f" Environment: {', or '.join(variables[row['key']])}."
     return rows
 
 

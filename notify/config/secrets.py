@@ -50,6 +50,9 @@ def secret_files(root: Path, environ: Mapping[str, str] | None = None) -> list[P
     environment = os.environ if environ is None else environ
     found = {path for path in (root / "secrets").glob("*") if path.is_file()}
     for path in sorted(root.rglob("*.toml")):
+        # Kubernetes keeps the files of a mount in a hidden folder, and links to them.
+        if any(part.startswith("..") for part in path.relative_to(root).parts):
+            continue
         try:
             values = read_toml(path)
         except (OSError, ValueError):

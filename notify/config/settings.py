@@ -252,6 +252,12 @@ class SuppressionSettings(Strict):
         return self
 
 
+def _check_audit(destination: str) -> str:
+    if destination not in ("syslog", "stderr") and not destination.startswith("/"):
+        raise ValueError('must be "syslog", "stderr" or the absolute path of a file')
+    return destination
+
+
 class LogSettings(Strict):
     """Logs: one line per event."""
 
@@ -259,13 +265,16 @@ class LogSettings(Strict):
     """DEBUG, INFO, WARNING or ERROR."""
     format: Literal["auto", "json", "text"] = "auto"
     """json, text or auto. auto uses text on a terminal and in the journal, and JSON elsewhere."""
+    audit: Annotated[str, AfterValidator(_check_audit)] = "syslog"
+    """Where commands and the console record who did what: "syslog", which needs /dev/log, "stderr",
+    or the absolute path of a file to append to."""
 
 
 class MetricsSettings(Strict):
     """Prometheus metrics: each process on a port of its own, from the first one on."""
 
     address: str = "127.0.0.1"
-    """The address on which each process serves GET /metrics."""
+    """The address on which each process serves GET /metrics, /live and /ready."""
     first_port: Whole = Field(default=9464, ge=0, le=65000)
     """The port of "worker urgent". The next ports go to worker normal, the archiver, the beat, the
     exporter, the single-channel workers and the API, in that order. 0 disables metrics."""

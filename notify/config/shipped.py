@@ -1,8 +1,9 @@
 """The configuration that comes with Notify: ``notify init`` copies it, ``notify up`` can use it."""
 
+import os
 import shlex
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -54,11 +55,20 @@ def copy_shipped_config(directory: Path) -> Iterator[tuple[Path, bool]]:
             yield target, True
 
 
-def require_config(directory: Path, *, main_file: bool = True) -> None:
+def require_config(
+    directory: Path, *, main_file: bool = True, environ: Mapping[str, str] = os.environ
+) -> None:
     """Raises ``ConfigError`` unless the directory, and with ``main_file`` its notify.toml, exists.
 
-    The error names the command that creates a configuration there.
+    If a variable names RabbitMQ, the files of the channels suffice, and an application that lists
+    its channels in a variable needs no file at all. The error names the command that creates a
+    configuration.
     """
+    if main_file and environ.get("NOTIFY_BROKER_URLS") and not any(misnamed_files(directory)):
+        # Unlike Path.is_dir, this does not raise for a directory that may not be entered.
+        has_channels = os.path.isdir(directory / "channels")  # noqa: PTH112
+        if has_channels or environ.get("NOTIFY_APPLICATION_CHANNELS"):
+            return
     try:
         if not directory.is_dir():
             problem = f"{directory}: there is no such directory"

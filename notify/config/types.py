@@ -190,12 +190,15 @@ def check_public_key(key: SecretStr, size: int) -> None:
 
 def _certificates(value: Any) -> str:
     """Reads the certificates of a PEM file, without the comments that surround them."""
-    if not isinstance(value, str) or not value:
+    if isinstance(value, SecretStr):
+        text = value.get_secret_value()
+    elif not isinstance(value, str) or not value:
         raise ValueError("must be the path of a file")
-    try:
-        text = Path(value).read_text(encoding="ascii", errors="replace")
-    except OSError as error:
-        raise ValueError(f"cannot be read: {error.strerror}") from None
+    else:
+        try:
+            text = Path(value).read_text(encoding="ascii", errors="replace")
+        except OSError as error:
+            raise ValueError(f"cannot be read: {error.strerror}") from None
     found = "\n".join(_CERTIFICATE.findall(text))
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=found)

@@ -5,17 +5,19 @@ import hmac
 import re
 import secrets
 import unicodedata
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from pydantic import Field, ValidationError
 
+from notify.config.entries import CONSOLE_USERS
 from notify.config.toml_files import read_toml
 from notify.config.types import Strict, describe_error
 from notify.config.web import Role
 from notify.errors import ConfigError
 
-USERS_FILE: Final = "console-users.toml"
+USERS_FILE: Final = CONSOLE_USERS.file
 USER_NAME: Final = re.compile(r"[a-z0-9][a-z0-9._@-]{0,63}")
 USER_NAME_RULE: Final = "must be 1 to 64 lower-case letters, digits, '.', '_', '@' or '-'"
 
@@ -42,10 +44,15 @@ def hash_password(password: str, salt: bytes | None = None) -> str:
 
 
 def read_users(directory: Path) -> dict[str, ConsoleUser]:
-    """Returns the users by name; none if there is no file. Raises ``ConfigError``."""
-    path = directory / USERS_FILE
+    """Returns the users of the file and the variable by name. Raises ``ConfigError``."""
+    path = CONSOLE_USERS.path(directory)
+    in_file = _valid_users(str(path), lambda: read_toml(path))
+    return in_file | _valid_users(CONSOLE_USERS.variable, CONSOLE_USERS.in_variable)
+
+
+def _valid_users(path: str, read: Callable[[], dict[str, Any]]) -> dict[str, ConsoleUser]:
     try:
-        tables = read_toml(path)
+        tables = read()
     except FileNotFoundError:
         return {}
     except OSError as error:

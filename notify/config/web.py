@@ -1,5 +1,6 @@
 """``[api]`` and ``[console]`` in ``notify.toml``: what ``notify api`` serves, and where."""
 
+import os
 import re
 from typing import Annotated, Final, Literal, get_args
 
@@ -83,4 +84,6 @@ class ConsoleSettings(Strict):
             problem = "groups: must give a role to at least one of the proxy's groups"
         else:
             return
+        if os.environ.get("NOTIFY_CONSOLE_LISTEN"):
+            problem += f"; its variable is NOTIFY_CONSOLE_{problem.partition(':')[0].upper()}"
         raise ConfigError([f"notify.toml: console.{problem}"])

@@ -1,8 +1,9 @@
-"""How long a worker may need to stop, and whether systemd waits that long."""
+"""How long a worker may need to stop, and whether its supervisor waits that long."""
 
 from typing import Final
 
 from notify.config import Settings
+from notify.config.platform import in_container
 from notify.telemetry.systemd import stop_timeout
 
 # A send may overrun its deadline by so many seconds; the lease is longer still.
@@ -18,7 +19,8 @@ def stop_problem(settings: Settings, channel: str) -> str:
     needed = deadline + GRACE + settings.broker.confirm_timeout
     if needed < allowed:
         return ""
-    return (
-        f"channels/{channel}.toml: send.deadline: stopping may take {needed:g} s, and systemd"
-        f" waits {allowed:g} s: raise TimeoutStopSec and NOTIFY_STOP_TIMEOUT in a drop-in"
-    )
+    problem = f"channels/{channel}.toml: send.deadline: stopping may take {needed:g} s, and"
+    if in_container():
+        return f"{problem} NOTIFY_STOP_TIMEOUT is {allowed:g}: raise it with the grace period"
+    remedy = "raise TimeoutStopSec and NOTIFY_STOP_TIMEOUT in a drop-in"
+    return f"{problem} systemd waits {allowed:g} s: {remedy}"

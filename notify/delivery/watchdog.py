@@ -23,6 +23,7 @@ from notify.errors import BrokerUnavailable, Unconfirmed
 from notify.loop import Flag
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.systemd import since, tell_ready, tell_status, tell_stopping
+from notify.telemetry.vitals import VITALS
 
 log = logging.getLogger(__name__)
 
@@ -141,6 +142,7 @@ class Watchdog:
             liveness = self.check()
             if reason := fault(liveness):
                 self._exit(reason)
+            VITALS.note_round()
             line = self._status.line(self._activity())
             if self._stopping.is_set():
                 (tell_status if self._stop_announced else tell_stopping)(line)
@@ -149,8 +151,18 @@ class Watchdog:
                 tell_status(line, alive=liveness.silence < RECONNECT_AFTER)
 
     def tell_ready(self) -> None:
-        """Tells systemd that the worker is consuming."""
+        """Tells systemd, and from now on ``GET /ready``, that the worker is consuming."""
+        VITALS.why_not_ready = self.why_not_consuming
         tell_ready(self._status.line(self._activity()))
+
+    def why_not_consuming(self) -> str:
+        """Empty while the worker has a connection, and at least one queue is not paused."""
+        activity = self._activity()
+        if activity.stopping:
+            return "stopping"
+        if activity.paused:
+            return f"paused: {activity.paused}"
+        return activity.broker_error or ("" if self._probe.queue else "connecting to RabbitMQ")
 
     def resume(self, note: str) -> None:
         """Tells systemd that a reload is over; ``note`` stays in the status."""
@@ -226,6 +238,7 @@ class Watchdog:
         channels = ", ".join(dict.fromkeys(queue.channel for queue in self._queues))
         log.critical("leaving", extra=event(channel=channels, why=reason))
         self.gave_up = True
+        VITALS.note_fault(reason)
         self._stopping.set()
         os.kill(os.getpid(), signal.SIGTERM)
         give_up = self._clock() + _DRAIN_TIMEOUT

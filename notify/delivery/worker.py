@@ -13,6 +13,7 @@ from celery.exceptions import CPendingDeprecationWarning, SecurityWarning
 
 from notify.broker import QueueDepth
 from notify.config import WORKERS, AnyProvider, ChannelSettings, Settings
+from notify.config.platform import in_container
 from notify.config.providers import CallbackProvider
 from notify.core.message import TASK
 from notify.delivery.amqp_internals import tolerate_unreadable_properties
@@ -28,10 +29,13 @@ from notify.delivery.watchdog import EXIT_NOT_ALIVE, Watchdog
 from notify.errors import ConfigError, TopologyMismatch, Unavailable, UsageError
 from notify.loop import Flag
 from notify.stores.provision import check_services
+from notify.stores.waiting import when_available
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.loop_lag import watch_lag
 from notify.telemetry.memory import tune_garbage_collector
 from notify.telemetry.metrics import WorkerMetrics
+from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
+from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import supervised, tell_status
 
@@ -70,6 +74,9 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
         if not wanted:
             raise ConfigError(settings.problems)
     renice(min(getattr(settings.channel(c).queues, p).nice for c, p in wanted))
+    process = (channel, kind) if channel else (kind,)
+    copy = int(number) if number.isdecimal() and number.isascii() else 1
+    open_port(settings, *process, copy=copy)
     configured, settings = settings, check(settings, wanted)
 
     stopping = Flag()
@@ -85,8 +92,7 @@ def run_worker(settings: Settings, kind: str, channel: str = "", number: str = "
     watchdog = Watchdog(queues, depth, probe, stopping)
     watchdog.start()
     make_reloader(configured, [queue.pipeline for queue in queues], watchdog.resume).watch()
-    process = (channel, kind) if channel else (kind,)
-    copy = int(number) if number.isdecimal() and number.isascii() else 1
+    provide_files(sum(queue.concurrency for queue in queues))
     register_gauges(factory.metrics, queues)
     factory.metrics.serve(settings, *process, copy=copy)
 
@@ -113,18 +119,28 @@ def renice(nice: int) -> None:
         log.warning("cannot be nice", extra=event(nice=nice, error=error.strerror))
 
 
+def provide_files(concurrency: int) -> None:
+    """Raises the limit on open files. Too low a limit is only logged: light traffic still fits."""
+    raise_file_limit(files_needed(concurrency))
+    enough, numbers = file_limit(concurrency)
+    if not enough:
+        log.warning("the limit on open files is too low", extra=event(problem=numbers))
+
+
 def check(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:
     """Calls ``check_services``, and adapts its errors to systemd.
 
     systemd does not restart a worker whose configuration is wrong. But what RabbitMQ or Redis lacks
     is mended elsewhere, and the worker should start then, so that is raised as ``Unavailable``.
     """
+    if supervised() or in_container():
+        problems = [stop_problem(settings, channel) for channel, _ in queues]
+        if any(problems):
+            raise ConfigError([*filter(None, problems)])
     if not supervised():
-        return check_services(settings, queues)
-    if problems := [p for channel, _ in queues if (p := stop_problem(settings, channel))]:
-        raise ConfigError(problems)
+        return when_available(lambda: check_services(settings, queues))
     try:
-        return check_services(settings, queues)
+        return when_available(lambda: check_services(settings, queues))
     except (TopologyMismatch, ConfigError, Unavailable) as error:
         tell_status(f"not started, systemd tries again: {error}")
         raise error if isinstance(error, Unavailable) else Unavailable(str(error)) from error

@@ -18,7 +18,7 @@ from typing import Any, Final, Generic, TypeVar
 import redis
 from redis.backoff import NoBackoff
 from redis.connection import SSLConnection, parse_url
-from redis.exceptions import NoScriptError
+from redis.exceptions import NoPermissionError, NoScriptError
 from redis.retry import Retry
 
 from notify.config.certificates import SINCE_PYTHON_313
@@ -435,12 +435,14 @@ def _unavailable(client: redis.Redis, error: redis.RedisError) -> LedgerUnavaila
     if isinstance(error, redis.ConnectionError) or text.startswith("Timeout connecting"):
         cause = getattr(error.__context__, "strerror", None)
         problem = f"Redis: {type(error).__name__} at {_address(client)}"
-        return LedgerUnavailable(f"{problem}: {cause}" if cause else problem)
+        unavailable = LedgerUnavailable(f"{problem}: {cause}" if cause else problem)
+        return unavailable.lasting_if(isinstance(error, redis.AuthenticationError))
     # A server's refusal starts with its kind (OOM, NOAUTH); the rest may quote a command with its
     # values.
     word = text.partition(" ")[0]
     is_kind = isinstance(error, redis.ResponseError) and word.isupper()
-    return LedgerUnavailable(f"Redis: {word if is_kind else type(error).__name__}")
+    unavailable = LedgerUnavailable(f"Redis: {word if is_kind else type(error).__name__}")
+    return unavailable.lasting_if(isinstance(error, NoPermissionError))
 
 
 def _address(client: redis.Redis) -> str:

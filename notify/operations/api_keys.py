@@ -37,10 +37,10 @@ def check_name_is_free(settings: Settings, name: str) -> None:
             )
 
 
-def create_key(directory: Path, **values: Any) -> tuple[str, str]:
-    """Stores a key with these fields of ``ApiKey``, and returns its id and its text.
+def new_key(**values: Any) -> tuple[str, str, dict[str, Any]]:
+    """Returns the id, the text and the entry of a key with these fields of ``ApiKey``.
 
-    Raises ``UsageError`` for a field, ``ConfigError`` for the file, and ``OSError``.
+    Raises ``UsageError``.
     """
     id, token = new_token(test=values.get("test", False))
     try:
@@ -48,7 +48,16 @@ def create_key(directory: Path, **values: Any) -> tuple[str, str]:
     except ValidationError as error:
         item = error.errors()[0]
         raise UsageError(f"{item['loc'][0]}: {describe_error(item)}") from None
-    set_table(directory, KEYS_FILE, id, key.model_dump(mode="json", exclude_defaults=True))
+    return id, token, key.model_dump(mode="json", exclude_defaults=True)
+
+
+def create_key(directory: Path, **values: Any) -> tuple[str, str]:
+    """Stores a key with these fields of ``ApiKey``, and returns its id and its text.
+
+    Raises ``UsageError`` for a field, ``ConfigError`` for the file, and ``OSError``.
+    """
+    id, token, entry = new_key(**values)
+    set_table(directory, KEYS_FILE, id, entry)
     return id, token
 
 

@@ -227,8 +227,11 @@ def access_tokens(settings: OAuth2Settings) -> TokenCache:
     """Return the tokens that a mail server accepts instead of a password (XOAUTH2)."""
     if settings.command is not None:
         return TokenCache(partial(_from_command, settings.command, settings.lifetime))
-    if settings.token_file is not None:
+    if isinstance(settings.token_file, Path):
         return TokenCache(partial(_from_file, settings.token_file, settings.lifetime))
+    if settings.token_file is not None:
+        text = settings.token_file.get_secret_value().strip()
+        return TokenCache(lambda _: Token.good_for(text, settings.lifetime, since=monotonic()))
     # The client credentials grant: RFC 6749, section 4.4.
     secret = settings.client_secret_file
     fields = {

@@ -27,14 +27,16 @@ from celery.beat import Service
 from redis.exceptions import LockError
 
 from notify.broker.publisher import publish_outcome
+from notify.broker.queues import count_queues
+from notify.broker.topology import work_queue
 from notify.client import InternalClient, Sent
 from notify.compat.schedules.takeover import BeatTakeover
 from notify.config import Settings
+from notify.config.platform import waits_for_servers
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.delivery.app import make_app
 from notify.errors import (
-    ConfigError,
     InvalidNotification,
     NotifyError,
     PublishError,
@@ -49,9 +51,12 @@ from notify.schedules.firing import RETRY_AFTER, Firing, publish
 from notify.schedules.planning import plan
 from notify.schedules.redbeat_internals import SelfLockingScheduler, use_client
 from notify.schedules.store import CHUNK, ENDED, QUARANTINED, Entry, Schedules
-from notify.stores import Stores
+from notify.stores.provision import check_redis
+from notify.stores.sharing import announcing_archive
+from notify.stores.waiting import when_available
 from notify.telemetry.logs import event, safe_traceback, set_up_logging
 from notify.telemetry.metrics import BeatMetrics, ProcessMetrics
+from notify.telemetry.port import open_port
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.templates import Templates
@@ -83,12 +88,12 @@ def run_beat(settings: Settings) -> int:
     """Fires schedules until SIGTERM or SIGINT.
 
     Raises ``ConfigError`` if Redis is set up so that it would lose schedules, and
-    ``LedgerUnavailable`` if it is down at the start. A later outage is waited out.
+    ``LedgerUnavailable`` if it is down at the start, unless the beat waits for its servers. A later
+    outage is always waited out.
     """
     set_up_logging(settings.log.level, settings.log.format)
-    with Stores(settings) as stores:
-        if problems := stores.ledger.check():
-            raise ConfigError(problems)
+    open_port(settings, "beat")
+    when_available(lambda: _check_servers(settings))
     reporter = Reporter()
     scheduler = partial(Scheduler, settings=settings, reporter=reporter)
     service = Service(beat_app(settings), max_interval=_INTERVAL, scheduler_cls=scheduler)
@@ -109,11 +114,18 @@ def run_beat(settings: Settings) -> int:
     Reloader(settings, adopt=adopt, sections=_SECTIONS, then=reporter.resumed).watch()
     log.info("ready", extra=event(what="beat", host=socket.gethostname()))
     try:
-        service.start()
+        with announcing_archive(settings, "beat"):
+            service.start()
     finally:
         tell_stopping("stopped")
     log.info("stopped", extra=event(what="beat"))
     return 0
+
+
+def _check_servers(settings: Settings) -> None:
+    check_redis(settings)
+    if waits_for_servers():
+        count_queues(settings.broker, [work_queue(*each) for each in settings.queues()])
 
 
 def beat_app(settings: Settings) -> Celery:
@@ -360,7 +372,7 @@ class Scheduler(SelfLockingScheduler):
             log.info("schedules go on")
         self._problem = problem
         if problem:
-            self._reporter.status(f"waiting: {problem}")
+            self._reporter.status(f"waiting: {problem}", working=False)
 
 
 class CountedClient(InternalClient):

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 from notify.config import Settings, state_directory
+from notify.config.platform import in_container
 from notify.config.toml_files import misnamed_files, read_toml
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidInput, NotifyError, UsageError
@@ -218,4 +219,5 @@ def _stamps_key(schedules: Schedules) -> str:
 
 
 def _stamp_field(path: Path) -> str:
-    return f"{socket.gethostname()}:{path.absolute()}"
+    """Containers share the copy's volume, and each new one has another host name."""
+    return f"{'container' if in_container() else socket.gethostname()}:{path.absolute()}"

@@ -7,6 +7,7 @@ from notify.broker import declare, reach, topology
 from notify.broker.management import Management
 from notify.broker.topology import Topology
 from notify.config import Settings
+from notify.config.platform import waits_for_servers
 from notify.errors import ConfigError, LedgerUnavailable
 from notify.stores.stores import Stores
 
@@ -45,8 +46,15 @@ def check_services(settings: Settings, queues: Sequence[tuple[str, str]]) -> Set
     with closing(Management(broker)) as api:
         api.require(topology.build(queues, broker.retry_delays, broker.delivery_limit))
     broker = reach(broker)
-    with Stores(settings) as stores:
-        problems = stores.ledger.check()
-    if problems:
-        raise ConfigError(problems)
+    check_redis(settings)
     return settings.model_copy(update={"broker": broker})
+
+
+def check_redis(settings: Settings) -> None:
+    """Raises ``ConfigError`` if Redis would lose data, and ``LedgerUnavailable``."""
+    with Stores(settings) as stores:
+        if problems := stores.ledger.check():
+            if waits_for_servers():
+                # Replicas that have yet to connect are worth waiting for.
+                stores.ledger.probe()
+            raise ConfigError(problems)

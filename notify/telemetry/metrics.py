@@ -9,27 +9,23 @@ appears as one.
 import hashlib
 import json
 import logging
-import socket
-from collections import deque
 from collections.abc import Container, Iterable, Sequence
-from contextlib import suppress
 from importlib.metadata import version
-from typing import Any, ClassVar, Final, Self
-from wsgiref.simple_server import WSGIRequestHandler
+from typing import Any, Final, Self
 
 from prometheus_client import (
     CollectorRegistry,
     Counter,
     Gauge,
     Histogram,
-    start_http_server,
+    make_wsgi_app,
 )
 
 from notify.config import Settings
 from notify.core.channels import CHANNELS
 from notify.core.outcomes import Reason
 from notify.core.runs import PERSON
-from notify.telemetry.logs import event
+from notify.telemetry.port import open_port
 from notify.telemetry.prometheus_client_internals import SandboxedProcessCollector
 
 log = logging.getLogger(__name__)
@@ -73,20 +69,11 @@ class ProcessMetrics:
     def serve(self, settings: Settings, *process: str, copy: int = 1) -> None:
         """Starts answering ``GET /metrics``, if a port is configured.
 
-        ``process`` and ``copy`` select the port, as in ``MetricsSettings.port``. A port that is in
-        use is only logged: it must not stop deliveries.
+        ``process`` and ``copy`` select the port, as in ``MetricsSettings.port``.
         """
         self._build.labels(version("notify-pipeline"), fingerprint(settings)).set(1)
-        port = settings.metrics.port(*process, copy=copy)
-        if not port:
-            return
-        try:
-            server, _ = start_http_server(
-                port, addr=settings.metrics.address, registry=self.registry
-            )
-            server.RequestHandlerClass = ScrapeHandler
-        except OSError as error:
-            log.warning("no metrics", extra=event(port=port, why=error.strerror))
+        if port := open_port(settings, *process, copy=copy):
+            port.metrics = make_wsgi_app(self.registry)
 
     def _loop_lag(self) -> Histogram:
         return self._histogram(
@@ -497,10 +484,6 @@ def fingerprint(settings: Settings) -> str:
 
 # Adjustments to prometheus_client
 
-# Connections at once, and the seconds that one may be silent.
-MAX_SCRAPES: Final = 16
-_SCRAPE_TIMEOUT: Final = 10.0
-
 
 class _LabelCache:
     """Caches the result of ``labels``, which a worker calls several times for each message.
@@ -537,32 +520,3 @@ class CachedCounter(_LabelCache, Counter):
 
 class CachedHistogram(_LabelCache, Histogram):
     """A histogram with fast ``labels``."""
-
-
-class ScrapeHandler(WSGIRequestHandler):
-    """Handles a request for the metrics, with limits, since the port may be open to a network.
-
-    A silent connection times out, and one connection too many closes the oldest.
-    """
-
-    timeout = _SCRAPE_TIMEOUT
-    _open: ClassVar[deque[socket.socket]] = deque()
-
-    def setup(self) -> None:
-        super().setup()
-        self._open.append(self.connection)
-        if len(self._open) > MAX_SCRAPES:
-            with suppress(IndexError, OSError):
-                self._open.popleft().shutdown(socket.SHUT_RDWR)
-
-    def handle(self) -> None:
-        with suppress(OSError):
-            super().handle()
-
-    def finish(self) -> None:
-        with suppress(ValueError):
-            self._open.remove(self.connection)
-        super().finish()
-
-    def log_message(self, format: str, *args: Any) -> None:
-        """Scrapes are too frequent to log."""

@@ -1,4 +1,7 @@
-"""Reports a process's state to systemd, as sd_notify(3) does. Does nothing without systemd."""
+"""Reports a process's state to systemd, as sd_notify(3) does. Does nothing without systemd.
+
+``Reporter`` and ``tell_stopping`` also keep the answers to the process's probes up to date.
+"""
 
 import os
 import socket
@@ -7,6 +10,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
+
+from notify.telemetry.vitals import VITALS
 
 _STATUS_LENGTH: Final = 200
 # The watchdog is fed no more often than this.
@@ -47,6 +52,7 @@ def tell_status(status: str, *, alive: bool = False) -> None:
 
 def tell_stopping(status: str) -> None:
     """The process is about to end."""
+    VITALS.note_not_ready("stopping")
     tell_supervisor("STOPPING=1", _status(status))
 
 
@@ -80,8 +86,12 @@ class Reporter:
         self._last_status = ""
         self._last_fed = float("-inf")
 
-    def status(self, text: str) -> None:
-        """Reports what the process does or waits for. A process that waits is ready, too."""
+    def status(self, text: str, *, working: bool = True) -> None:
+        """Reports what the process does or waits for.
+
+        For systemd, a process that waits is ready too. For ``GET /ready`` it must be ``working``.
+        """
+        VITALS.note_not_ready("" if working else text)
         beginning = text == self._begins
         if text == self._last_status or (beginning and self._ready):
             return
@@ -90,6 +100,7 @@ class Reporter:
 
     def alive(self) -> None:
         """Feeds the watchdog. Only the main loop calls this, so that a stuck loop is noticed."""
+        VITALS.note_round()
         now = self._clock()
         if now - self._last_fed >= _ALIVE_EVERY:
             self._last_fed = now

@@ -4,7 +4,7 @@ import logging
 from pathlib import Path
 
 from notify.config import Settings
-from notify.config.api_keys import KEYS_FILE
+from notify.config.entries import API_KEYS
 from notify.config.load import load_api_keys
 from notify.telemetry.logs import event
 
@@ -15,7 +15,7 @@ class KeyFile:
     """Notices changes of the file by its content. Not thread-safe."""
 
     def __init__(self, directory: Path) -> None:
-        self._path = directory / KEYS_FILE
+        self._path = API_KEYS.path(directory)
         self._previous: bytes | str | None = None
         # The first check counts as a change: the file may be newer than the process's settings.
         self._applied: bytes | str | None = None

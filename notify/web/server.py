@@ -14,6 +14,8 @@ from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from typing import Final
 
 from notify.config import Settings
+from notify.config.platform import require_shared_archive
+from notify.stores.sharing import announcing_archive
 from notify.telemetry.logs import event, set_up_logging
 from notify.telemetry.memory import release_large_buffers, tune_garbage_collector
 from notify.telemetry.reloading import Reloader, adopt_log
@@ -45,7 +47,8 @@ def run_api(settings: Settings) -> None:
         signal.signal(number, lambda *_: stop.set())
     reporter = Reporter()
     settings.console.check_login()
-    with open_sockets(settings) as sockets:
+    require_shared_archive(settings.archive.url)
+    with open_sockets(settings) as sockets, announcing_archive(settings, "api"):
         addresses = {name: address_of(listener) for name, listener in sockets.items()}
         with open_services(_listening_at(addresses, settings)) as services:
             # A reload runs in a thread of its own, and must not bring back a revoked key.

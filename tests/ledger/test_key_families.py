@@ -19,6 +19,7 @@ from notify.core.replies import Reply
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
+from notify.ledger.archive_uses import ArchiveUses
 from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.ledger.consent.suppressions import SuppressionList
@@ -63,6 +64,7 @@ def stores(driver, redis_url):
             versions=TemplateVersions(redis, prefix=prefix),
             inbox_deletions=InboxDeletions(redis, prefix=prefix),
             key_uses=KeyUses(redis, prefix=prefix),
+            archive_uses=ArchiveUses(redis, prefix=prefix),
             sessions=Sessions(redis, prefix=prefix),
             schedules=stack.enter_context(Schedules(settings)),
         )
@@ -103,6 +105,7 @@ def fill_every_family(stores, driver):
     stores.admissions.take_tokens(OWNER, 1, rate=0.001, burst=1)
     stores.admissions.keep_first(f"alerts:{OWNER}", "first", 600)
     stores.key_uses.write(OWNER)
+    stores.archive_uses.note(OWNER, "archive")
     stores.versions.note_file(OWNER, OWNER)
     stores.inbox_deletions.add(OWNER, [OWNER], keep=600)
     stores.sessions.begin(OWNER, 600)

@@ -9,7 +9,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from notify.telemetry.metrics import MAX_SCRAPES, ProcessMetrics, ScrapeHandler
+from notify.telemetry.metrics import ProcessMetrics
+from notify.telemetry.port import MAX_SCRAPES, ScrapeHandler
 from tests.ports import first_of
 from tests.unit.configs import load
 from tests.waiting import eventually

@@ -32,7 +32,8 @@ def version(connection: Connection) -> int | None:
         return None
     found = connection.execute(text(f"SELECT version_num FROM {_VERSIONS}")).scalar()
     if found is not None and not str(found).isdecimal():
-        raise StoreUnavailable("the archive's version table was not written by this program")
+        problem = "the archive's version table was not written by this program"
+        raise StoreUnavailable(problem).lasting_if(True)
     return None if found is None else int(found)
 
 
@@ -42,7 +43,7 @@ def check_version(connection: Connection) -> None:
     if found != NEWEST:
         raise StoreUnavailable(
             f"the archive has schema {found}, and this program knows only {NEWEST}"
-        )
+        ).lasting_if(True)
 
 
 def migrate(connection: Connection, direction: Literal["upgrade", "downgrade"], to: int) -> None:
@@ -58,7 +59,8 @@ def migrate(connection: Connection, direction: Literal["upgrade", "downgrade"], 
         check_version(connection)
     if found < to if direction == "upgrade" else found > to:
         if not {found, to} <= {0, 1, 2, *range(_OF_4202B41, NEWEST + 1)} or to in (0, _OF_4202B41):
-            raise StoreUnavailable(f"no migration leads from the archive's schema {found} to {to}")
+            problem = f"no migration leads from the archive's schema {found} to {to}"
+            raise StoreUnavailable(problem).lasting_if(True)
         # Alembic takes a while to load, and is rarely needed.
         from alembic import command
         from alembic.config import Config

@@ -96,6 +96,10 @@ def _run_checks(directory: Path | None, go_live: bool) -> Iterator[Finding]:
     if go_live:
         yield from _check_settings_for_go_live(settings)
     yield from check_servers(settings, go_live)
+    try:
+        yield archive.check_uses(archive.gather_uses(settings))
+    except Unavailable as error:
+        yield note("archive-same", f"not looked at: {error}")
     yield from api.check(settings)
     yield from host.check(settings)
 

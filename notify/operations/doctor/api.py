@@ -10,6 +10,7 @@ from typing import Final
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
+from notify.config.platform import in_container
 from notify.config.types import is_loopback
 from notify.config.web import socket_address
 from notify.operations.doctor.checks import Finding, critical, fine, note, unless_fine, warning
@@ -32,13 +33,18 @@ def check(settings: Settings) -> Iterator[Finding]:
         status = _ask_health(address)
     except (OSError, HTTPException, ValueError):
         # Without keys nobody may miss it, and without its unit another host may run it.
-        finding = critical if "api" in held else warning if settings.api_keys else note
+        # Most containers run another process.
+        missed = settings.api_keys and not in_container()
+        finding = critical if "api" in held else warning if missed else note
         yield finding("api-answers", f"no API answers at {address}")
     else:
         finding = fine if status == 200 else critical
         yield finding("api-answers", f"{address} answers /health with {status}")
-    exposed = check_addresses(settings, held)
-    yield from unless_fine("api-exposed", exposed, "only this host can connect")
+    if in_container():
+        yield note("api-exposed", "not looked at: the platform decides who reaches a container")
+    else:
+        exposed = check_addresses(settings, held)
+        yield from unless_fine("api-exposed", exposed, "only this host can connect")
     expiring = check_keys(settings.api_keys, datetime.now(UTC))
     yield from unless_fine("api-keys", expiring, "no key expires within two weeks")
 

@@ -1,6 +1,6 @@
 """Checks of the archive. ``gather`` asks the database; the checks are pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,7 +11,10 @@ from notify.broker.management import Management
 from notify.broker.topology import DEAD
 from notify.config import Settings
 from notify.errors import Unavailable
+from notify.ledger import SharedRedis
+from notify.ledger.archive_uses import ArchiveUses
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
+from notify.stores.sharing import archive_identity
 
 _MAX_BACKLOG: Final = 10_000
 
@@ -74,6 +77,23 @@ def check(facts: ArchiveFacts) -> Iterator[Finding]:
         yield warning("archive-backlog", f"{facts.waiting} dead letters wait for the archiver")
     else:
         yield fine("archive-backlog", f"{facts.waiting} dead letters wait for the archiver")
+
+
+def gather_uses(settings: Settings) -> dict[str, str]:
+    """The archive of each running process and of this command. Raises ``Unavailable``."""
+    with closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis:
+        uses = ArchiveUses(redis, prefix=settings.redis.prefix).read()
+    return uses and uses | {"this command": archive_identity(settings.archive.url)}
+
+
+def check_uses(uses: Mapping[str, str]) -> Finding:
+    users: dict[str, list[str]] = {}
+    for process, archive in sorted(uses.items()):
+        users.setdefault(archive, []).append(process)
+    if len(users) <= 1:
+        return fine("archive-same", "no process uses another archive")
+    groups = "; ".join(", ".join(each) for each in users.values())
+    return warning("archive-same", f"{len(users)} different archives are in use, by {groups}")
 
 
 def check_go_live(facts: ArchiveFacts) -> Iterator[Finding]:

@@ -158,6 +158,7 @@ ALL_CHECKS: Final = (
         "rotate-a-secret",
         "other users of this machine can read passwords or change notifications",
     ),
+    Check("audit-log", "go-live", "nobody can tell who has sent or changed something"),
     Check(
         "open-files",
         "worker-does-not-start",
@@ -336,6 +337,11 @@ ALL_CHECKS: Final = (
         "records-wait",
         "these changes would be lost with Redis, and they use its memory",
         causes=("archive-answers", "archive-schema", "units"),
+    ),
+    Check(
+        "archive-same",
+        "move-to-postgresql",
+        "records, dead letters and inbox items that one process stores are missing for the others",
     ),
     Check(
         "archive-shared",

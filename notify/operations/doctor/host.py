@@ -1,7 +1,6 @@
 """Checks of this machine: files with secrets, the limit on open files, disk, systemd units."""
 
 import os
-import resource
 import stat
 import subprocess
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,20 +10,21 @@ from pathlib import Path
 from typing import Final
 
 from notify.config import WORKERS, Settings
+from notify.config.platform import in_container
 from notify.operations.doctor.archive import sqlite_path
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
+from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
 
 _OTHERS: Final = stat.S_IRWXO
 _WRITERS: Final = stat.S_IWGRP | stat.S_IWOTH
 _MIB: Final = 1024**2
 _SMALL_DISK: Final = 1024 * _MIB
 _TINY_DISK: Final = 200 * _MIB
-# Files that a worker has open apart from those of its sends.
-_BASE_FILES: Final = 128
 _MAX_RESTARTS: Final = 5
 _UNIT_KEYS: Final = "Id,LoadState,ActiveState,UnitFileState,NRestarts,NeedDaemonReload"
 _ENABLED: Final = ("enabled", "enabled-runtime", "static", "indirect")
 _SYSTEMD: Final = Path("/run/systemd/system")
+_SYSTEM_LOG: Final = Path("/dev/log")
 _SYSTEMCTL_SECONDS: Final = 10
 
 
@@ -46,7 +46,9 @@ def check(settings: Settings) -> Iterator[Finding]:
         sum(getattr(each, priority).concurrency for each in queues for priority in own)
         for own in WORKERS.values()
     )
+    raise_file_limit(files_needed(largest))  # as a worker does
     yield from check_open_files(largest)
+    yield check_audit(settings.log.audit)
     path = sqlite_path(settings)
     if path is not None and path.parent.is_dir():
         yield from check_disk(path.parent)
@@ -65,6 +67,8 @@ def check_secrets(paths: Iterable[Path]) -> Iterator[Finding]:
         except OSError:
             continue
         checked += 1
+        if _is_private_mount(path):
+            mode &= ~(stat.S_IROTH | stat.S_IXOTH)
         if mode & _OTHERS:
             exposed = True
             yield critical(
@@ -81,13 +85,22 @@ def check_secrets(paths: Iterable[Path]) -> Iterator[Finding]:
         yield fine("secrets-modes", f"{checked} secrets are not accessible to other users")
 
 
+def _is_private_mount(path: Path) -> bool:
+    """No other account sees a container's files, and platforms mount secrets with mode 0644.
+
+    Kubernetes's mounts are known by their link ``..data``.
+    """
+    return in_container() or any((each / "..data").is_symlink() for each in path.parents[:2])
+
+
+def check_audit(destination: str) -> Finding:
+    if destination == "syslog" and not _SYSTEM_LOG.exists():
+        return note("audit-log", f"there is no {_SYSTEM_LOG}; set log.audit to keep the audit log")
+    return fine("audit-log", f"log.audit is {destination}")
+
+
 def check_open_files(concurrency: int) -> Iterator[Finding]:
-    """Each concurrent send needs a connection, a file or two, and at most three connections to
-    Redis."""
-    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = _BASE_FILES + 6 * concurrency
-    message = f"{soft} files may be open, a worker of {concurrency} sends needs {needed}"
-    enough = soft == resource.RLIM_INFINITY or soft >= needed
+    enough, message = file_limit(concurrency)
     yield fine("open-files", message) if enough else critical("open-files", message)
 
 

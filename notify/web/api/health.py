@@ -1,13 +1,15 @@
-"""``GET /health``, for load balancers."""
+"""``GET /health`` for load balancers, and ``GET /live`` and ``GET /ready`` for platforms."""
 
 import asyncio
 import time
 from typing import Final
 
 from fastapi import APIRouter, Response
+from fastapi.responses import PlainTextResponse
 
 from notify.broker import reach
 from notify.errors import BrokerUnavailable
+from notify.telemetry.vitals import VITALS
 from notify.web.services import ServicesDep
 
 # Anybody may ask, so one look at RabbitMQ serves all requests of so many seconds.
@@ -38,5 +40,15 @@ def health_router() -> APIRouter:
                     status = 503
                 valid_until = time.monotonic() + _VALID_FOR
         return Response(status_code=status)
+
+    @router.api_route("/live", methods=["GET", "HEAD"], include_in_schema=False)
+    async def check_live() -> Response:
+        problem = VITALS.why_not_live()
+        return PlainTextResponse(f"{problem or 'ok'}\n", 503 if problem else 200)
+
+    @router.api_route("/ready", methods=["GET", "HEAD"], include_in_schema=False)
+    async def check_ready() -> Response:
+        """No server's outage counts: unsubscribes and STOP must get through to what still works."""
+        return PlainTextResponse("ok\n")
 
     return router

@@ -73,14 +73,19 @@ def record_action(request: Request, action: str, subject: str, detail: str = "")
     """
     name = request.state.user.name
     note_action(request.app.state.services.stores.database, name, action, subject, detail)
-    log_action(user=name, by=name, command=f"console: {action} {subject}")
+    _log_action(request, f"{action} {subject}")
 
 
 def record_reveal(request: Request, subject: str, count: int = 1) -> None:
     """Records that the user is about to see personal data, as ``--reveal`` does for a command."""
     name, archive = request.state.user.name, request.app.state.services.stores.dead_letters
     archive.note_reveal(name, f"console: {subject}", count)
-    log_action(user=name, by=name, command=f"console: reveal {subject}")
+    _log_action(request, f"reveal {subject}")
+
+
+def _log_action(request: Request, action: str) -> None:
+    name, destination = request.state.user.name, request.app.state.services.settings.log.audit
+    log_action(destination, user=name, by=name, command=f"console: {action}")
 
 
 def url(path: str, /, *segments: object, **query: Any) -> str:

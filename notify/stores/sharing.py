@@ -1,0 +1,61 @@
+"""Tells Redis which archive a process uses, so that the doctor notices if they differ."""
+
+import hashlib
+import os
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from notify.config import Settings
+from notify.config.platform import in_container
+from notify.errors import Unavailable
+from notify.ledger import SharedRedis
+from notify.ledger.archive_uses import NOTE_EVERY, ArchiveUses
+
+_RETRY_AFTER: Final = 5.0
+_STOP_TIMEOUT: Final = 0.5
+
+
+def archive_identity(url: str) -> str:
+    """A hash that is equal for all URLs of one archive. Raises ``StoreUnavailable``."""
+    scheme, _, name = url.partition(":///")
+    if scheme == "sqlite":
+        # The file may not exist yet. Containers have host names of their own, also on one volume.
+        path = Path(name.partition("?")[0]).resolve()
+        folder = next(each for each in path.parents if os.access(each, os.F_OK))
+        host, found = "" if in_container() else socket.gethostname(), folder.stat()
+        facts = f"{host} {found.st_dev} {found.st_ino} {path.relative_to(folder)}"
+    else:
+        from notify.archive.database import Database
+
+        with closing(Database(url)) as database:
+            facts = database.postgresql_identity()
+    return hashlib.sha256(facts.encode(errors="replace")).hexdigest()[:12]
+
+
+@contextmanager
+def announcing_archive(settings: Settings, process: str) -> Iterator[None]:
+    """Renews this process's note in a thread, and removes it at the end. Outages are ignored."""
+    name, stop = f"{process} on {socket.gethostname()} (pid {os.getpid()})", threading.Event()
+
+    def announce() -> None:
+        with closing(SharedRedis(settings.redis.url, settings.redis.timeout)) as redis:
+            uses, pause = ArchiveUses(redis, prefix=settings.redis.prefix), 0.0
+            while not stop.wait(pause):
+                pause = _RETRY_AFTER
+                with suppress(Unavailable):
+                    uses.note(name, archive_identity(settings.archive.url))
+                    pause = NOTE_EVERY
+            with suppress(Unavailable):
+                uses.forget(name)
+
+    thread = threading.Thread(target=announce, name="archive's note", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join(_STOP_TIMEOUT)

@@ -1,0 +1,57 @@
+"""Waits for the servers at a process's start, on platforms that start everything at once."""
+
+import logging
+import time
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from notify.config.certificates import certificate_problem
+from notify.config.platform import waits_for_servers
+from notify.errors import TopologyMismatch, Unavailable
+from notify.telemetry.logs import event, recurring
+from notify.telemetry.systemd import tell_status
+from notify.telemetry.vitals import VITALS
+
+log = logging.getLogger(__name__)
+
+_T = TypeVar("_T")
+
+_PAUSE: Final = 1.0
+
+
+def when_available(attempt: Callable[[], _T], *, declares: bool = False) -> _T:
+    """Calls ``attempt``; with NOTIFY_WAIT_FOR_SERVERS, until its servers and queues are there.
+
+    What waiting cannot mend is raised: a refused login or certificate, a ``ConfigError``, and a
+    ``TopologyMismatch`` if the caller ``declares`` the topology itself.
+    """
+    if not waits_for_servers():
+        return attempt()
+    waited = False
+    while True:
+        try:
+            result = attempt()
+        except (Unavailable, TopologyMismatch) as error:
+            if declares if isinstance(error, TopologyMismatch) else _is_lasting(error):
+                raise
+            problem, waited = _summary(error), True
+        else:
+            if waited:
+                log.info("servers are available", extra=event())
+            return result
+        log.warning("waiting for a server", extra=recurring(problem=problem))
+        VITALS.note_not_ready(f"waiting: {problem}")
+        tell_status(f"waiting: {problem}")
+        time.sleep(_PAUSE)
+
+
+def _is_lasting(error: Unavailable) -> bool:
+    return error.lasting or certificate_problem(error, "") is not None
+
+
+def _summary(error: Unavailable | TopologyMismatch) -> str:
+    """One line. An empty virtual host has a hundred differences, and the remedy comes last."""
+    if isinstance(error, TopologyMismatch) and len(error.differences) > 2:
+        first, *others, remedy = error.differences
+        return f"{first}, and {len(others)} more differences; {remedy}"
+    return "; ".join(str(error).splitlines())

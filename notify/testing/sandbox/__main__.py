@@ -13,6 +13,7 @@ from notify.testing.sandbox.server import Sandbox
 def main() -> int:
     """Run the sandbox; return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m notify.testing.sandbox", description=__doc__)
+    parser.add_argument("--host", default="127.0.0.1", help="the address to listen on")
     parser.add_argument("--http-port", type=int, default=0, help="0 takes a free port")
     parser.add_argument("--smtp-port", type=int, default=0, help="0 takes a free port")
     parser.add_argument("--record", type=Path, help="append what is received to this file")
@@ -23,8 +24,9 @@ def main() -> int:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: stop.set())
     try:
-        with Sandbox(options.record, options.http_port, options.smtp_port, options.sync) as sandbox:
-            smtp_url = f"smtp://127.0.0.1:{sandbox.smtp_port}"
+        ports = options.http_port, options.smtp_port
+        with Sandbox(options.record, *ports, options.sync, host=options.host) as sandbox:
+            smtp_url = f"smtp://{sandbox.host}:{sandbox.smtp_port}"
             sys.stdout.write(f"sandbox listens on {sandbox.http_url} and {smtp_url}\n")
             sys.stdout.flush()
             stop.wait()

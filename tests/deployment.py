@@ -107,10 +107,20 @@ def new_archive(directory: Path) -> str:
 
 
 class Process:
-    """A ``notify`` process whose log is kept: a fork (``tests.forking``), or a new interpreter."""
+    """A ``notify`` process whose log is kept: a fork (``tests.forking``), or a new interpreter.
+
+    That runs the code in ``root``.
+    """
 
     def __init__(
-        self, arguments: Iterable[str], environ: Mapping[str, str], log: Path, *, fork: bool = True
+        self,
+        arguments: Iterable[str],
+        environ: Mapping[str, str],
+        log: Path,
+        *,
+        fork: bool = True,
+        python: str | Path = sys.executable,
+        root: Path = ROOT,
     ) -> None:
         self.log = log
         self.popen: Fork | subprocess.Popen[bytes]
@@ -120,7 +130,7 @@ class Process:
             return
         with log.open("ab") as output:
             self.popen = subprocess.Popen(
-                [sys.executable, *program], env=environ, stdout=output, stderr=output, cwd=ROOT
+                [python, *program], env=environ, stdout=output, stderr=output, cwd=root
             )
 
     def text(self) -> str:

@@ -12,7 +12,7 @@ from sqlalchemy import Connection, Table, delete, func, select, text
 
 from notify.archive.columns import clean
 from notify.archive.database import Database, disable_timeouts, insert_rows, translated
-from notify.archive.migrations import check_version, version
+from notify.archive.migrations import additions, check_version, version
 from notify.archive.schema import META, METADATA
 from notify.compat.archive.tables import kept_tables
 from notify.errors import InvalidInput, StoreUnavailable
@@ -34,6 +34,7 @@ def copy_archive(source: Database, target: Database, on_progress: OnProgress) ->
     with source.snapshot() as reading, target.writing() as writing:
         disable_timeouts(writing)
         check_version(reading)
+        additions.check_all_known(reading, "copy")
         _check_empty(writing)
         writing.execute(delete(META))
         for table in kept_tables(reading).values():

@@ -36,7 +36,7 @@ from sqlalchemy.dialects import postgresql
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from notify.archive import migrations
-from notify.archive.migrations import additions
+from notify.archive.migrations import additions, downgrades
 from notify.archive.schema import METADATA
 from notify.archive.sqlalchemy_internals import write_hints
 from notify.compat.archive.tables import kept_tables
@@ -124,7 +124,7 @@ class Database:
         """Create or migrate the tables in one transaction. Many processes may call this at once."""
         with self.reading() as connection:
             is_newest = migrations.version(connection) == migrations.NEWEST
-            if is_newest and not additions.missing(connection):
+            if is_newest and additions.are_complete(connection):
                 return
         with self.writing() as connection:
             # Migrating a million letters takes minutes, and other processes wait that long.
@@ -143,6 +143,12 @@ class Database:
         with self.writing() as connection:
             disable_timeouts(connection)
             migrations.migrate(connection, "downgrade", schema)
+
+    def downgrade_losses(self, schema: int) -> dict[str, int]:
+        """Count what ``downgrade`` would delete, by its description."""
+        with self.snapshot() as connection:
+            found = migrations.check_path(connection, "downgrade", schema)
+            return downgrades.losses(connection, found, schema)
 
     @contextmanager
     def reading(self) -> Iterator[Connection]:

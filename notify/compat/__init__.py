@@ -4,7 +4,7 @@ Each module or subpackage here is named after the package that calls it, and ran
 package in the import order: ``notify.compat.config`` may import whatever ``notify.config`` may.
 Other packages call into this one, and handle only the earlier forms of the data that they read.
 
-``ops/guides/upgrading.md`` lists the old forms and their replacements.
+``ops/guides/upgrading-from-4202b41.md`` lists the old forms and their replacements.
 """
 
 import sys

@@ -77,7 +77,7 @@ class DeadLetter:
 
 def from_envelope(
     envelope: Envelope,
-    reason: Reason,
+    reason: str,
     detail: str,
     attempts: Sequence[Mapping[str, Any]],
     now: datetime,

@@ -14,7 +14,6 @@ from notify.broker.topology import DEAD, delay_queue, direct_to_queue
 from notify.core import deadletter
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
-from notify.core.outcomes import Reason
 from notify.errors import PublishError, Unavailable
 from notify.ledger import Ledger, NextStep
 from notify.telemetry.logs import event
@@ -77,9 +76,12 @@ class Outbox:
     def dead_letter(
         self, envelope: Envelope, reason: str, detail: str, attempts: Sequence[dict[str, Any]]
     ) -> None:
-        """Publishes the envelope as a dead letter, and waits for the confirm."""
+        """Publishes the envelope as a dead letter, and waits for the confirm.
+
+        The reason may be one that a later release has recorded in the ledger.
+        """
         now = self._now()
-        letter = deadletter.from_envelope(envelope, Reason(reason), detail, attempts, now)
+        letter = deadletter.from_envelope(envelope, reason, detail, attempts, now)
         message = deadletter.encode(letter, now=now)
         self._until_durable(lambda: self._publisher.publish(DEAD, message))
 

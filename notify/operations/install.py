@@ -15,6 +15,7 @@ from notify.archive.database import Database, translated
 from notify.broker.queues import reach
 from notify.config import Settings, load_settings
 from notify.errors import NotifyError
+from notify.operations.downgrade import describe_losses, downgrade
 from notify.stores import Stores
 
 
@@ -45,10 +46,13 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
     with closing(Database(settings.archive.url)) as archive:
         if options.step == "archive-dialect":
             sys.stdout.write(f"{archive.dialect}\n")
-        else:
+        if options.step in ("downgrade-losses", "downgrade-archive"):
+            sys.stdout.write(describe_losses(archive, options.schema))
+            sys.stdout.flush()
+        if options.step in ("back-up-archive", "downgrade-archive"):
             back_up(archive)
         if options.step == "downgrade-archive":
-            archive.downgrade(options.schema)
+            downgrade(settings, archive, options.schema)
     return []
 
 
@@ -57,7 +61,8 @@ def main() -> None:
     steps = parser.add_subparsers(dest="step", required=True)
     for step in ("check-servers", "archive-dialect", "back-up-archive"):
         steps.add_parser(step)
-    steps.add_parser("downgrade-archive").add_argument("schema", type=int)
+    for step in ("downgrade-losses", "downgrade-archive"):
+        steps.add_parser(step).add_argument("schema", type=int)
     os.umask(0o027)
     try:
         sys.exit("\n".join(run(parser.parse_args(), load_settings())) or 0)

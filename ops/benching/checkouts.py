@@ -32,7 +32,7 @@ HERE: Final = Checkout(name="this checkout", root=ROOT, python=Path(sys.executab
 def export(revision: str, repository: Path = ROOT) -> Checkout:
     """Returns a commit's files, which are kept in the user's cache. Raises ``Broken``.
 
-    If the commit locks other dependencies, its own ``ops/setup`` installs them.
+    If the commit locks dependencies that we lack, its own ``ops/setup`` installs them.
     """
     commit = _resolve(revision, repository)
     name, root = commit[:8], _cache() / commit
@@ -43,11 +43,17 @@ def export(revision: str, repository: Path = ROOT) -> Checkout:
             _unpack(commit, repository, root)
         if not (root / _LOCK).exists():
             raise Broken(f"{name} has no {_LOCK}, so its dependencies are not known")
-        if (root / _LOCK).read_bytes() == (repository / _LOCK).read_bytes():
+        if _locked(root) <= _locked(repository):
             return Checkout(name=name, root=root, python=HERE.python)
         say(f"{name} has other dependencies: running its ops/setup in {root}")
         _run(root, root / "ops/setup")
     return Checkout(name=name, root=root, python=root / ".venv/bin/python")
+
+
+def _locked(root: Path) -> set[str]:
+    """The locked packages with their versions, without the lines of hashes."""
+    lines = (root / _LOCK).read_text(encoding="utf-8").splitlines()
+    return {line for line in lines if not line.startswith(" ")}
 
 
 def _resolve(revision: str, repository: Path) -> str:

@@ -49,6 +49,11 @@ def test_the_commits_code_runs_and_not_the_installed_one(repository: Path, tmp_p
     assert worker.text() == "the committed code\n"
 
 
+def test_a_commit_with_fewer_dependencies_uses_ours(repository: Path) -> None:
+    (repository / "ops/requirements.lock").write_text("babel==2\npika==1")
+    assert export("HEAD", repository).python == HERE.python
+
+
 def test_a_commit_with_other_dependencies_gets_its_own(repository: Path) -> None:
     (repository / "ops/requirements.lock").write_text("pika==2")
     checkout = export("HEAD", repository)

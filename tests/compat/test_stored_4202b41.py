@@ -42,7 +42,7 @@ def without(values, *names):
 
 
 def as_today(command, shown):
-    """The same question and answer in today's form; ops/guides/upgrading.md has the differences."""
+    """The same question and answer in today's form; the upgrade guide has the differences."""
     if command.startswith("archive reveals"):
         return "dead reveals --json", shown["reveals"]
     if command.startswith("privacy log"):

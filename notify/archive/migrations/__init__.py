@@ -3,8 +3,10 @@
 A change to a table adds a file ``versions/v<N>_<what>.py`` with ``revision = "<N>"``, and raises
 ``NEWEST``. The file spells out its changes and imports nothing from the rest of ``archive``, which
 later releases will change. It also has a ``downgrade`` that keeps the rows, which ops/rollback
-runs. A released migration never changes. What an earlier release can ignore, such as an index, goes
-into ``additions`` instead.
+runs; ``downgrades`` lists what that loses. A released migration never changes.
+
+A new version stops the processes of every earlier release. So what those can ignore, such as a
+table, an optional column or an index, goes into ``additions`` instead.
 
 The revisions are 1, 2, 8 and upwards. The numbers in between belong to release 4202b41, whose
 schema 7 is converted to 1 by ``from_schema_7``. There is no way back to it.
@@ -12,11 +14,14 @@ schema 7 is converted to 1 by ``from_schema_7``. There is no way back to it.
 
 from importlib.resources import files
 from threading import Lock
-from typing import Final, Literal
+from typing import Final, Literal, TypeAlias
 
 from sqlalchemy import Connection, func, inspect, select, text
 
+from notify.archive.migrations import additions, downgrades
 from notify.errors import StoreUnavailable
+
+Direction: TypeAlias = Literal["upgrade", "downgrade"]
 
 NEWEST: Final = 13
 _OF_4202B41: Final = 7
@@ -46,21 +51,39 @@ def check_version(connection: Connection) -> None:
         ).lasting_if(True)
 
 
-def migrate(connection: Connection, direction: Literal["upgrade", "downgrade"], to: int) -> None:
-    """Migrate to schema ``to``, if that lies in this direction.
+def check_path(connection: Connection, direction: Direction, to: int) -> int:
+    """Return the schema version, or 0.
 
-    The first process does the work while the others wait. Raises ``StoreUnavailable`` if the
-    archive's schema is newer than this program, or if no migration leads there.
+    Raises ``StoreUnavailable`` if the archive is newer than this program, or if ``to`` lies in
+    this direction and no migration leads there.
     """
-    if connection.dialect.name == "postgresql":
-        connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
     found = version(connection) or 0
     if found > NEWEST:
         check_version(connection)
-    if found < to if direction == "upgrade" else found > to:
+    if _lies_ahead(found, direction, to):
         if not {found, to} <= {0, 1, 2, *range(_OF_4202B41, NEWEST + 1)} or to in (0, _OF_4202B41):
             problem = f"no migration leads from the archive's schema {found} to {to}"
             raise StoreUnavailable(problem).lasting_if(True)
+        if direction == "downgrade" and found == NEWEST:
+            additions.check_all_known(connection, "downgrade")
+    return found
+
+
+def _lies_ahead(found: int, direction: Direction, to: int) -> bool:
+    return found < to if direction == "upgrade" else found > to
+
+
+def migrate(connection: Connection, direction: Direction, to: int) -> None:
+    """Migrate to schema ``to``, if that lies in this direction.
+
+    The first process does the work while the others wait. Raises as ``check_path`` does.
+    """
+    if connection.dialect.name == "postgresql":
+        connection.execute(select(func.pg_advisory_xact_lock(_LOCK)))
+    found = check_path(connection, direction, to)
+    if _lies_ahead(found, direction, to):
+        if direction == "downgrade":
+            downgrades.remove_unreadable(connection, found, to)
         # Alembic takes a while to load, and is rarely needed.
         from alembic import command
         from alembic.config import Config

@@ -1,27 +1,79 @@
-"""Additions to schema 13, which leave its version as it is.
+"""Additions to schema 13. They have numbers of their own, and leave its version as it is.
 
-Release f1eb9325 refuses every other version, and keeps running during an upgrade. It does not
-notice these additions, so a rollback leaves them in place. Like a migration, a released addition
-never changes.
+An addition is a table, an index, or a column that is nullable or has a default. A program that
+does not know it keeps working, so a rollback leaves it in place. That includes release f1eb9325,
+which refuses every version but 13. Like a migration, a released addition never changes.
+
+The row "additions" of ``meta`` has the highest number that was made. It tells a program that there
+is data which it does not know. What is missing is found by inspection instead, because f1eb9325
+copies that row to another database without the additions.
 """
 
-from typing import Final
+from dataclasses import dataclass
+from typing import Final, Literal
 
-from sqlalchemy import Connection, inspect
+from sqlalchemy import Connection, Inspector, inspect, text
 
-# Each has its table, the name of the index that shows that it was made, and its statement.
-_ADDITIONS: Final = (
-    ("inbox_items", "inbox_items_id", "CREATE INDEX inbox_items_id ON inbox_items (id)"),
+from notify.errors import StoreUnavailable
+
+
+@dataclass(frozen=True, kw_only=True)
+class Addition:
+    """One statement, and the name of what it makes in ``table``."""
+
+    number: int
+    table: str
+    kind: Literal["table", "column", "index"]
+    name: str = ""
+    statement: str
+
+    def is_made(self, found: Inspector) -> bool:
+        if not found.has_table(self.table):
+            return False
+        if self.kind == "column":
+            return any(each["name"] == self.name for each in found.get_columns(self.table))
+        return self.kind == "table" or found.has_index(self.table, self.name)
+
+
+ADDITIONS: Final = (
+    Addition(
+        number=1,
+        table="inbox_items",
+        kind="index",
+        name="inbox_items_id",
+        statement="CREATE INDEX inbox_items_id ON inbox_items (id)",
+    ),
 )
 
 
-def missing(connection: Connection) -> list[str]:
-    """Return the statements of the additions that this database lacks, in order."""
+def are_complete(connection: Connection) -> bool:
+    """Return whether the database has every addition that this program knows."""
     found = inspect(connection)
-    return [sql for table, index, sql in _ADDITIONS if not found.has_index(table, index)]
+    made = all(each.is_made(found) for each in ADDITIONS)
+    return made and _highest(connection) >= ADDITIONS[-1].number
 
 
 def add_missing(connection: Connection) -> None:
     """Make the additions. The caller must hold the lock of ``migrate``."""
-    for statement in missing(connection):
-        connection.exec_driver_sql(statement)
+    for addition in ADDITIONS:
+        if not addition.is_made(inspect(connection)):
+            connection.exec_driver_sql(addition.statement)
+    if _highest(connection) < ADDITIONS[-1].number:
+        connection.execute(text("DELETE FROM meta WHERE name = 'additions'"))
+        insert = text("INSERT INTO meta (name, value) VALUES ('additions', :number)")
+        connection.execute(insert, {"number": ADDITIONS[-1].number})
+
+
+def check_all_known(connection: Connection, doing: str) -> None:
+    """Raises ``StoreUnavailable`` if a later release has made additions. For work on the whole
+    archive, which would lose their data or leave it behind."""
+    found, known = _highest(connection), ADDITIONS[-1].number
+    if found > known:
+        raise StoreUnavailable(
+            f"the archive has addition {found}, and this program knows only {known}:"
+            f" {doing} it with the later release"
+        )
+
+
+def _highest(connection: Connection) -> int:
+    return int(connection.scalar(text("SELECT value FROM meta WHERE name = 'additions'")) or 0)

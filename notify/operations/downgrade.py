@@ -1,0 +1,78 @@
+"""Downgrades the archive for a rollback: says what is lost, and secures the opt-outs first."""
+
+from contextlib import closing
+from typing import Final
+
+from notify.archive.database import Database
+from notify.archive.migrations import version
+from notify.archive.migrations.downgrades import WITH_CONSENT
+from notify.archiver.consent import ConsentKeeper
+from notify.archiver.consumer import connect
+from notify.archiver.settling import ReceiptArchive, read_receipt
+from notify.broker.queues import count_queues
+from notify.broker.topology import RECEIPTS
+from notify.config import Settings
+from notify.errors import Unavailable
+from notify.stores import Stores
+from notify.telemetry.metrics import ArchiverMetrics
+
+_PREFETCH: Final = 500
+
+
+def describe_losses(archive: Database, schema: int) -> str:
+    """Says what a downgrade would delete. Raises ``StoreUnavailable``."""
+    losses = archive.downgrade_losses(schema)
+    if not losses:
+        return f"a downgrade to schema {schema} deletes nothing\n"
+    lines = [
+        f"a downgrade to schema {schema} deletes:",
+        *(f"{count:>10}  {what}" for what, count in losses.items()),
+        "Dead letters stay in the archive. People, preferences and suppressions stay in Redis.",
+    ]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def downgrade(settings: Settings, archive: Database, schema: int) -> None:
+    """Raises ``Unavailable``, and then the archive keeps its schema."""
+    with archive.reading() as connection:
+        found = version(connection) or 0
+    if schema < WITH_CONSENT <= found:
+        try:
+            _secure_opt_outs(settings)
+        except Unavailable as error:
+            problem = f"the archive was not downgraded, because opt-outs could be lost: {error}"
+            raise Unavailable(problem) from error
+    archive.downgrade(schema)
+
+
+def _secure_opt_outs(settings: Settings) -> None:
+    """Does the work that an earlier archiver cannot do, so that Redis has every opt-out.
+
+    After a loss of Redis, only the archive has them. Others wait in queued replies and receipts.
+    """
+    with Stores(settings) as stores:
+        ConsentKeeper(stores.consent_sync, stores.database, archiver=False).catch_up()
+        receipts = ReceiptArchive(
+            stores.records, stores.ledger, stores.suppressions, ArchiverMetrics()
+        )
+        _store_queued(settings, receipts)
+        while receipts.carry_out():
+            pass
+
+
+def _store_queued(settings: Settings, receipts: ReceiptArchive) -> None:
+    """Stores as many receipts as are queued now, since more may keep arriving."""
+    broker = settings.broker
+    left = count_queues(broker, [RECEIPTS])[RECEIPTS].ready
+    with closing(connect(broker, RECEIPTS, _PREFETCH, read_receipt)) as consumer:
+        while left > 0:
+            if not consumer.received:
+                consumer.poll(broker.confirm_timeout)
+            if not (batch := [*consumer.received]):
+                # Another archiver has taken the rest, or RabbitMQ is slow.
+                left = count_queues(broker, [RECEIPTS])[RECEIPTS].ready
+                continue
+            consumer.received.clear()
+            receipts.add([each.item for each in batch])
+            consumer.acknowledge(batch[-1].tag)
+            left -= len(batch)

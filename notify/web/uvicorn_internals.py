@@ -1,7 +1,7 @@
 """The adapter for uvicorn's internals: its server's loop and its HTTP protocol.
 
 uvicorn has no settings that limit a request's time or its headers with httptools, and no hook that
-shows that its loop still runs. It also drops a URL's fragment and an empty query without a trace.
+shows that its loop still runs. It also drops a URL's fragment without a trace.
 """
 
 import asyncio

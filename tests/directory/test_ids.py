@@ -129,17 +129,24 @@ def test_a_wrongly_encoded_path_erases_nobody_else(site, through):
     others = ("v1", "v1/inbox", "v1\ufffd", "v1%", "v1 x")
     for id in others:
         site.people.put(id)
-    refused = ("v1?x", "v1?", "v1?x/devices", "v1?reveal=true", "v1#x", "v1/", "v1/inbox", "/v1")
+    refused = ("v1?x", "v1?x/devices", "v1?x/devices?_=1", "v1#x", "v1/", "v1/inbox", "/v1")
     invalid = ("v1%FF", "v1%ED%A0%80", "v1%", "v1%20", "v1%00", "%2E", "%2E%2E", "x/../v1")
     for segment in (*refused, *invalid):
         assert 400 <= call(site, "DELETE", f"/v1/people/{segment}", url=url) < 500, segment
     assert call(site, "DELETE", "/v1/people%2Fv1", url=url) == 404
-    assert call(site, "GET", "/v1/people/v1?x/inbox", url=url) == 422
     for segment in ("v1%252Finbox", "%25761", "v1+x"):
         assert call(site, "DELETE", f"/v1/people/{segment}", url=url) == 204
 
     assert [site.people.get(id).id for id in others] == [*others]
     assert call(site, "GET", "/v1/people/v1%2finbox", url=url) == 200
+
+
+@pytest.mark.parametrize("query", ["", "_=1", "1767225600", "0.42", "&reveal=0&to=/a", "x&y="])
+def test_a_query_that_a_program_adds_is_ignored(site, query):
+    url, headers = f"{site.proxy}/v1/people/q1?{query}", {"Authorization": f"Bearer {site.key}"}
+    assert httpx.put(url, json={"language": "de"}, headers=headers, timeout=60).json()["id"] == "q1"
+    statuses = [call(site, method, f"/v1/people/q1?{query}") for method in ("GET", "DELETE", "GET")]
+    assert statuses == [200, 204, 404]
 
 
 def test_an_id_does_not_open_the_api_to_other_networks(site):

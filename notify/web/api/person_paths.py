@@ -19,6 +19,7 @@ from notify.web.uvicorn_internals import REQUEST_TARGET
 
 _PEOPLE: Final = ["", "v1", "people"]
 _STRAY_PERCENT: Final = re.compile("%(?![0-9A-Fa-f]{2})")
+_ORDINARY_QUERY: Final = re.compile(rb"[0-9.]*|[^/=]*=.*")
 
 
 class RawPathRouting:
@@ -62,16 +63,18 @@ PersonId = Annotated[
 
 
 class PersonRoute(KeyedRoute):
-    """Refuses a path that an unencoded ``?`` or ``#`` may have cut short: the rest of the id would
-    be lost, and ``DELETE /v1/people/u1?x`` would erase ``u1``."""
+    """Refuses a change to a path that an unencoded ``?`` or ``#`` has cut short: the rest of the id
+    would be lost, and ``DELETE /v1/people/u1?x`` would erase ``u1``.
+
+    A query such as programs add, with parameters or a number against caches, is ignored.
+    """
 
     def authorize(self, request: Request) -> None:
-        target, query = request.scope.get(REQUEST_TARGET, b""), request.query_params
-        is_expected = request.method == "GET" and query.keys() == {"reveal"}
-        has_query = bool(query) or b"?" in target
-        ends_with_id = self.path_format.endswith("{id}")
-        if b"#" in target or (ends_with_id and has_query and not is_expected):
+        is_change = request.method != "GET" and self.path_format.endswith("{id}")
+        has_rest = is_change and not _ORDINARY_QUERY.fullmatch(request.scope["query_string"])
+        if has_rest or b"#" in request.scope.get(REQUEST_TARGET, b""):
             raise ProblemError(
                 "invalid",
-                "The URL has an unknown query or a fragment; in an id, write ? as %3F and # as %23",
+                "The URL has a fragment, or a query without a parameter; in an id, write ? as %3F"
+                " and # as %23",
             )

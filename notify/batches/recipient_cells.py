@@ -3,15 +3,18 @@
 Functions raise ``InvalidNotification``, which names the column.
 """
 
+import math
 import re
 from collections.abc import Mapping
 from typing import Final
 
+from notify.compat.core import is_earlier_person_id, without_padding
 from notify.core.channels import EMAIL_ADDRESS, PERSON_ID, PHONE_NUMBER, recipient_kind
 from notify.core.recipient_syntax import person_id_text
 from notify.errors import InvalidNotification
-from notify.tables import NULLS, TableRow, cell_text
+from notify.tables import TableRow, cell_text
 from notify.tables.damage import LOST_DIGITS
+from notify.tables.notation import is_suspect
 
 # As Auth0, Google, HubSpot and Mailchimp write them.
 EMAIL_HEADINGS: Final = (
@@ -26,9 +29,7 @@ ID_HEADINGS: Final = ("user_id", "record_id", "record_id_contact", "contact_id",
 
 # Google Contacts puts all values with the same label into one cell.
 _BETWEEN_VALUES: Final = re.compile(r"\s*:::\s*")
-_WHOLE_FLOAT: Final = re.compile(r"-?[0-9]+[.,]0")
 _EXACT_BELOW: Final = 10**15
-_IF_MEANT: Final = "if it is the real id, give it as a string in a JSON file"
 
 
 def likely_headings(channel: str) -> tuple[str, ...]:
@@ -74,21 +75,23 @@ def check_single(column: str, cell: object, channel: str) -> None:
 
 
 def person_id_cell(row: TableRow, column: str) -> str:
-    """Returns an id exactly as it is written, and refuses what a program has made of one."""
+    """Returns an id as it is written.
+
+    ``NULL`` and ``42.0`` have always been valid ids, so they only count in ``Layout.suspect_rows``.
+    """
     cell = person_id_text(row.cells[column])
-    if isinstance(cell, float) and cell.is_integer():
+    if isinstance(cell, float) and math.isfinite(cell):
         if abs(cell) >= _EXACT_BELOW:
             raise InvalidNotification(column, LOST_DIGITS)
         return cell_text(cell)
     if not isinstance(cell, str):
         remedy = "" if row.is_json else "; format its column as text"
-        raise InvalidNotification(column, f"must be text or a whole number{remedy}")
-    if not row.is_json and (cell in NULLS or cell == "nan"):
-        raise InvalidNotification(column, f"is a program's word for no value; {_IF_MEANT}")
-    if not row.is_json and _WHOLE_FLOAT.fullmatch(cell):
+        raise InvalidNotification(column, f"must be text or a number{remedy}")
+    id = without_padding(cell)
+    if not row.is_json and is_suspect(id) and not is_earlier_person_id(id):
         raise InvalidNotification(
             column,
-            "is a whole number with a decimal place, as pandas writes it; remove the decimal"
-            f" place, or {_IF_MEANT}",
+            "is a program's word for no value, or a whole number with a decimal place; if it is"
+            " the real id, give it as a string in a JSON file",
         )
-    return cell
+    return id

@@ -4,7 +4,7 @@ import csv
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,7 @@ from notify.cli.context import FAILED, PARTLY, Context, echo, show, warn
 from notify.cli.file_preview import preview_facts, preview_text
 from notify.cli.progress import progress
 from notify.cli.send_options import FileOptions
-from notify.cli.table_layout import hidden_note
+from notify.cli.table_layout import row_warnings
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
 from notify.ledger.template_versions import TemplateVersions
 from notify.operations.spreadsheets import csv_cell
@@ -157,8 +157,9 @@ def _confirm(
     as_json: bool,
 ) -> bool:
     """A person at a terminal sees the preview and is asked. A program has decided already."""
-    if file.layout.hidden_rows and (as_json or not sys.stdout.isatty()):
-        warn(f"{file.name}: {hidden_note(file.layout.hidden_rows)}")
+    if as_json or not sys.stdout.isatty():
+        for warning in row_warnings(asdict(file.layout)):
+            warn(f"{file.name}: {warning}")
     if not sys.stdout.isatty():
         return True
     if not as_json:

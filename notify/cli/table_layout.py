@@ -17,12 +17,20 @@ def layout_lines(layout: Mapping[str, Any]) -> Iterator[str]:
         yield f"used columns: {', '.join(_used(*each) for each in layout['used'].items())}"
     if layout["ignored"]:
         yield f"ignored columns: {', '.join(map(shown_name, layout['ignored']))}"
+    yield from row_warnings(layout)
+
+
+def row_warnings(layout: Mapping[str, Any]) -> Iterator[str]:
+    """Counts the rows that are read, although they may not be meant."""
     if layout["hidden_rows"]:
-        yield hidden_note(layout["hidden_rows"])
-
-
-def hidden_note(rows: int) -> str:
-    return f"{counted(rows, 'hidden row')} included; to leave a row out, delete it from the sheet"
+        hidden = counted(layout["hidden_rows"], "hidden row")
+        yield f"{hidden} included; to leave a row out, delete it from the sheet"
+    if layout["suspect_rows"]:
+        yield (
+            f"{counted(layout['suspect_rows'], 'row')} with a recipient or id such as NULL"
+            f" or 42.0, first in line {layout['first_suspect_line']}; programs write these for no"
+            " value and for 42, but as ids they are other people"
+        )
 
 
 def counted(number: int, noun: str) -> str:

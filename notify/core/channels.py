@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
+from notify.compat.core import without_padding
 from notify.core.devices import clean_device, device_problem
 from notify.core.email_fields import EMAIL_FIELDS
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS
@@ -74,7 +75,7 @@ DEVICE: Final = RecipientKind(
 )
 PERSON_ID: Final = RecipientKind(
     problem=person_id_problem,
-    clean=lambda id: id,  # ids are compared exactly
+    clean=without_padding,
     example="u42",
     nobody="heartbeat.notify.invalid",
 )

@@ -133,7 +133,7 @@ class Notification:
         spec = CHANNEL_SPECS[self.channel]
         if spec.recipient is PERSON_ID:
             object.__setattr__(self, "recipient", person_id_text(self.recipient))
-        elif isinstance(self.recipient, str):
+        if isinstance(self.recipient, str):
             object.__setattr__(self, "recipient", spec.recipient.clean(self.recipient))
         if self.priority not in PRIORITIES:
             raise InvalidNotification("priority", f"must be one of {', '.join(PRIORITIES)}")

@@ -3,6 +3,7 @@
 import re
 from typing import Any, Final
 
+from notify.core.recipient_syntax import trim
 from notify.tables import spreadsheet_damage
 from notify.telemetry.logs import legible
 
@@ -45,4 +46,4 @@ def id_cell(id: str) -> str:
 
 def possible_texts(cell: str) -> tuple[str, ...]:
     """What an exported cell may stand for. The hash beside it tells which."""
-    return original_text(cell), cell, cell.removeprefix("'")
+    return original_text(cell), cell, cell.removeprefix("'"), trim(cell)

@@ -9,9 +9,9 @@ from notify.recipients.phones import normalise_phone
 def read_recipient(channel: str, text: str, region: str | None = None) -> str:
     """Converts a recipient to the form that ``Notification`` accepts.
 
-    A phone number without a country code is read as one of ``region``. An address or URL is only
-    trimmed, and a person's id stays as it is; ``Notification`` checks them. Raises
-    ``InvalidNotification`` for field ``recipient``.
+    A phone number without a country code is read as one of ``region``. Any other recipient is at
+    most trimmed; ``Notification`` checks it. Raises ``InvalidNotification`` for field
+    ``recipient``.
     """
     kind = recipient_kind(channel)
     if kind is PHONE_NUMBER:

@@ -9,7 +9,7 @@ from notify.core.recipient_syntax import trim
 from notify.errors import InvalidInput
 from notify.tables.damage import Unreadable, has_undecoded_bytes, spreadsheet_damage
 from notify.tables.headings import Columns, shown_name
-from notify.tables.notation import cell_text
+from notify.tables.notation import cell_text, is_suspect
 from notify.tables.rows import (
     IGNORE_REMEDY,
     LAST_HEADER_LINE,
@@ -112,6 +112,7 @@ class Grid:
         self._check_titles(header.number, titles)
         self._is_padded = self._key in header.indented or _is_padded(header.cells[self._key])
         layout.header_line, layout.title_rows, layout.hidden_rows = header.number, len(titles), 0
+        layout.suspect_rows = layout.first_suspect_line = 0
         layout.ignored = [heading for heading, names in named if not names]
         self._skips_columns = columns.ignore_extra or bool(layout.ignored)
 
@@ -220,6 +221,9 @@ class Grid:
                 return invalid(position, problem)
             if position == self._key and isinstance(cell, str):
                 cell = self._key_text(cell, line)
+                if is_suspect(trim(cell)):
+                    self._layout.suspect_rows += 1
+                    self._layout.first_suspect_line = self._layout.first_suspect_line or line.number
             for name in names:
                 cells[name] = cell
         return TableRow(number=line.number, cells=cells, apostrophes=apostrophes)

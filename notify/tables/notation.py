@@ -14,6 +14,7 @@ from typing import Any, Final
 
 DECIMAL_MARKS: Final = {"point": ".", "comma": ","}
 DATE_ORDERS: Final = ("dmy", "mdy")
+_WHOLE_FLOAT: Final = re.compile(r"-?[0-9]+[.,]0")
 NULLS: Final = frozenset(("null", "NULL", "\\N", "None", "NaN", "NaT", "NA", "<NA>"))
 """How databases, pandas and R write "no value". In a text these may be real: Null is a surname."""
 
@@ -59,6 +60,11 @@ _YEAR_FIRST: Final = re.compile(r"(\d{4})([-./]) ?(\d\d?)\2 ?(\d\d?)", re.ASCII)
 _YEAR_LAST: Final = re.compile(r"(\d\d?)([-./]) ?(\d\d?)\2 ?(\d{4})", re.ASCII)
 _NAMED_MONTH: Final = ("%d %b %Y", "%d %B %Y", "%d-%b-%Y", "%b %d, %Y", "%B %d, %Y")
 _DATE_LIKE: Final = "must be a date like 2027-12-24, with four digits for the year"
+
+
+def is_suspect(text: str) -> bool:
+    """Whether a text is what programs write for no value, or pandas for a whole number."""
+    return text in NULLS or text == "nan" or _WHOLE_FLOAT.fullmatch(text) is not None
 
 
 def cell_text(cell: Any) -> str:

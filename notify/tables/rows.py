@@ -47,3 +47,6 @@ class Layout:
     """The headings of the columns that were skipped."""
     hidden_rows: int = 0
     """Rows that a workbook hides or filters out. They are read like the others."""
+    suspect_rows: int = 0
+    """Rows of a CSV file or workbook whose recipient or id is a text such as NULL or 42.0."""
+    first_suspect_line: int = 0

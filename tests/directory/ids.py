@@ -17,7 +17,9 @@ IDS = (
     *("\u2764\ufe0f", "a\u00a0b", "=1+1", "'=1+1", "@a;=b,+c|-d", "<b>", "NULL", "42.0", "#N/A"),
     *("1.23457E+11", "#####", "id"),
 )
+PADDED = (" u1", "u1 ", "u1\u00a0", "u1\n")
+"""No ids, but as recipients they stand for u1."""
 NOT_IDS = (
-    *("", ".", "..", "a" * 129, " u1", "u1 ", "u1\u00a0", "u1\n", "a\tb", "a\0b", "a\x7fb"),
+    *("", ".", "..", "a" * 129, "a\tb", "a\0b", "a\x7fb"),
     *("a\x85b", "a\u2028b", "a\u202eb", "a\ud800", True, 4.2, None),
 )

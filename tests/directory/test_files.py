@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from notify import People, load_settings
+from notify.batches.recipient_file import csv_rows
 from notify.core.person import person_key
 from notify.operations.spreadsheets import original_text, reversible_cell
 from notify.stores import Stores
@@ -140,13 +141,12 @@ def test_any_id_is_exported_safely_and_imported_as_it_was(run, people, stores, m
 @pytest.mark.parametrize(
     ("cell", "problem"),
     [
-        ("42.0", "with a decimal place"),
-        ("NULL", "word for no value"),
-        ("nan", "word for no value"),
-        ("u1 ", "a space"),
-        (" u1", "a space"),
-        ('" u1"', "a space"),
-        ("u1\u200b", "invisible"),
+        ("-42.0", "with a decimal place"),
+        ("\\N", "word for no value"),
+        ("org/1 ", "a space"),
+        (" org/1", "a space"),
+        ('" org/1"', "a space"),
+        ("org/1\u200b", "invisible"),
         ("'u1", "--apostrophes"),
     ],
 )
@@ -163,6 +163,23 @@ def test_no_command_alters_an_id_in_a_file(run, cell, problem):
             True,
             True,
         )
+
+
+def test_ids_that_f1eb9325_read_are_still_read_and_suspect_ones_are_counted(run, people):
+    rows = "".join(f"x,{cell}\n" for cell in (" u1", '"u2 "', "42.0", "NULL", "nan"))
+    for header, command in (
+        ("note,id", ("person", "import", "ids", "--yes")),
+        ("note,recipient", ("suppression", "import", "ids", "--channel", "inbox")),
+    ):
+        Path("ids").write_text(f"{header}\n{rows}")
+        ran = run(*command, "--ignore-extra-columns")
+        assert ran.code == 0, ran.err
+        assert "3 rows with a recipient or id such as NULL or 42.0, first in line 4" in ran.out
+    lines = ["channel,body,recipient\n", *(f"inbox,{row}" for row in rows.splitlines(True))]
+    sent = [row.notification.recipient for row in csv_rows(lines, "ids", "batch")]
+    assert sent == ["u1", "u2", "42.0", "NULL", "nan"]
+    assert imported(run, '{"id": " u3"}\n{"id": 4.5}\n').code == 0
+    assert {each.id for each in people} == {"u1", "u2", "42.0", "NULL", "nan", "u3", "4.5"}
 
 
 def test_spaces_around_ids_are_layout_if_the_header_has_them_too(run, people):

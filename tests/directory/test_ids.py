@@ -14,7 +14,7 @@ from notify_client.testing import FakeClient
 from notify.core.person import person_key
 from notify.operations.api_keys import create_key
 from tests.deployment import ROOT
-from tests.directory.ids import IDS, NOT_IDS
+from tests.directory.ids import IDS, NOT_IDS, PADDED
 from tests.directory.nginx import documented_proxy
 from tests.people.site import people_site
 from tests.waiting import eventually
@@ -96,7 +96,7 @@ def test_the_api_takes_an_integer_only_for_a_person(site):
 
     assert send("inbox", 44).status_code == 202
     eventually(lambda: site.stores.inbox.all_items(person_key("44")) or None, "the item", 60)
-    for refused in (("sms", 491701234567), ("inbox", 44.0), ("inbox", True), ("inbox", "44 ")):
+    for refused in (("sms", 491701234567), ("inbox", 44.0), ("inbox", True), ("inbox", "_44 ")):
         assert send(*refused).json()["errors"][0]["pointer"] == "#/recipient"
 
 
@@ -106,6 +106,13 @@ def test_the_clients_refuse_what_is_no_id(client):
             client.put_person(id)
         with pytest.raises(InvalidRequest):
             client.send("inbox", id, body="Hello")
+
+
+def test_a_padded_id_is_a_recipient_but_cannot_be_stored(client):
+    for id in PADDED:
+        assert client.send("inbox", id.replace("u1", "pad1"), body="Hello").state == "queued"
+        with pytest.raises(InvalidRequest):
+            client.put_person(id)
 
 
 @pytest.mark.parametrize("id", ["org/j\u00fcrgen #1?", 45])
@@ -190,4 +197,4 @@ def test_commands_take_any_id_after_two_hyphens(run):
 
     refused = run("person", "show", "-Nx3aB")
     assert (refused.code, "and -- before it" in refused.err) == (2, True)
-    assert run("privacy", "erase", "--yes", "person:u1 ").code == 2
+    assert run("privacy", "erase", "--yes", "person:_abc ").code == 2

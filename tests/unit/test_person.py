@@ -7,7 +7,7 @@ from notify.core.person import Person, check_to, person_key
 from notify.core.recipient_syntax import person_id_problem
 from notify.errors import InvalidNotification
 from notify.testing import FakeClient
-from tests.directory.ids import IDS, NOT_IDS
+from tests.directory.ids import IDS, NOT_IDS, PADDED
 
 
 @pytest.mark.parametrize("id", IDS, ids=ascii)
@@ -16,7 +16,13 @@ def test_an_id_is_accepted_as_it_is(id):
     assert Notification(channel="inbox", recipient=id, body="Hello").recipient == id
 
 
-@pytest.mark.parametrize("id", [*NOT_IDS, "u1\u200b", "u1\ufe0f", "\ufeffu1"], ids=ascii)
+@pytest.mark.parametrize("id", [*PADDED, "u1\u200b", "u1\ufe0f", "\ufeffu1"], ids=ascii)
+def test_a_plain_id_may_be_padded_as_a_recipient(id):
+    assert person_id_problem(id)
+    assert Notification(channel="inbox", recipient=id, body="Hello").recipient == "u1"
+
+
+@pytest.mark.parametrize("id", [*NOT_IDS, " _u1", "org/7 ", "j\u00fc\u200b", " "], ids=ascii)
 def test_other_ids_are_refused(id):
     with pytest.raises(InvalidNotification) as refused:
         Notification(channel="inbox", recipient=id, body="Hello")

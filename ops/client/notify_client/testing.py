@@ -158,7 +158,8 @@ class _FakeServer(Transport):
             return {"problem": _problem(422, "invalid", f"Unknown or missing: {sorted(wrong)}")}
         if new["channel"] in PERSON_CHANNELS:
             try:
-                person_id(new["recipient"], "recipient")
+                given = new["recipient"]
+                person_id(given.strip() if isinstance(given, str) else given, "recipient")
             except InvalidRequest as error:
                 return {"problem": _problem(422, "invalid", str(error))}
         id = self._full(new["id"])

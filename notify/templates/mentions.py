@@ -2,10 +2,12 @@
 
 A chat's profile protects texts, but posts JSON as it is, so that authors can mention people on
 purpose. Here, a mention counts as the author's only if it is written out in the template's file or
-comes from a trusted value. In any other, a zero-width space follows the first character.
+comes from a trusted value. In any other, a zero-width space follows the first character. That
+would break a URL, so in its path or query an @ is written as %40 instead.
 """
 
 import re
+from bisect import bisect
 from collections.abc import Collection
 from typing import Final
 
@@ -23,6 +25,7 @@ _MENTION: Final = re.compile(
     | @(?=[a-z]{0,7}&\#)
     """
 )
+_URL: Final = re.compile(rf"(?i)https?://[a-z0-9.:-]++([/?#][!#-;=?-\[\]_a-z~{AUTHORS_MARK}]*+)")
 
 
 def mark_mentions(source: str) -> str:
@@ -34,11 +37,13 @@ def break_mentions(marked: str, trusted: Collection[str]) -> str:
     """Breaks the mentions in a rendered string that are neither marked nor in a trusted value."""
     # The search needs the values' punctuation, at the same positions.
     text = AUTHORS_MARK.join(map(unmark, marked.split(AUTHORS_MARK)))
+    paths = [edge for url in _URL.finditer(text) for edge in url.span(1)]
     parts, end = [], 0
     for found in _MENTION.finditer(text):
         start = found.start()
         if not text.endswith(AUTHORS_MARK, 0, start) and not _is_trusted(found, trusted):
-            parts += [marked[end : start + 1], "\u200b"]
+            in_url = text[start] == "@" and bisect(paths, start) % 2
+            parts += [marked[end:start], "%40" if in_url else f"{marked[start]}\u200b"]
             end = start + 1
     return "".join([*parts, marked[end:]])
 

@@ -53,6 +53,17 @@ def test_a_mention_must_come_from_the_author(tmp_path, expression, values, expec
     assert rendered(tmp_path, expression, **values) == expected
 
 
+def test_a_url_with_a_mention_stays_a_url(tmp_path):
+    files = {
+        "template.toml": 'description = "For tests."\n'
+        'variables.u = { type = "url", hosts = ["a.example"], sample = "https://a.example/" }',
+        "json.json": '{"url": {{ u }}, "text": {{ "<" ~ u ~ "|see> @" ~ "all" }}}',
+    }
+    data = load(tmp_path, files).render("webhook", {"u": "https://a.example/@hereford?by=@bo"}).data
+    url = "https://a.example/%40hereford?by=@bo"
+    assert data == {"url": url, "text": f"<{url}|see> @\u200ball"}
+
+
 def test_the_data_of_other_channels_is_left_alone(tmp_path):
     files = {
         "template.toml": DECLARED,

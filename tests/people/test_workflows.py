@@ -152,7 +152,7 @@ def test_variables_of_every_type_survive_the_way_to_the_worker(tmp_path):
 @pytest.mark.parametrize(
     ("changes", "field"),
     [
-        ({"person": "u42 "}, "recipient"),
+        ({"person": "_u42 "}, "recipient"),
         ({"workflow": "missing"}, "template"),
         ({"workflow": "code"}, "template"),
         ({"workflow": None}, "template"),

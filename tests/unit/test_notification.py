@@ -18,7 +18,7 @@ from tests.unit.values import ADDRESS, BODY, CREATED, PHONE, URL, make, notifica
 
 NAIVE = datetime(2027, 3, 1, 9, 0)  # noqa: DTZ001
 
-BAD_PERSON_IDS = ["", "u42 ", "u\t42", "..", "u" * 129, "u\ud800"]
+BAD_PERSON_IDS = ["", "_u42 ", "u\t42", "..", "u" * 129, "u\ud800"]
 BAD_RECIPIENTS = {
     "person": BAD_PERSON_IDS,
     "inbox": BAD_PERSON_IDS,

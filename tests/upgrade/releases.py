@@ -55,7 +55,7 @@ class Release:
             root=self.checkout.root,
         )
         deployment.processes.append(process)
-        deployment.until_logged(process, _READY.get(arguments[0], '"event":"ready"'))
+        deployment.until_logged(process, _READY.get(arguments[0], '"event":"ready"'), 120)
         return process
 
     def api(self, deployment: Deployment, url: str, **variables: str) -> Process:

@@ -14,7 +14,10 @@ WAIT = 4
 _NUMBER = 'description = "A test."\n[variables.number]\ntype = "integer"\nsample = 1\n'
 _WORKFLOWS = {
     "login": 'steps = [{ send = ["sms"], until = "delivered", wait = "5m" }, { send = ["email"] }]',
-    "parcel": f'steps = [{{ send = ["inbox"], wait = "{WAIT}s" }}, {{ send = ["email"] }}]',
+    "parcel": (
+        f'steps = [{{ send = ["inbox"], until = "read", wait = "{WAIT}s" }},'
+        ' { send = ["email"] }]'
+    ),
     "letter": 'steps = [{ send = ["email"] }]',
     "comments": f'steps = [{{ send = ["email"] }}]\ndigest = {{ wait = "{WAIT}s" }}',
     "summary": 'steps = [{ send = ["email"] }]\ndigest = { wait = "30s" }',

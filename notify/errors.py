@@ -139,7 +139,14 @@ class ManagementUnavailable(Unavailable):
 
 
 class LedgerUnavailable(Unavailable):
-    """Redis cannot be reached or refuses writes."""
+    """Redis cannot be reached or refuses writes.
+
+    ``not_durable`` is true if it answers, but its disk or its replicas do not have a change.
+    """
+
+    def __init__(self, message: str | None = None, *, not_durable: bool = False) -> None:
+        super().__init__(message)
+        self.not_durable = not_durable
 
 
 class StoreUnavailable(Unavailable):

@@ -20,6 +20,13 @@ from notify.config.certificates import certificate_problem, verifying_context
 from notify.errors import ManagementUnavailable, TopologyMismatch
 
 _TIMEOUT = 10.0
+_NOT_ALLOWED = "the user lacks a tag or permission"
+# By the "reason" that RabbitMQ gives.
+_MISSING_TAGS = {
+    "Not management user": "the user has no tag, and needs the tag monitoring",
+    "Not monitor user": "the user needs the tag monitoring",
+    "Not administrator user": "the user needs the tag administrator",
+}
 _FOR_QUEUES = ("queues", "quorum_queues", "all")
 
 
@@ -240,13 +247,28 @@ class Management:
         if response.ok:
             return response
         hint = {
-            401: "user or password is wrong",
-            403: "the user lacks a tag or permission",
+            401: _why_refused(response),
+            403: _NOT_ALLOWED,
             404: f"virtual host {unquote(self._vhost)!r} is missing; run: notify queues declare",
         }
         reason = hint.get(response.status_code, f"HTTP {response.status_code}")
         error = ManagementUnavailable(f"RabbitMQ management API at {self._base}: {reason}")
         raise error.lasting_if(response.status_code in (401, 403))
+
+
+def _why_refused(response: requests.Response) -> str:
+    """RabbitMQ responds with 401 both to a wrong password and to a user who lacks a tag."""
+    try:
+        reason = str(response.json()["reason"])
+    except (ValueError, KeyError, TypeError):
+        reason = ""
+    if reason in _MISSING_TAGS:
+        return _MISSING_TAGS[reason]
+    if not reason.startswith("User not authorised"):
+        return "user or password is wrong"
+    if response.request.method == "PUT" and "/api/policies/" in response.url:
+        return "the user needs the tag policymaker, and permissions in the virtual host"
+    return _NOT_ALLOWED
 
 
 def _effective_policy(policies: Sequence[Mapping[str, Any]], queue: str) -> Mapping[str, Any]:

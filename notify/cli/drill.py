@@ -104,6 +104,9 @@ def drill(
     killed, templates are edited, devices move and people are erased. Each digest item must appear
     exactly once, and nobody who has opted out may receive anything.
 
+    people-failover does the same on a Redis like a managed one, which has a replica but no
+    append-only file. Its primary is cut off from the replica and killed, twice.
+
     host-loss runs three hosts as network namespaces, each with RabbitMQ, Redis, a sentinel, workers
     and a beat. One host is killed and rebooted, and then another is partitioned. Urgent
     notifications must flow again within 30 s of the kill and 90 s of the partition. It takes four

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import pairwise
 from pathlib import Path
-from typing import Annotated, Final, Literal, Self
+from typing import Annotated, Any, Final, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, PrivateAttr, model_validator
@@ -132,9 +132,9 @@ class RedisSettings(Strict):
     """Redis: the ledger of what happened to each notification, and the schedules."""
 
     url: RedisUrl = Field(default="redis://127.0.0.1:6379/0", repr=False)
-    """The Redis server, which must have maxmemory-policy noeviction and an append-only file. With
-    sentinels and a primary named "main", use redis+sentinel://10.0.0.1:26379,10.0.0.2:26379/main/0,
-    or rediss+sentinel for TLS."""
+    """The Redis or Valkey server, which must have maxmemory-policy noeviction. With sentinels and a
+    primary named "main", use redis+sentinel://10.0.0.1:26379,10.0.0.2:26379/main/0, or
+    rediss+sentinel for TLS."""
     password_file: SecretFile | None = None
     """The password of the user in url, such as "default"."""
     sentinel_password_file: SecretFile | None = None
@@ -147,6 +147,23 @@ class RedisSettings(Strict):
     """How many replicas must confirm a claim before the notification is sent. Workers pause while
     fewer do. Outcomes, schedules and suppressions wait for the same number. The default is one if
     the server has any replica."""
+    durability: Literal["disk", "replicas"] = "disk"
+    """What keeps the data if the server dies. With "disk", it must have an append-only file. Use
+    "replicas" for a managed server that has none: Notify then waits for a replica instead of the
+    disk, and sends nothing without one."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _expect_a_replica(cls, values: Any) -> Any:
+        if isinstance(values, dict) and values.get("durability") == "replicas":
+            return values | {"replicas": 1} if values.get("replicas") is None else values
+        return values
+
+    @model_validator(mode="after")
+    def _check_durability(self) -> Self:
+        if self.durability == "replicas" and not self.replicas:
+            raise ValueError('replicas: must be at least 1 with durability = "replicas"')
+        return self
 
     @model_validator(mode="after")
     def _check_sentinels(self) -> Self:

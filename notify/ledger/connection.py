@@ -312,7 +312,8 @@ class Replication:
         if self.execute(*commands, *marker):
             raise LedgerUnavailable(
                 "Redis: the change was made, but did not reach the replicas in time, so a failover"
-                " could undo it: repeat it"
+                " could undo it: repeat it",
+                not_durable=True,
             )
 
     def awaited(self) -> int:

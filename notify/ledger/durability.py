@@ -1,4 +1,4 @@
-"""Waits until Redis has fsynced earlier writes to its append-only file."""
+"""Waits until earlier writes survive the death of Redis: on its disk, or on its replicas."""
 
 import logging
 import time
@@ -7,17 +7,36 @@ from typing import Any, Final
 
 from redis.exceptions import ResponseError
 
+from notify.config.settings import RedisSettings
 from notify.errors import LedgerUnavailable
-from notify.ledger.connection import SharedRedis, translated
+from notify.ledger.connection import Replication, SharedRedis, appends, translated
 from notify.telemetry.logs import recurring
 
 log = logging.getLogger(__name__)
+
+WITHOUT_FILE: Final = 'for a managed server with replicas, set redis.durability = "replicas"'
 
 # By default Redis calls fsync once a second, and a second later if the disk is slow.
 _TIMEOUT: Final = 5.0
 _POLL_SECONDS: Final = 0.02
 _SECOND: Final = 1_000_000
 _NEEDED_FIELDS: Final = {"server_time_usec", "aof_pending_bio_fsync", "redis_version"}
+
+
+def check_can_keep(redis: SharedRedis, settings: RedisSettings) -> None:
+    """Raises ``LedgerUnavailable`` if ``wait_until_durable`` could never succeed."""
+    with translated(redis.client):
+        if settings.durability == "disk" and appends(redis.client) is False:
+            problem = f"nothing would keep it: Redis has no append-only file; {WITHOUT_FILE}"
+            raise LedgerUnavailable(f"at: {problem}", not_durable=True)
+
+
+def wait_until_durable(redis: SharedRedis, settings: RedisSettings, *, marker: str) -> None:
+    """Waits for what ``settings.durability`` names. Raises ``LedgerUnavailable``."""
+    if settings.durability == "replicas":
+        Replication(redis, settings.replicas).confirm(settings.prefix)
+    else:
+        wait_for_fsync(redis, marker=marker)
 
 
 def wait_for_fsync(redis: SharedRedis, *, marker: str) -> None:
@@ -35,7 +54,8 @@ def wait_for_fsync(redis: SharedRedis, *, marker: str) -> None:
         except ResponseError:  # Redis is older than 7.2, or an ACL denies the command.
             synced = _wait_with_info(connection, deadline)
     if not synced:
-        raise LedgerUnavailable("Redis: what was written did not reach its disk in time")
+        problem = "Redis: what was written did not reach its disk in time"
+        raise LedgerUnavailable(problem, not_durable=True)
 
 
 def _wait_with_waitaof(connection: Any, timeout_ms: int, deadline: float) -> bool:
@@ -55,7 +75,8 @@ def _wait_with_info(connection: Any, deadline: float) -> bool:
     """
     info, policy = connection.info(), _fsync_policy(connection)
     if not int(info.get("aof_enabled", 1)):
-        raise LedgerUnavailable("Redis: appendonly is off, so writes do not reach its disk")
+        problem = "Redis: appendonly is off, so writes do not reach its disk"
+        raise LedgerUnavailable(problem, not_durable=True)
     if policy == "always":
         return True
     if policy == "no" or not info.keys() >= _NEEDED_FIELDS:

@@ -47,6 +47,7 @@ from notify.ledger.connection import (
 )
 from notify.ledger.consent.watch import ConsentWatch
 from notify.ledger.digests import Digest, DigestStore
+from notify.ledger.durability import WITHOUT_FILE
 from notify.ledger.holds import ThrottleHolds
 from notify.ledger.records import (
     AttemptRecord,
@@ -183,7 +184,9 @@ class Ledger:
 
     A method that takes ``commands`` executes them after its own step, in the same round trip.
     ``replicas`` must have a claim or an outcome before it counts; None means one, if the server
-    has any. At most about ``max_backlog`` records wait for the archiver; with 0 none is written.
+    has any. ``durability`` is the setting of that name.
+
+    At most about ``max_backlog`` records wait for the archiver; with 0 none is written.
     """
 
     def __init__(
@@ -192,6 +195,7 @@ class Ledger:
         *,
         prefix: str = "notify",
         replicas: int | None = None,
+        durability: str = "disk",
         max_backlog: int = 0,
     ) -> None:
         self.consent = ConsentWatch(redis, prefix=prefix)
@@ -200,6 +204,7 @@ class Ledger:
         self.holds = ThrottleHolds(redis, prefix=prefix)
         self._redis = redis
         self._replication = Replication(redis, replicas)
+        self._needs_file = durability == "disk"
         self._prefix = prefix
         self._marker = f"{prefix}:marker"
         self._stream = f"{prefix}:{scripts.STREAM}"
@@ -624,7 +629,8 @@ class Ledger:
         if self._replication.execute(scripts.CANCEL.command([self._cancelled], arguments)):
             raise LedgerUnavailable(
                 "Redis: the cancellation is in force, but a failover could lose it:"
-                " repeat it when the replicas are back"
+                " repeat it when the replicas are back",
+                not_durable=True,
             )
 
     def cancellations(self, *only: str) -> dict[str, Cancellation]:
@@ -672,10 +678,15 @@ class Ledger:
         return read_health(marker, info, int(keys), getattr(backlog, "reply", 0))
 
     def check(self) -> list[str]:
-        """What is wrong with the server's settings: it must not evict and must persist."""
+        """What is wrong with the server's settings: it must not evict and must persist.
+
+        A managed server lacks its replica after each failover. That passes, so it raises
+        ``LedgerUnavailable`` instead.
+        """
         with translated(self._redis.client):
-            policy, appending = eviction_policy(self._redis.client), appends(self._redis.client)
-            if policy is None or appending is None:
+            policy = eviction_policy(self._redis.client)
+            persists = appends(self._redis.client) if self._needs_file else True
+            if policy is None or persists is None:
                 lacking = "maxmemory-policy" if policy is None else "appendonly"
                 return [
                     f"Redis: neither INFO nor CONFIG GET tells {lacking}: allow redis.url's user"
@@ -687,10 +698,14 @@ class Ledger:
             problems.append(
                 f"Redis: {have} replicas are connected, redis.replicas asks for {wanted}"
             )
+            if not self._needs_file and policy == "noeviction":
+                raise LedgerUnavailable(problems[0], not_durable=True)
         if policy != "noeviction":
             problems.append("Redis: maxmemory-policy must be noeviction, or the ledger is evicted")
-        if not appending:
-            problems.append("Redis: appendonly must be yes, or a restart forgets the ledger")
+        if not persists:
+            problems.append(
+                f"Redis: appendonly must be yes, or a restart forgets the ledger; {WITHOUT_FILE}"
+            )
         return problems
 
     def probe(self) -> None:
@@ -865,7 +880,8 @@ def _read_claim(owner: str, reply: Sequence[Any]) -> Claim:
 
 
 def _not_replicated(lacking: int, what: str = "a claim") -> LedgerUnavailable:
-    return LedgerUnavailable(f"Redis: {what} did not reach {lacking} more replicas in time")
+    problem = f"Redis: {what} did not reach {lacking} more replicas in time"
+    return LedgerUnavailable(problem, not_durable=True)
 
 
 def _ms(seconds: float) -> int:

@@ -38,16 +38,15 @@ from notify.errors import (
     IdReused,
     InvalidInput,
     InvalidNotification,
-    LedgerUnavailable,
     NotFound,
     UsageError,
 )
 from notify.intake import SendRequest
 from notify.ledger import Ledger
 from notify.ledger.admissions import admission_keys
-from notify.ledger.connection import Command, Replication, Script, SharedRedis, appends, translated
+from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent.erasures import ErasedAddresses
-from notify.ledger.durability import wait_for_fsync
+from notify.ledger.durability import check_can_keep, wait_until_durable
 from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.ledger.template_versions import TemplateVersions
 from notify.recipients import hash_recipient
@@ -259,7 +258,10 @@ class Schedules:
         self._replication = Replication(self._shared, settings.redis.replicas)
         self.redis: Any = self._shared.client
         self.ledger = Ledger(
-            self._shared, prefix=settings.redis.prefix, replicas=settings.redis.replicas
+            self._shared,
+            prefix=settings.redis.prefix,
+            replicas=settings.redis.replicas,
+            durability=settings.redis.durability,
         )
         self._versions = TemplateVersions(self._shared, prefix=settings.redis.prefix)
         self.due_key = f"{self.prefix}:schedule"
@@ -285,7 +287,7 @@ class Schedules:
         return schedule
 
     def send_at(self, notification: Notification, at: datetime) -> ScheduledId:
-        """Schedules one notification, and returns its id once Redis's disk and replicas have it.
+        """Schedules one notification, and returns its id once Redis has stored it durably.
 
         Repeating the call with the same id, time and content changes nothing; another time or
         content raises ``InvalidInput``, and so does a cancelled id. A time in the last five minutes
@@ -324,9 +326,7 @@ class Schedules:
 
     def put_once(self, schedule: Schedule, now: datetime) -> None:
         """Stores what ``read_once`` returned. It is safe only after ``wait_for_disk``."""
-        with translated(self.redis):
-            if appends(self.redis) is False:
-                raise LedgerUnavailable("at: nothing would keep it: Redis has no append-only file")
+        check_can_keep(self._shared, self.settings.redis)
         record = self.ledger.record(schedule.name)
         if record and record.step and record.step.reason == Reason.CANCELLED:
             raise IdReused("id: was cancelled, and stays used; take another")
@@ -593,8 +593,8 @@ class Schedules:
                 return entry.schedule, new
 
     def wait_for_disk(self) -> None:
-        """Waits until earlier writes are on Redis's disk."""
-        wait_for_fsync(self._shared, marker=f"{self.prefix}:durable")
+        """Waits until earlier writes are on Redis's disk or, by ``redis.durability``, a replica."""
+        wait_until_durable(self._shared, self.settings.redis, marker=f"{self.prefix}:durable")
 
     def _name(self, key: str) -> str:
         return key.removeprefix(self.prefix)

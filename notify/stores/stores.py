@@ -105,6 +105,7 @@ class Stores:
             self.redis,
             prefix=redis.prefix,
             replicas=redis.replicas,
+            durability=redis.durability,
             max_backlog=archive.max_backlog if archive.keep_sent else 0,
         )
 

@@ -21,6 +21,7 @@ RECORDED = ("ops/check", "ops/in-debian", "ops/versions", ".venv/bin/pytest")
 BUILDERS = {
     "ops/setup": "",
     "ops/brokers": "echo $PWD/broker/rabbitmq-server",
+    "ops/valkey": "echo $PWD/valkey",
     "ops/systemd-image": "echo $PWD/image",
     "broker/rabbitmqctl": "echo 4.3.0",
 }

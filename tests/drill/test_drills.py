@@ -151,6 +151,17 @@ def test_runs_digests_and_opt_outs_survive_when_everything_is_killed(tmp_path: P
     }
 
 
+@drill
+@on_own_servers
+def test_they_also_survive_failovers_of_a_redis_without_files(tmp_path: Path) -> None:
+    facts = run("people-failover", tmp_path, "--count", "330")
+    account = facts["account"]
+    assert (account["runs"], account["lost"], facts["wrong ids"]) == (330, 0, {})
+    assert account["records lost with Redis"] == 0
+    assert facts["recovery"][FaultKind.REDIS_FAILOVER]["faults"] == 2
+    assert not [*tmp_path.glob("servers/**/*.aof")]
+
+
 def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:
     arguments = ["worker-kill", "--outage", "60", "--data", str(tmp_path)]
     done = invoke_drill(arguments)

@@ -1,7 +1,6 @@
 """A Redis with two replicas, and three sentinels who watch it. All of them want passwords."""
 
 import os
-import shutil
 import signal
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -13,7 +12,7 @@ from urllib.parse import quote
 import redis
 
 from notify.testing.local.ports import LOOPBACK, choose
-from notify.testing.local.programs import probe_redis
+from notify.testing.local.programs import find_redis, probe_redis
 from tests.waiting import eventually
 
 PASSWORD, SENTINEL_PASSWORD = "hunter2/@:,", "other?&=,"
@@ -136,7 +135,7 @@ class Watched:
 
     @contextmanager
     def _running(self, name: str, config: str, *options: str) -> Iterator[None]:
-        executable = shutil.which("redis-server", path=f"{os.environ['PATH']}:/usr/sbin")
+        executable = find_redis()
         assert executable, "redis-server is not installed"
         directory, port = self._directory / name, self._ports[name]
         directory.mkdir(parents=True)

@@ -1,7 +1,6 @@
 """A claim counts when a replica has it, where there is one."""
 
 import os
-import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Iterator
@@ -19,6 +18,7 @@ from notify.ledger import Claimed, Ledger, SharedRedis
 from notify.ledger.connection import Replication
 from notify.schedules.store import Schedules
 from notify.testing.local.ports import choose
+from notify.testing.local.programs import find_redis
 from tests import provision
 from tests.deployment import sms
 from tests.ledger.driver import ID, LedgerDriver
@@ -60,7 +60,7 @@ class Server:
 def server(directory: Path, *options: str) -> Iterator[Server]:
     port = choose(["redis"])["redis"]
     directory.mkdir()
-    executable = shutil.which("redis-server", path=f"{os.environ['PATH']}:/usr/sbin")
+    executable = find_redis()
     assert executable, "redis-server is not installed"
     arguments = ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(directory), *options]
     process = subprocess.Popen([executable, *arguments], stdout=subprocess.DEVNULL)

@@ -13,6 +13,7 @@ from notify.config import Settings
 from notify.config.types import is_loopback, read_sentinel_url, redis_hosts
 from notify.errors import LedgerUnavailable
 from notify.ledger.connection import online_replicas, open_redis, translated
+from notify.ledger.durability import WITHOUT_FILE
 from notify.operations.doctor.checks import (
     Finding,
     check_clock,
@@ -56,6 +57,8 @@ class RedisFacts:
     """Reached over a network without a password or without TLS."""
     sentinels: bool = False
     """The master is found through Sentinel."""
+    needs_file: bool = True
+    """False if ``redis.durability`` leaves the data to the replicas."""
 
 
 def gather(settings: Settings) -> RedisFacts:
@@ -88,6 +91,7 @@ def gather(settings: Settings) -> RedisFacts:
         unlocked=_allows_anonymous(settings.redis.url, settings.redis.timeout),
         exposed=not is_local and not (url.password and url.scheme.startswith("rediss")),
         sentinels=read_sentinel_url(settings.redis.url) is not None,
+        needs_file=settings.redis.durability == "disk",
     )
 
 
@@ -107,13 +111,17 @@ def _allows_anonymous(url: str, timeout: float) -> bool:
 def check(facts: RedisFacts) -> Iterator[Finding]:
     text = ".".join(map(str, facts.version))
     old = facts.version[:2] < _OLDEST
+    # Valkey also reports the version of Redis with which it is compatible.
+    valkey = facts.info.get("valkey_version")
     yield (
         critical("redis-version", f"Redis {text} is older than 6.2")
         if old
-        else fine("redis-version", f"Redis {text}")
+        else fine("redis-version", f"Valkey {valkey}" if valkey else f"Redis {text}")
     )
     yield from _check_eviction(facts)
     kept = "the append-only file is on, and written"
+    if not facts.needs_file:
+        kept = "replicas keep the data, as redis.durability says"
     yield from unless_fine("redis-persistence", _check_persistence(facts), kept)
     yield from _check_memory(facts)
     yield from _check_replicas(facts)
@@ -159,8 +167,8 @@ def _check_eviction(facts: RedisFacts) -> Iterator[Finding]:
 
 def _check_persistence(facts: RedisFacts) -> Iterator[Finding]:
     info = facts.info
-    if not int(info.get("aof_enabled", 0)):
-        yield critical("redis-persistence", "appendonly is off, must be yes")
+    if facts.needs_file and not int(info.get("aof_enabled", 0)):
+        yield critical("redis-persistence", f"appendonly is off, must be yes; {WITHOUT_FILE}")
     elif info.get("aof_last_write_status", "ok") != "ok":
         yield critical(
             "redis-persistence", "the append-only file cannot be written: is its disk full?"
@@ -171,6 +179,8 @@ def _check_persistence(facts: RedisFacts) -> Iterator[Finding]:
         yield warning("redis-persistence", "the last snapshot failed: Redis may refuse writes")
     if int(info.get("loading", 0)):
         yield critical("redis-persistence", "Redis is still loading its data")
+    if not facts.needs_file or not int(info.get("aof_enabled", 0)):
+        return
     if facts.config is None:
         yield note("redis-persistence", "appendfsync not looked at: CONFIG is not allowed")
     elif facts.config.get("appendfsync") == "no":

@@ -12,6 +12,7 @@ from typing import Final, Self
 
 from notify.testing.application import SampleApplication
 from notify.testing.drill.disk import SmallDisk
+from notify.testing.drill.failover import ManagedRedis
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.plan import NEEDS_PRIVATE_SERVERS, Fault, FaultKind, PlannedFault
 from notify.testing.drill.traffic import (
@@ -54,6 +55,7 @@ class FaultInjector:
         servers: PrivateServers | None,
         disk: SmallDisk | None,
         application: SampleApplication | None,
+        managed: ManagedRedis | None = None,
     ) -> None:
         self._processes = processes
         self._gateways = gateways
@@ -81,6 +83,8 @@ class FaultInjector:
                 ),
                 FaultKind.REDIS_KILL: (partial(servers.stop_redis, kill=True), servers.start_redis),
             }
+        if managed is not None:
+            self._actions[FaultKind.REDIS_FAILOVER] = (managed.fail_over, managed.add_replica)
         if disk is not None:
             self._actions[FaultKind.DISK_FULL] = (disk.fill, disk.clear)
 

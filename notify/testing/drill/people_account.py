@@ -6,7 +6,7 @@ The drill passes only if all of this holds:
   has a final record, and no dead letter; nor has its email.
 - **No message is sent twice that we could know about.** An email may be repeated once for each
   attempt with an unknown outcome. Any message may be repeated if Redis was killed within two
-  seconds of its claim, because Redis may lose so much.
+  seconds of its claim, because Redis may lose so much. A failover excuses no repeat.
 - **Each digest item is listed exactly once,** in an email to its own person.
 - **Nobody who had opted out receives anything** on the channels that they switched off. For those
   who opt out while their run waits, this counts if Redis had the change on disk before the wait

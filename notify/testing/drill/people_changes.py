@@ -9,7 +9,7 @@ from typing import Final
 from notify.core.person import person_key
 from notify.errors import LedgerUnavailable, Unavailable
 from notify.ledger.consent.people import Choices, PersonUpdate
-from notify.ledger.durability import wait_for_fsync
+from notify.ledger.durability import wait_until_durable
 from notify.operations.people.directory import People
 from notify.stores import Stores
 from notify.testing.drill.people_account import PeopleEvidence
@@ -46,9 +46,10 @@ class PeopleChanges:
     def stop_editing(self) -> None:
         self._edit_at = inf
 
-    def is_on_disk(self) -> bool:
+    def is_durable(self) -> bool:
+        settings = self._stores.settings.redis
         try:
-            wait_for_fsync(self._stores.redis, marker=f"{self._stores.settings.redis.prefix}:probe")
+            wait_until_durable(self._stores.redis, settings, marker=f"{settings.prefix}:probe")
         except LedgerUnavailable:
             return False
         return True
@@ -65,7 +66,7 @@ class PeopleChanges:
             with suppress(Unavailable):
                 write(due)
                 # If Redis has lost the first write meanwhile, the second changes something.
-                if self.is_on_disk() and not write(due):
+                if self.is_durable() and not write(due):
                     times |= {run.id: time.time() for run in due}
 
     def _opt_out(self, runs: Sequence[PlannedRun]) -> int:

@@ -132,7 +132,7 @@ class _PeopleDrill:
                 self._site.gateways.sandbox.script(run.device, then=Answer(status=500))
             if response := _RESPONSES.get(run.run_case):
                 self._site.gateways.sandbox.script(number, then=Answer(delay=delay, **response))
-        while not self._changes.is_on_disk():
+        while not self._changes.is_durable():
             time.sleep(POLL_SECONDS)
         self._screen.announce(f"people: {len(updates)} stored")
 

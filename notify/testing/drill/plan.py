@@ -18,6 +18,7 @@ class FaultKind(StrEnum):
     BROKER_RESTART = "broker-restart"
     BROKER_KILL = "broker-kill"
     REDIS_KILL = "redis-kill"
+    REDIS_FAILOVER = "redis-failover"
     GATEWAY_BUSY = "gateway-busy"
     GATEWAY_RESET = "gateway-reset"
     GATEWAY_CLOSED = "gateway-closed"
@@ -53,6 +54,7 @@ NEEDS_PRIVATE_SERVERS: Final = {
     FaultKind.BROKER_RESTART,
     FaultKind.BROKER_KILL,
     FaultKind.REDIS_KILL,
+    FaultKind.REDIS_FAILOVER,
 }
 
 
@@ -124,6 +126,11 @@ class Drill:
         return self.people or FaultKind.API_KILL in self.kinds
 
     @property
+    def managed_redis(self) -> bool:
+        """Whether Redis has a replica instead of an append-only file."""
+        return FaultKind.REDIS_FAILOVER in self.kinds
+
+    @property
     def three_hosts(self) -> bool:
         """Whether the drill runs on three hosts, with the settings that Notify ships."""
         return not self.kinds.isdisjoint(RECOVERY_LIMITS)
@@ -156,6 +163,20 @@ class Drill:
         return min(RATE, count * _OUTAGE_SHARE / outage)
 
 
+def _people(redis_fault: FaultKind) -> Drill:
+    return Drill(
+        recurring=(FaultKind.WORKER_KILL, FaultKind.WORKER_KILL, FaultKind.ARCHIVER_KILL),
+        every=8.0,
+        once={
+            0.15: redis_fault,
+            0.3: FaultKind.BROKER_RESTART,
+            0.5: redis_fault,
+            0.7: FaultKind.BROKER_KILL,
+        },
+        people=True,
+    )
+
+
 # The orderly restart comes before the SIGKILL: RabbitMQ 3.10 may forget a queue that was
 # declared a second or two before a SIGKILL, and after an orderly restart the disk has it.
 DRILLS: Final[Mapping[str, Drill]] = {
@@ -186,17 +207,8 @@ DRILLS: Final[Mapping[str, Drill]] = {
         failing=0.03,
         max_p99=max(RECOVERY_LIMITS.values()),
     ),
-    "people": Drill(
-        recurring=(FaultKind.WORKER_KILL, FaultKind.WORKER_KILL, FaultKind.ARCHIVER_KILL),
-        every=8.0,
-        once={
-            0.15: FaultKind.REDIS_KILL,
-            0.3: FaultKind.BROKER_RESTART,
-            0.5: FaultKind.REDIS_KILL,
-            0.7: FaultKind.BROKER_KILL,
-        },
-        people=True,
-    ),
+    "people": _people(FaultKind.REDIS_KILL),
+    "people-failover": _people(FaultKind.REDIS_FAILOVER),
     "mixed": Drill(
         recurring=(
             FaultKind.WORKER_KILL,

@@ -9,7 +9,7 @@ import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,6 +21,7 @@ from notify.errors import UsageError
 from notify.stores import provision
 from notify.testing.application import SampleApplication, free_address
 from notify.testing.drill.disk import SmallDisk
+from notify.testing.drill.failover import ManagedRedis
 from notify.testing.drill.faults import API, ARCHIVER, BEATS, DrillGateways, FaultInjector
 from notify.testing.drill.hosts import DrillHosts
 from notify.testing.drill.people_traffic import CONFIG_FILES
@@ -157,14 +158,21 @@ def start_site(
         )
 
     with ExitStack() as stack:
-        private = None
+        private = managed = None
         if servers is None:
             # Otherwise a run that falls due while RabbitMQ starts would wait three minutes more.
             advanced = RABBITMQ_ADVANCED_SETTINGS if plan.drill.people else ""
             private = PrivateServers(
-                directory / "servers", progress=announce, fresh=True, advanced=advanced
+                directory / "servers",
+                progress=announce,
+                redis=not plan.drill.managed_redis,
+                fresh=True,
+                advanced=advanced,
             )
             servers = stack.enter_context(private)
+        if plan.drill.managed_redis:
+            managed = stack.enter_context(ManagedRedis(directory / "servers" / "managed"))
+            servers = replace(servers, redis_url=managed.url)
         _clear_directory(directory)
         spare = directory / SPARE_RECORD if plan.drill.spare else None
         gateways = stack.enter_context(
@@ -215,6 +223,7 @@ def start_site(
             servers=private,
             disk=disk,
             application=application,
+            managed=managed,
         )
         yield DrillSite(
             settings=settings,
@@ -304,6 +313,8 @@ def write_config(directory: Path, drill: Drill) -> None:
     channels = directory / "channels"
     channels.mkdir(parents=True, exist_ok=True)
     main = THREE_HOSTS if drill.three_hosts else _MAIN
+    if drill.managed_redis:
+        main = {**main, "redis": {**main["redis"], "durability": "replicas"}}
     (directory / "notify.toml").write_text(to_toml(main), encoding="utf-8")
     for name, text in CONFIG_FILES.items() if drill.people else ():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)

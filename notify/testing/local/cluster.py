@@ -99,7 +99,7 @@ class ClusterPrograms:
 
         self._rabbitmq = require(programs.find_rabbitmq(), "rabbitmq-server")
         self._epmd = require(programs.find("epmd", programs.EPMD_PATTERNS), "rabbitmq-server")
-        self._redis = require(programs.find("redis-server"), "redis-server")
+        self._redis = require(programs.find_redis(), "redis-server")
         self._postgres = require(
             programs.find("postgres", programs.POSTGRES_PATTERNS), "postgresql"
         )

@@ -11,6 +11,7 @@ import re
 import secrets
 import shutil
 import socket
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Self
@@ -48,6 +49,7 @@ maxmemory {maxmemory}
 maxmemory-policy noeviction
 """
 
+VALKEY = "valkey-server"
 RABBITMQ_OVERRIDE = "NOTIFY_RABBITMQ_SERVER"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # The first is Debian's link to the real script; the one that it puts into /usr/sbin changes
@@ -184,8 +186,13 @@ def epmd_program(executable: Path, directory: Path, identity: Identity) -> Progr
     )
 
 
-def redis_program(executable: Path, directory: Path, identity: Identity) -> Program:
-    """Write Redis's configuration into ``directory``, and return how to run it there."""
+def redis_program(
+    executable: Path, directory: Path, identity: Identity, settings: Sequence[str] = ()
+) -> Program:
+    """Write Redis's configuration into ``directory``, and return how to run it there.
+
+    ``settings`` are further lines of it, which take precedence.
+    """
     directory.mkdir(parents=True, exist_ok=True)
     config, port = directory / "redis.conf", identity.ports["redis"]
     # With a limit, a full Redis refuses writes; without one, the kernel kills it.
@@ -193,9 +200,9 @@ def redis_program(executable: Path, directory: Path, identity: Identity) -> Prog
     text = REDIS_CONFIG.format(
         host=identity.address, port=port, password=identity.password, maxmemory=half_of_memory
     )
-    write_secret(config, text)
+    write_secret(config, text + "".join(f"{line}\n" for line in settings))
     return Program(
-        name="Redis",
+        name="Valkey" if executable.name == VALKEY else "Redis",
         command=(str(executable), str(config)),
         directory=directory,
         environment=os.environ,
@@ -263,7 +270,7 @@ def find_executables(*, rabbitmq: bool, redis: bool) -> Executables:
     found = Executables(
         rabbitmq=find_rabbitmq() if rabbitmq else None,
         epmd=find("epmd", EPMD_PATTERNS) if rabbitmq else None,
-        redis=find("redis-server") if redis else None,
+        redis=find_redis() if redis else None,
     )
     missing = []
     if rabbitmq and not (found.rabbitmq and found.epmd):
@@ -286,6 +293,13 @@ def find_rabbitmq() -> Path | None:
     if not os.access(chosen, os.X_OK):
         raise Unavailable(f"{RABBITMQ_OVERRIDE} names {chosen}, which cannot be executed")
     return Path(chosen)
+
+
+def find_redis() -> Path | None:
+    """Redis or Valkey, whichever comes first in PATH."""
+    folders = filter(None, search_path().split(os.pathsep))
+    found = (shutil.which(name, path=each) for each in folders for name in ("redis-server", VALKEY))
+    return next((Path(each).absolute() for each in found if each), None)
 
 
 def find(name: str, patterns: tuple[str, ...] = ()) -> Path | None:

@@ -30,6 +30,10 @@ MAX_ERRORS: Final = 20
 RETRY_AFTER: Final = 5
 _SAFE: Final = "Retrying with the same id is safe: the notification is delivered once."
 _FIX: Final = "Nothing was done. Correct the request and send it again."
+_NOT_DURABLE: Final = (
+    "Redis is running, but has not stored the change durably: it has no append-only file, or its"
+    " disk or its replicas did not confirm in time"
+)
 
 
 class ProblemType(NamedTuple):
@@ -127,7 +131,7 @@ PROBLEM_TYPES: Final = {
     ),
     "ledger-unavailable": ProblemType(
         503,
-        "Redis is not available",
+        "Redis cannot serve the request",
         "Retry later with the same id; that is safe. Sending without send_at still works.",
         "redis-down",
     ),
@@ -192,6 +196,8 @@ def problem_of(error: Exception) -> Problem:
             kind = next((name for name, t in PROBLEM_TYPES.items() if t.status == status), kind)
         case errors.NotifyError():
             kind = next((name for cls, name in _OUTAGES.items() if isinstance(error, cls)), kind)
+            if isinstance(error, errors.LedgerUnavailable):
+                detail = _NOT_DURABLE if error.not_durable else "Redis is not available"
             log.warning("request not served", extra=recurring(type=kind, problem=str(error)))
     for each in fields[:1]:
         detail = f"{each.parameter or (each.pointer or '')[2:] or 'The body'}: {each.detail}"

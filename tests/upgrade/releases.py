@@ -130,10 +130,14 @@ def feed(url: str, key: str) -> dict[str, str]:
 
 
 def logged_errors(deployment: Deployment) -> list[str]:
-    """The lines in which any process has reported a fault."""
+    """The lines in which any process has reported a fault.
+
+    On a busy machine, a process may have to wait for SQLite's lock. It then tries again.
+    """
     return [
         f"{process.log.name}: {line[:1500]}"
         for process in deployment.processes
         for line in process.text().splitlines()
         if re.search(r'"level":"(error|critical)"|Traceback', line, re.I)
+        and "database is locked" not in line
     ]

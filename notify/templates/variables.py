@@ -98,6 +98,7 @@ class NotGiven(jinja2.Undefined):
 
 
 def _read_links(value: Any) -> Any:
+    """Besides "defuse", it takes every spelling of a boolean, such as "yes" or 1."""
     try:
         return value if value == "defuse" else _BOOLEAN.validate_python(value)
     except ValidationError:
@@ -113,7 +114,7 @@ class VariableType(Strict):
     required: bool = True
     default: Any = None
     max_length: Whole | None = Field(default=None, ge=1)
-    links: Annotated[bool | Literal["defuse"], PlainValidator(_read_links)] = False
+    links: Annotated[bool | str, PlainValidator(_read_links)] = False
     hosts: tuple[str, ...] = ()
     of: "VariableType | None" = None
     fields: "Mapping[str, VariableType]" = Field(default_factory=dict)

@@ -22,6 +22,7 @@ BUILDERS = {
     "ops/setup": "",
     "ops/brokers": "echo $PWD/broker/rabbitmq-server",
     "ops/valkey": "echo $PWD/valkey",
+    "ops/conda": "mkdir -p conda/bin; ln -sf /bin/true conda/bin/npm; echo $PWD/conda",
     "ops/systemd-image": "echo $PWD/image",
     "broker/rabbitmqctl": "echo 4.3.0",
 }

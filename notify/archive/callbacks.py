@@ -8,7 +8,7 @@ no callback.
 import json
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
@@ -16,7 +16,7 @@ from sqlalchemy import Connection, delete, func, select, update
 
 from notify.archive.columns import instant, micros
 from notify.archive.database import Database, insert_rows
-from notify.archive.schema import CALLBACKS
+from notify.archive.schema import CALLBACKS, NOTIFICATIONS
 from notify.core.callbacks import OptOutReason, callback_for, is_reported, opt_out_callback_for
 from notify.core.consent import OPTED_OUT
 from notify.core.notification import Notification
@@ -35,6 +35,7 @@ class WaitingCallback:
     channel: str
     state: str
     webhook: str
+    trace: str | None = None
 
 
 def insert_callbacks(connection: Connection, changes: Iterable[NotificationRecord]) -> None:
@@ -83,8 +84,10 @@ def waiting_callbacks(
     database: Database, names: Collection[str], limit: int
 ) -> list[WaitingCallback]:
     """Return the unpublished callbacks with these names, by name and then oldest first."""
-    columns = CALLBACKS.c
-    query = select(*(columns[each.name] for each in fields(WaitingCallback)))
+    columns, record = CALLBACKS.c, NOTIFICATIONS.c
+    same = record.id == columns.id, record.generation == columns.generation
+    trace = select(record.trace).where(*same).scalar_subquery().label("trace")
+    query = select(*columns["seq", "name", "channel", "state", "webhook"], trace)
     query = query.where(_WAITING, columns.name.in_(names)).order_by(columns.name, columns.seq)
     with database.reading() as connection:
         return [WaitingCallback(**row._asdict()) for row in connection.execute(query.limit(limit))]

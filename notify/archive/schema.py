@@ -156,6 +156,8 @@ NOTIFICATIONS: Final = Table(
     Column("parts", Integer),
     # An email's cc and bcc, each masked and with its hash.
     Column("copies", Text),
+    # The traceparent header for its callbacks.
+    Column("trace", Text),
     Index("notifications_id", "id", "generation", unique=True),
     Index("notifications_recipient_key", "recipient_key", "created_at"),
     Index(

@@ -29,6 +29,7 @@ from notify.archiver.settling import read_receipt
 from notify.broker.topology import DEAD, RECEIPTS
 from notify.config import BrokerSettings
 from notify.core.deadletter import DeadLetter
+from notify.core.traces import trace_id
 from notify.errors import (
     BrokerUnavailable,
     StoreUnavailable,
@@ -74,7 +75,12 @@ class ArchiverQueue:
 def _log_letters(letters: Sequence[DeadLetter]) -> None:
     log.info("archived", extra=event(count=len(letters)))
     for letter in letters:
-        fields = event(id=letter.id, channel=letter.channel, reason=letter.reason)
+        fields = event(
+            id=letter.id,
+            channel=letter.channel,
+            reason=letter.reason,
+            trace_id=trace_id(letter.trace),
+        )
         log.info("dead letter archived", extra=fields)
 
 

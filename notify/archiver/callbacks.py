@@ -49,7 +49,7 @@ class CallbackRelay:
                 unwanted.append(row.seq)
                 continue
             try:
-                webhook = Notification.from_dict(json.loads(row.webhook))
+                webhook = Notification.from_dict(json.loads(row.webhook)).with_trace(row.trace)
             except InvalidNotification as error:  # Erasing a person may have changed it.
                 log.error("invalid callback dropped", extra=recurring(problem=str(error)))
                 unwanted.append(row.seq)

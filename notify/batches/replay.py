@@ -402,6 +402,7 @@ class Replays:
                         notification=labelled(verdict.notification, REPLAY, name),
                         generation=answer.generation,
                         first_queued=datetime.now(UTC),
+                        trace=verdict.facts.row.letter.trace,
                         provider=request.edits.provider,
                     ),
                     retention=self.settings.channel(verdict.notification.channel).send.retention,

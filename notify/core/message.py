@@ -23,6 +23,7 @@ from typing import Any, Final, Self
 
 from notify.core.heartbeats import HEARTBEAT, is_heartbeat
 from notify.core.notification import Notification, parse_instant
+from notify.core.traces import TRACEPARENT
 from notify.errors import InvalidNotification, MessageError
 
 TASK: Final = "notify.deliver"
@@ -35,7 +36,7 @@ ATTEMPT: Final = "notify-attempt"
 GENERATION: Final = "notify-generation"
 FIRST_QUEUED: Final = "notify-first-queued"
 REASON: Final = "notify-reason"
-TRACE: Final = "traceparent"
+TRACE: Final = TRACEPARENT
 ALONE: Final = "notify-alone"
 PROVIDER: Final = "notify-provider"
 RATE_LIMITED: Final = "notify-rate-limited"
@@ -71,7 +72,7 @@ class Envelope:
     first_queued: datetime = field(default_factory=lambda: datetime.now(UTC))
     """The start of the generation, from which the time for retries is measured."""
     trace: str | None = None
-    """The publisher's ``traceparent`` header (W3C Trace Context)."""
+    """The publisher's ``traceparent`` header. Without it, the notification's ``trace`` is sent."""
     alone: bool = False
     """Asks for a separate process, because the message may have killed a worker."""
     provider: str = ""
@@ -191,8 +192,8 @@ def _envelope_headers(envelope: Envelope) -> dict[str, Any]:
     }
     if envelope.notification.request_hash:
         headers[REQUEST_HASH] = envelope.notification.request_hash
-    if envelope.trace:
-        headers[TRACE] = envelope.trace
+    if trace := envelope.trace or envelope.notification.trace:
+        headers[TRACE] = trace
     if envelope.alone:
         headers[ALONE] = True
     if envelope.provider:
@@ -247,6 +248,8 @@ def decode(headers: Mapping[str, Any], notification: Any) -> Envelope:
     files = headers.get(TEMPLATE_FILES)
     if isinstance(request_hash, str) and _REQUEST_HASH.fullmatch(request_hash):
         value = value.for_request(request_hash)
+    if trace:
+        value.with_trace(trace)
     return Envelope(
         notification=value,
         attempt=_counter(headers, ATTEMPT),

@@ -23,6 +23,7 @@ from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provid
 from notify.core.push import PUSH_FIELDS, PushContent, link_problem
 from notify.core.recipient_syntax import person_id_text, unsubscribe_problem
 from notify.core.runs import CONDITIONS_LABEL, MESSAGE_LABELS, PERSON
+from notify.core.traces import read_traceparent
 from notify.errors import InvalidNotification
 
 VERSION: Final = 1
@@ -123,6 +124,7 @@ class Notification:
     _content_hash: str = field(default="", init=False, repr=False, compare=False)
     _request_hash: str = field(default="", init=False, repr=False, compare=False)
     _template_files: str = field(default="", init=False, repr=False, compare=False)
+    _trace: str | None = field(default=None, init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
     _email_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
 
@@ -268,12 +270,27 @@ class Notification:
         object.__setattr__(self, "_template_files", packed)
         return self
 
+    @property
+    def trace(self) -> str | None:
+        """The ``traceparent`` header (W3C Trace Context) of the request that caused it, if any.
+
+        It travels in a header, and is not part of the JSON form.
+        """
+        return self._trace
+
+    def with_trace(self, traceparent: str | None) -> Self:
+        """Sets ``trace``, and returns the notification. An invalid header is ignored."""
+        object.__setattr__(self, "_trace", read_traceparent(traceparent) if traceparent else None)
+        return self
+
     def expired(self, now: datetime) -> bool:
         return self.expires_at is not None and now >= self.expires_at
 
     def evolve(self, **changes: Any) -> Self:
         """Returns a copy with some fields changed, validated like a new notification."""
         changed = replace(self, **changes)
+        if self._trace:
+            changed.with_trace(self._trace)
         if self._template_files and changed.template_version == self.template_version:
             changed.with_template_files(self._template_files)
         if self._request_hash and DELIVERY_FIELDS.issuperset(changes):

@@ -72,3 +72,5 @@ class NotificationRecord:
     parts: int | None = None
     copies: tuple[CopyRecord, ...] = ()
     """An email's ``cc`` and ``bcc``. The record's state is that of its recipient."""
+    trace: str | None = None
+    """The ``traceparent`` header for its callbacks. A record without a callback has none."""

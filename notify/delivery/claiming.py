@@ -27,6 +27,7 @@ from notify.core.outcomes import (
 )
 from notify.core.person import Person
 from notify.core.preferences import ERASED_TEXT
+from notify.core.traces import trace_id
 from notify.delivery.caps import Capped
 from notify.delivery.outbox import Outbox
 from notify.delivery.preferences import PreferenceCheck
@@ -50,6 +51,7 @@ from notify.loop import caller_id, in_thread
 from notify.recipients import mask
 from notify.telemetry.logs import event, recurring
 from notify.telemetry.metrics import WorkerMetrics, reason_label
+from notify.telemetry.tracing import span_source
 
 log = logging.getLogger("notify.deliver")
 
@@ -133,6 +135,7 @@ class BasePipeline(ABC):
         short_delays = [each for each in retry_delays if each <= OUTAGE_DELAY]
         self.outage_delay = max(short_delays, default=retry_delays[0])
         self.draw = draw
+        self.spans = span_source()
         # Unlike ``secrets``, this makes no system call; unlike ``random``, nobody else can seed it.
         self._owners = random.Random()
         self.outbox = Outbox(ledger, publisher, now, self.until_durable)
@@ -399,6 +402,7 @@ class BasePipeline(ABC):
             recipient=mask(notification.recipient),
             generation=envelope.generation,
             attempt=envelope.attempt,
+            trace_id=notification.trace and trace_id(notification.trace),
             **fields,
         )
         log.info(name, extra=extra)

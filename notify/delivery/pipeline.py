@@ -43,6 +43,7 @@ from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, Requeu
 from notify.delivery.copies import Copies
 from notify.delivery.preferences import failure_after_leaving, has_left, quiet_hold
 from notify.delivery.reservation import Reservation
+from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.ledger import (
@@ -150,6 +151,16 @@ class Pipeline(BasePipeline):
     # Send the notification, and fail over to another provider if that is safe.
 
     def _send(
+        self, envelope: Envelope, reserved: Reservation | PermanentFailure, copies: Copies | None
+    ) -> Attempt:
+        if self.spans is None:
+            return self._attempt(envelope, reserved, copies)
+        span = begin_attempt(self.spans, "send", envelope)
+        attempt = self._attempt(envelope, reserved, copies)
+        end_attempt(span, envelope, attempt.provider, attempt.outcome)
+        return attempt
+
+    def _attempt(
         self, envelope: Envelope, reserved: Reservation | PermanentFailure, copies: Copies | None
     ) -> Attempt:
         """Sends, and reports the outcome to the provider's limits and the suppression list."""

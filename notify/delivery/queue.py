@@ -12,6 +12,7 @@ from notify.broker.topology import RETURN_EXCHANGE, work_queue
 from notify.compat.delivery import is_old_heartbeat, is_unverified, own_envelope
 from notify.core.message import EXCHANGE, Envelope, decode, decode_published, pinned_provider
 from notify.core.runs import PERSON
+from notify.core.traces import trace_id
 from notify.core.untrusted_json import read_json
 from notify.delivery.alone import deliver_alone
 from notify.delivery.claiming import BasePipeline, PauseQueue, Postponed, Requeue
@@ -87,13 +88,15 @@ class WorkQueue:
             result = self._deliver(envelope, bool(info["redelivered"]), on_trial)
             return Settlement("ack", result)
         except Requeue as reason:
-            log.warning("handed back", extra=event(id=id, why=str(reason)))
+            fields = event(id=id, why=str(reason), trace_id=trace_id(envelope.trace))
+            log.warning("handed back", extra=fields)
             self.pipeline.metrics.handed_back.labels(*envelope.queue).inc()
             pause = str(reason) if isinstance(reason, PauseQueue) else ""
             return Settlement("requeue", "handed back", pause)
         except Exception as error:
             # The error's message is left out, because it may quote the notification.
-            log.error("delivery is broken", extra=event(id=id, error=safe_traceback(error)))
+            fields = event(id=id, error=safe_traceback(error), trace_id=trace_id(envelope.trace))
+            log.error("delivery is broken", extra=fields)
             return Settlement("reject", "broken")
         finally:
             self.handling -= 1

@@ -27,6 +27,7 @@ from notify.core.record import State
 from notify.core.runs import ROUTER, EventKind, message_ids
 from notify.delivery.claiming import EXPIRED, BasePipeline, PauseQueue, Requeue, Turn
 from notify.delivery.pipeline import Attempt, history_entry
+from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, Claimed, NextStep
 from notify.workflows.router import Router, RunOutcome
@@ -61,6 +62,7 @@ class RunPipeline(BasePipeline):
             reads = self.until_durable(partial(self.router.read, envelope.notification))
 
         started, begun = self.now(), time.monotonic()
+        span = self.spans and begin_attempt(self.spans, "route", envelope)
         outcome: RunOutcome
         events: Sequence[AttemptRecord]
         # This comes first, so that no dead letter keeps the content of an erased person.
@@ -74,6 +76,8 @@ class RunPipeline(BasePipeline):
             outcome = PermanentFailure(Reason.RETRIES_EXHAUSTED, "waited past retry.give_up_after")
         seconds = time.monotonic() - begun
         self.metrics.attempt_seconds.labels(self.name, ROUTER).observe(seconds)
+        if span:
+            end_attempt(span, envelope, ROUTER, outcome)
 
         failed = None
         if isinstance(outcome, DeliveryFailure):

@@ -97,6 +97,7 @@ def submit(
     settings: Settings,
     templates: Templates,
     scheduler: OnceScheduler,
+    trace: str | None = None,
 ) -> Submission:
     """Checks a request against its key and the configuration, and renders its template.
 
@@ -125,6 +126,7 @@ def submit(
 
     if notification.channel == PERSON:
         notification = mark_application(notification, templates, key.name)
+    notification.with_trace(trace)
     seconds = settings.channel(notification.channel).send.retention
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
     admission = replace(

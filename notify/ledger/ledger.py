@@ -407,6 +407,8 @@ class Ledger:
         if notification.has_copies:
             left_out = receipt.left_out if receipt else ()
             extras["copies"] = encode_copies(copy_records(notification, left_out))
+        if notification.callback and notification.trace:
+            extras["trace"] = notification.trace
         entry = (
             notification.id,
             envelope.generation,
@@ -437,6 +439,7 @@ class Ledger:
             *(id, letter.generation, "cancelled", channel, letter.priority),
             *(mask(recipient), hash_recipient(channel, recipient), accepted.timestamp()),
             *(fields.get("template"), letter.labels, fields.get("callback"), "", ""),
+            *([{"trace": letter.trace}] if letter.trace and fields.get("callback") else []),
         )
         arguments = (
             letter.digest,

@@ -20,6 +20,7 @@ from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT
 from notify.core.status import CLOSED_STATES
+from notify.core.traces import read_traceparent
 from notify.ledger.connection import SharedRedis, translated
 from notify.ledger.records import read_attempt
 from notify.ledger.scripts import STREAM, MarkerField
@@ -111,6 +112,7 @@ def _decode(entry: str, fields: Mapping[str, str]) -> NotificationRecord | None:
             attempts=attempts,
             parts=extras.get("parts"),
             copies=decode_copies(extras.get("copies", ())),
+            trace=read_traceparent(extras.get("trace")),
         )
     except (KeyError, TypeError, ValueError, OverflowError):
         return None

@@ -40,6 +40,7 @@ from notify.core.outcomes import (
     TemporaryFailure,
 )
 from notify.core.segments import count
+from notify.core.traces import TRACEPARENT
 from notify.errors import ConfigError
 from notify.providers.addresses import AddressGuard
 from notify.providers.answers import (
@@ -379,10 +380,13 @@ class RequestComposer:
                 multipart=request.multipart,
                 plain=request.plain,
             )
+        headers = self._headers(values)
+        if notification.trace and notification.channel == "webhook":
+            headers.setdefault(TRACEPARENT, notification.trace)
         composed = Request(
             method=request.method,
             url=add_query(fill_url(self._url, values), fill_pairs(request.query, values)),
-            headers={**({"Content-Type": content_type} if body else {}), **self._headers(values)},
+            headers={**({"Content-Type": content_type} if body else {}), **headers},
             body=body,
             status_decides=self._status_decides,
         )

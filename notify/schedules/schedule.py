@@ -151,6 +151,8 @@ class Schedule(Recurrence):
     variables: dict[str, Any] = Field(default_factory=dict)
     language: Annotated[str, AfterValidator(read_language)] | None = None
     rendered: Rendering | None = None
+    trace: str | None = Field(default=None, exclude=True)
+    """The ``traceparent`` of the request with ``send_at``. It is stored beside the schedule."""
     attachments: tuple[dict[str, Any], ...] = ()
     labels: dict[str, str] = Field(default_factory=dict)
     callback: str | None = None
@@ -272,8 +274,8 @@ def notification(schedule: Schedule, planned: datetime, templates: Templates) ->
     """
     request = firing_request(schedule, planned)
     if schedule.rendered is None:
-        return build(request, templates)
-    return build(request).for_request(schedule.rendered.request_hash)
+        return build(request, templates).with_trace(schedule.trace)
+    return build(request).for_request(schedule.rendered.request_hash).with_trace(schedule.trace)
 
 
 def firing_request(schedule: Schedule, planned: datetime) -> SendRequest:

@@ -322,7 +322,8 @@ class Schedules:
 
     def plan_once(self, request: SendRequest, built: Notification, now: datetime) -> Schedule:
         """``read_once`` for a request with ``send_at``, and the notification built from it."""
-        return self.read_once(built.id, once.once_values(request, built), built.expires_at, now)
+        schedule = self.read_once(built.id, once.once_values(request, built), built.expires_at, now)
+        return schedule.evolve(trace=built.trace) if built.trace else schedule
 
     def put_once(self, schedule: Schedule, now: datetime) -> None:
         """Stores what ``read_once`` returned. It is safe only after ``wait_for_disk``."""
@@ -618,6 +619,8 @@ def _definition(schedule: Schedule) -> str:
     kwargs = {"schedule": schedule.model_dump_json(exclude_defaults=True, exclude=origin)}
     if origin:
         kwargs["rendered_from"] = schedule.model_dump_json(include=origin, exclude_none=True)
+    if schedule.trace:
+        kwargs["trace"] = schedule.trace
     values = {
         "name": schedule.name,
         "task": TASK,
@@ -642,6 +645,8 @@ def _parse_entry(name: str, row: Any, score: float | None) -> Entry:
         schedule = Schedule.model_validate_json(kwargs["schedule"])
         if "rendered_from" in kwargs:
             schedule = once.with_origin(schedule, json.loads(kwargs["rendered_from"]))
+        if "trace" in kwargs:
+            schedule = schedule.evolve(trace=kwargs["trace"])
         if schedule.name != name:
             raise ValueError("has another name than the one it is stored under")
         return entry(schedule=schedule, position=position)

@@ -151,7 +151,7 @@ class Digests:
             labels=_LABELS,
             callback=like.callback,
             created_at=digest.opened_at,
-        )
+        ).with_trace(like.trace)
         self._publish([run])  # If several items do this at once, the claim drops the copies.
         self._store.mark_published(digest.id)
 

@@ -97,7 +97,7 @@ class MessageBuilder:
             message = message.evolve(callback=run.callback)
         # With this hash, a copy that is rendered after the template was edited is no conflict.
         request_hash = hashlib.sha256(f"{run.digest} {id}".encode()).hexdigest()[:16]
-        return Rendered(message.for_request(request_hash), content)
+        return Rendered(message.for_request(request_hash).with_trace(run.trace), content)
 
     def _content(self, channel: str, template: Template, items: int) -> RenderedContent:
         """Renders a channel's files. A digest shows this many of its newest items."""

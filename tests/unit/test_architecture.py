@@ -65,6 +65,7 @@ OWNERS = {
     "kombu": {"delivery"},
     "markdown_it": {"web"},
     "markupsafe": {"web"},
+    "opentelemetry": {"telemetry"},
     "phonenumbers": {"recipients"},
     "pika": {"broker", "archiver"},
     "prometheus_client": {"telemetry"},

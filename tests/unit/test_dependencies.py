@@ -15,12 +15,15 @@ from packaging.version import Version
 from tests.unit.test_architecture import MODULES, ROOT, imports, third_parties, tree
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-DECLARED = {canonicalize_name(r.name): r for r in map(Requirement, PROJECT["dependencies"])}
+REQUIRED = [*PROJECT["dependencies"], *PROJECT["optional-dependencies"]["otel"]]
+DECLARED = {canonicalize_name(r.name): r for r in map(Requirement, REQUIRED)}
 LOCKED = dict(
     re.findall(r"^([\w.-]+)==(\S+)", (ROOT / "ops/requirements-run.lock").read_text(), re.M)
 )
 # Loaded by other libraries: by uvicorn, SQLAlchemy, Starlette and zoneinfo.
 NOT_IMPORTED = {"httptools", "psycopg", "python-multipart", "tzdata"}
+# Many distributions share this package. The exporter is loaded by its entry point.
+OPENTELEMETRY = {f"opentelemetry-{each}" for each in ("api", "sdk", "exporter-otlp-proto-http")}
 
 ADAPTERS = {
     module.rpartition(".")[2].removesuffix("_internals"): module
@@ -80,7 +83,10 @@ def bound(name: str, operator: str) -> Version | None:
 
 def test_exactly_what_is_used_is_declared() -> None:
     imported = {package for module in MODULES for package in third_parties(module)}
-    assert distributions(imported) | NOT_IMPORTED == DECLARED.keys()
+    assert (
+        distributions(imported - {"opentelemetry"}) | NOT_IMPORTED | OPENTELEMETRY
+        == DECLARED.keys()
+    )
 
 
 def test_every_range_has_a_lower_bound_and_holds_the_locked_version() -> None:

@@ -43,6 +43,13 @@ ADDITIONS: Final = (
         name="inbox_items_id",
         statement="CREATE INDEX inbox_items_id ON inbox_items (id)",
     ),
+    Addition(
+        number=2,
+        table="notifications",
+        kind="column",
+        name="trace",
+        statement="ALTER TABLE notifications ADD COLUMN trace TEXT",
+    ),
 )
 
 

@@ -21,6 +21,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.record import NotificationRecord, State
 from notify.core.status import CLOSED_STATES, DEAD_STATES, SENT_STATES, Ending, dead_state
+from notify.core.traces import read_traceparent
 from notify.recipients import hash_recipient, mask
 from notify.recipients.copies import stored_copies
 
@@ -29,7 +30,7 @@ from notify.recipients.copies import stored_copies
 STATES: Final = (State.WAITING, *DEAD_STATES, *CLOSED_STATES, *SENT_STATES)
 _TEXTS: Final = (
     *("id", "channel", "priority", "recipient", "recipient_key", "template", "callback"),
-    *("provider", "provider_id", "reason", "code"),
+    *("provider", "provider_id", "reason", "code", "trace"),
 )
 _get_texts: Final = attrgetter(*_TEXTS)
 _TIMES: Final = ("created_at", "changed_at", "sent_at")
@@ -130,5 +131,6 @@ def record_of_letter(letter: DeadLetter) -> NotificationRecord | None:
         reason=letter.reason,
         attempts=tuple(attempts),
         copies=stored_copies(content),
+        trace=read_traceparent(letter.trace) if "callback" in valid else None,
         **valid,
     )

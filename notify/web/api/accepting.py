@@ -29,14 +29,16 @@ from notify.web.services import Services
 _GROUP_MEMORY: Final = 45_000_000
 
 
-def submit_new(services: Services, key: ApiKey, new: NewNotification) -> Submission:
+def submit_new(
+    services: Services, key: ApiKey, new: NewNotification, trace: str | None = None
+) -> Submission:
     """Raises ``NotAllowed``, ``InvalidNotification`` and ``ConfigError``."""
     values = {name: value for name, value in vars(new).items() if value is not None}
     # Empty tuples are the defaults, for which ``Notification`` skips its checks.
     values["cc"], values["bcc"] = tuple(new.cc), tuple(new.bcc)
     values["attachments"] = tuple(Attachment.from_dict(dict(each)) for each in new.attachments)
     request = SendRequest(**values | {"send_at": read_send_at(new.send_at, new.zone)})
-    return submit(request, key, services.settings, services.templates, services.schedules)
+    return submit(request, key, services.settings, services.templates, services.schedules, trace)
 
 
 def accept_all(

@@ -30,6 +30,7 @@ from notify.web.api.access import BODY_PROBLEMS, KeyedRoute, SendKey
 from notify.web.api.alert_texts import AlertGroup, built_in_content
 from notify.web.api.models import BatchAnswer, NewNotification, Problem
 from notify.web.api.problems import ProblemError, documented, problem_of
+from notify.web.api.tracing import accepting
 from notify.web.services import Services, ServicesDep
 
 log = logging.getLogger(__name__)
@@ -79,7 +80,12 @@ def _receiver_for(key: ApiKey, name: str, services: Services) -> AlertReceiver:
     },
 )
 def receive_alerts(
-    name: str, group: AlertGroup, key: SendKey, services: ServicesDep, response: Response
+    name: str,
+    group: AlertGroup,
+    key: SendKey,
+    services: ServicesDep,
+    request: Request,
+    response: Response,
 ) -> BatchAnswer:
     """Sends a group of alerts to the recipients of `[alertmanager.NAME]` in the configuration."""
     receiver = _receiver_for(key, name, services)
@@ -102,7 +108,11 @@ def receive_alerts(
         if isinstance(page, Submission)
     ]
     # An outage raises many alerts at once, and none of its pages may wait for a rate.
-    accept_all(services, key, [page for page, _ in pages], rate_limited=False)
+    with accepting(request) as acceptance:
+        for page, _ in pages:
+            if page.notification:
+                page.notification.with_trace(acceptance.trace)
+        accept_all(services, key, [page for page, _ in pages], rate_limited=False)
     if group.resolved:
         _cancel_overtaken(services, [id for page, ids in pages if page.error is None for id in ids])
 

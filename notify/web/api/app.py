@@ -4,6 +4,7 @@ from typing import Final
 
 from fastapi import FastAPI
 
+from notify.telemetry.tracing import span_source
 from notify.web.api import (
     alertmanager,
     callback_schema,
@@ -36,6 +37,7 @@ Besides the types given here, requests may use `null` or `[]` for an empty map, 
 
 
 def build_api(services: Services) -> FastAPI:
+    span_source()  # now, and not during the first request
     app = FastAPI(
         title="Notify",
         version="1",

@@ -30,6 +30,7 @@ from notify.web.api.models import (
 )
 from notify.web.api.prefix import path_prefix
 from notify.web.api.problems import RETRY_AFTER, ProblemError, documented, problem_of
+from notify.web.api.tracing import accepting
 from notify.web.services import ServicesDep
 
 router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=KeyedRoute)
@@ -44,6 +45,12 @@ _IDEMPOTENCY_KEY: Final = {
     "in": "header",
     "description": "Another way to give the id. It may be any string.",
     "schema": {"type": "string", "minLength": 1},
+}
+_TRACEPARENT: Final = {
+    "name": "traceparent",
+    "in": "header",
+    "description": "W3C Trace Context. The trace follows the notification into logs and callbacks.",
+    "schema": {"type": "string"},
 }
 
 
@@ -75,12 +82,15 @@ async def send_notification(new: NewNotification, request: Request) -> Response:
         if new.id is not None and full_id(key, new.id) != id:
             raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
         new.id = id
-    if new.template is not None or had_large_body(request):
-        submission = await run_in_threadpool(submit_new, state.services, key, new)
-    else:
-        submission = submit_new(state.services, key, new)
-    headers = _report_rate(request, await state.group_commit.accept(key, submission))
-    accepted = single_answer(submission)
+    with accepting(request) as acceptance:
+        arguments = state.services, key, new, acceptance.trace
+        if new.template is not None or had_large_body(request):
+            submission = await run_in_threadpool(submit_new, *arguments)
+        else:
+            submission = submit_new(*arguments)
+        acceptance.id = submission.id
+        headers = _report_rate(request, await state.group_commit.accept(key, submission))
+        accepted = single_answer(submission)
     return Response(
         accepted.model_dump_json(),
         200 if accepted.duplicate else 202,
@@ -97,7 +107,10 @@ router.add_api_route(
     status_code=202,
     response_model=AcceptedNotification,
     response_description="Accepted. `Location` is where to look it up.",
-    openapi_extra={"parameters": [_IDEMPOTENCY_KEY], "security": [{"ApiKey": ["send"]}]},
+    openapi_extra={
+        "parameters": [_IDEMPOTENCY_KEY, _TRACEPARENT],
+        "security": [{"ApiKey": ["send"]}],
+    },
     responses={
         200: {"model": AcceptedNotification, "description": "It was accepted before."},
         **documented([*_PROBLEMS, "id-reused"]),
@@ -109,7 +122,7 @@ router.add_api_route(
     "/batch",
     status_code=202,
     response_description="All were accepted.",
-    openapi_extra={"parameters": [_IDEMPOTENCY_KEY]},
+    openapi_extra={"parameters": [_IDEMPOTENCY_KEY, _TRACEPARENT]},
     response_model_exclude_none=True,
     responses=documented([*BODY_PROBLEMS, "too-fast"])
     | {
@@ -137,14 +150,15 @@ def send_batch(
             new = NewNotification.model_validate(read_row(row))
             if prefix and new.id is None:
                 new.id = id_from_text(key, f"{prefix}:{number}")
-            return submit_new(services, key, new)
+            return submit_new(services, key, new, acceptance.trace)
         except (ValidationError, NotifyError) as error:
             return problem_of(error)
 
     rows = enumerate(batch.notifications, start=1)
-    items, allowance = accept_in_groups(
-        services, key, ((submit_row(number, row), memory_to_read(row)) for number, row in rows)
-    )
+    with accepting(request) as acceptance:
+        items, allowance = accept_in_groups(
+            services, key, ((submit_row(number, row), memory_to_read(row)) for number, row in rows)
+        )
     submissions = [each for each in items if isinstance(each, Submission)]
     response.headers.update(_report_rate(request, allowance))
 

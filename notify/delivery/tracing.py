@@ -1,0 +1,42 @@
+"""The span of one attempt to send a notification, or of one evaluation of a run."""
+
+from typing import TYPE_CHECKING
+
+from notify.core.message import Envelope
+from notify.core.outcomes import DeliveryFailure, Receipt, Routed, Skipped, Waiting
+
+if TYPE_CHECKING:
+    from notify.telemetry.spans import OpenSpan, SpanSource
+
+
+def begin_attempt(source: "SpanSource", verb: str, envelope: Envelope) -> "OpenSpan":
+    """Begins the span, and makes it the parent of the attempt's request or messages.
+
+    The envelope keeps its own trace, so a retry is a sibling of the attempt before it.
+    """
+    notification = envelope.notification
+    span = source.begin(f"{verb} {notification.channel}", "consumer", envelope.trace)
+    notification.with_trace(span.traceparent)
+    return span
+
+
+def end_attempt(
+    span: "OpenSpan",
+    envelope: Envelope,
+    provider: str,
+    outcome: Receipt | DeliveryFailure | Routed | Waiting,
+) -> None:
+    failure = outcome if isinstance(outcome, DeliveryFailure) else None
+    success = "sent" if isinstance(outcome, Receipt) else type(outcome).__name__.lower()
+    reason = str(failure.reason) if failure else ""
+    attributes: dict[str, str | int] = {
+        "notify.id": envelope.notification.id,
+        "notify.channel": envelope.notification.channel,
+        "notify.priority": envelope.notification.priority,
+        "notify.generation": envelope.generation,
+        "notify.attempt": envelope.attempt,
+        "notify.provider": provider,
+        "notify.outcome": failure.kind if failure else success,
+        "notify.reason": reason,
+    }
+    span.end(attributes, error="" if isinstance(outcome, Skipped) else reason)

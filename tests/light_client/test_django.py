@@ -4,6 +4,7 @@ import email
 import email.policy
 from base64 import b64decode
 from email.mime.image import MIMEImage
+from email.mime.text import MIMEText
 from email.utils import formataddr
 
 import pytest
@@ -75,6 +76,16 @@ def test_every_part_of_a_message_arrives(site):
     assert (
         f'cid:{parts["image/png"]["Content-ID"].strip("<>")}"' in parts["text/html"].get_content()
     )
+
+
+def test_an_attachment_keeps_its_charset_and_method(site):
+    sent = mail.EmailMessage("Files", "Here", None, ["files@example.com"])
+    sent.attach(MIMEText("Grüße", "csv", "iso-8859-1"))
+    sent.attach("a.ics", "SUMMARY:Zoë", "text/calendar; name=a.ics; charset=latin1; method=REQUEST")
+    sent.send()
+    table, calendar = arrived(site, "files@example.com").iter_attachments()
+    assert (table.get_content(), calendar.get_content()) == ("Grüße", "SUMMARY:Zoë")
+    assert calendar.get_param("method") == "REQUEST"
 
 
 def test_a_message_with_only_bcc_shows_nobody_the_others(site):

@@ -22,6 +22,8 @@ log = logging.getLogger(__name__)
 
 # Django's senders for a project that has configured none.
 _PLACEHOLDERS: Final = (global_settings.DEFAULT_FROM_EMAIL, global_settings.SERVER_EMAIL)
+# The parameters of a media type that change how a mail client reads the file.
+_TYPE_PARAMETERS: Final = ("charset", "method", "component", "format", "delsp", "header")
 # Notify writes these headers itself.
 _AUTOMATIC: Final = ("auto-submitted", "list-unsubscribe-post")
 
@@ -154,12 +156,31 @@ def _content(message: EmailMessage) -> dict[str, Any]:
 
 def _attachment(part: Any, number: int, *, inline: bool) -> Attachment:
     if isinstance(part, Message):
-        part = part.get_filename(), part.get_payload(decode=True), part.get_content_type()
+        part = (
+            part.get_filename(),
+            part.get_payload(decode=True),
+            part.get("Content-Type", part.get_content_type()),
+        )
     filename, content, media_type = part
     if not isinstance(content, str | bytes):
-        raise InvalidRequest(f"attachments: {media_type} cannot be sent; attach its bytes instead")
+        essence = str(media_type).partition(";")[0]
+        raise InvalidRequest(f"attachments: {essence} cannot be sent; attach its bytes instead")
+    media_type = media_type and _with_parameters(str(media_type), is_text=isinstance(content, str))
     # An inline image's name is its Content-ID, for which Notify allows fewer characters.
     if inline or not filename:
-        filename = f"attachment-{number}{mimetypes.guess_extension(media_type or '') or ''}"
+        extension = mimetypes.guess_extension((media_type or "").partition(";")[0])
+        filename = f"attachment-{number}{extension or ''}"
     data = content.encode() if isinstance(content, str) else content
-    return Attachment(str(filename), data, media_type and media_type.partition(";")[0], inline)
+    return Attachment(str(filename), data, media_type, inline)
+
+
+def _with_parameters(media_type: str, *, is_text: bool) -> str:
+    """Leaves out a charset that Notify sets itself. A string is always sent as UTF-8."""
+    header = Message()
+    header["Content-Type"] = media_type
+    kept = [media_type.partition(";")[0].strip()]
+    for name, value in (header.get_params() or [])[1:]:
+        usual = name == "charset" and (is_text or str(value).lower() in ("utf-8", "us-ascii"))
+        if name in _TYPE_PARAMETERS and not usual:
+            kept.append(f"{name}={value}")
+    return "; ".join(kept)

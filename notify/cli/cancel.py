@@ -74,7 +74,7 @@ _TOO_LATE: Final = {
 @click.option(
     "--keep-scheduled", is_flag=True, help="Do not cancel notifications stored with send --at."
 )
-@click.option("--withdraw", is_flag=True, help="Also delete the inbox item of this ID, for good.")
+@click.option("--withdraw", is_flag=True, help="Also permanently delete the inbox item of this ID.")
 @click.option("--list", "listing", is_flag=True, help="List the active cancellations.")
 @click.option("--lift", is_flag=True, help="Undo this cancellation.")
 @yes_option

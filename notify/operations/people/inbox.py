@@ -118,7 +118,7 @@ class Inbox:
         return self._of(person).mark(ids, archive=True)
 
     def delete(self, person: str | int, ids: Iterable[str]) -> int:
-        """Deletes items for good, and returns how many of them the inbox had.
+        """Permanently deletes items, and returns how many of them the inbox had.
 
         An item that is still on its way is not counted, and is dropped when it arrives.
         """

@@ -77,7 +77,7 @@ def get_person(
     dependencies=[ArchiveSlot],
 )
 def erase_person(id: PersonId, key: PeopleKey, services: ServicesDep) -> None:
-    """Erases a person for good, with everything that any application sent to them.
+    """Permanently erases a person, with everything that any application sent to them.
 
     Notifications that still wait for the person are dropped. What was sent directly to a webhook's
     URL, or to an address that another stored person has too, is left. Opt-outs stay, as hashes.

@@ -189,7 +189,7 @@ class Client:
         return Person.from_json(self._call("GET", person_path(id), query=query))
 
     def erase_person(self, id: str | int) -> None:
-        """Erases a person for good, with everything that was sent to them. Opt-outs stay."""
+        """Permanently erases a person, with everything that was sent to them. Opt-outs stay."""
         self._call("DELETE", person_path(id))
 
     def set_preferences(

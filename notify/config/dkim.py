@@ -15,7 +15,6 @@ _PEM: Final = re.compile(
     r"-----BEGIN (RSA PRIVATE KEY|PRIVATE KEY)-----\s+([A-Za-z0-9+/=\s]+?)-----END \1-----"
 )
 _SEED: Final = re.compile(r"[A-Za-z0-9+/]{43}=")
-_ED25519: Final = bytes.fromhex("2b6570")
 _UNUSABLE: Final = (
     "must be an RSA or Ed25519 private key without a passphrase, in PEM, or the base64 of an"
     " Ed25519 seed"
@@ -34,29 +33,30 @@ def read_key(text: str) -> SigningKey:
     """The key in the text of a file. Raises ``ValueError`` without quoting it."""
     if _SEED.fullmatch(text.strip()):
         return SigningKey(algorithm="ed25519-sha256", text=text.strip())
-    # Imported late: it loads a DNS client and a crypto library, which only signing needs.
-    from notify.config.dkim_internals import read_pkcs8, read_rsa, read_seed
+    # Imported late, because only signing needs it.
+    from cryptography.hazmat.primitives import serialization
+    from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 
     block = _PEM.search(text)
     try:
         der = b64decode("".join(block[2].split()), validate=True) if block else b""
-        if block and not block[1].startswith("RSA"):
-            algorithm, der = read_pkcs8(der)
-            if algorithm == _ED25519:
-                seed = read_seed(der)
-                if len(seed) != 32:
-                    raise ValueError
-                return SigningKey(algorithm="ed25519-sha256", text=b64encode(seed).decode())
-        modulus, first, second = read_rsa(der)
-        if first * second != modulus:
-            raise ValueError
+        # The full validation takes up to a second. The signer verifies a signature instead.
+        key = serialization.load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
     except Exception:
         raise ValueError(_UNUSABLE) from None
-    if modulus.bit_length() < _MIN_BITS:
+    if isinstance(key, ed25519.Ed25519PrivateKey):
+        seed = b64encode(key.private_bytes_raw()).decode()
+        return SigningKey(algorithm="ed25519-sha256", text=seed)
+    if not isinstance(key, rsa.RSAPrivateKey):
+        raise ValueError(_UNUSABLE)
+    numbers = key.private_numbers()
+    if numbers.p * numbers.q != numbers.public_numbers.n:
+        raise ValueError(_UNUSABLE)
+    if key.key_size < _MIN_BITS:
         raise ValueError(f"an RSA key must have at least {_MIN_BITS} bits")
-    name, content = "RSA PRIVATE KEY", b64encode(der).decode()
-    pem = f"-----BEGIN {name}-----\n{content}\n-----END {name}-----\n"
-    return SigningKey(algorithm="rsa-sha256", text=pem)
+    form = serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL
+    pem = key.private_bytes(*form, serialization.NoEncryption())
+    return SigningKey(algorithm="rsa-sha256", text=pem.decode())
 
 
 def _check_key(secret: SecretStr) -> SecretStr:

@@ -10,7 +10,7 @@ secrets from what the other side said. What a vendor reports later is read by ``
 
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
 the endpoints, files or commands that supply tokens. It also uses certifi, cryptography, idna,
-dkimpy, PyJWT and standardwebhooks. It never touches RabbitMQ, Redis or the archive.
+PyJWT and standardwebhooks. It never touches RabbitMQ, Redis or the archive.
 """
 
 from typing import Any, Protocol, cast

@@ -45,25 +45,6 @@ _NOT_IN_ADDRESSES: Final = re.compile(r'[<>,;:"()\\]|=\?')
 _ATOMS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~ -]+")
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 
-# DKIM signs every header that a reader sees or acts on, present or not, so that nobody can add it.
-# Signing a header once more than it occurs keeps others from adding a second one. RFC 8058 requires
-# both unsubscribe headers to be signed.
-_SIGNED: Final = (
-    b"from",
-    b"to",
-    b"cc",
-    b"reply-to",
-    b"subject",
-    b"date",
-    b"message-id",
-    b"mime-version",
-    b"content-type",
-    b"content-transfer-encoding",
-    b"list-unsubscribe",
-    b"list-unsubscribe-post",
-)
-_SIGNED_TWICE: Final = (b"from", b"to", b"reply-to", b"subject", b"date", b"content-type")
-
 
 class SenderSettings(Protocol):
     """What the composer reads of a provider's settings."""
@@ -145,7 +126,12 @@ class MailComposer:
         reply_to = _configured_address(settings, "reply_to")
         self._reply_to = Mailbox(reply_to) if reply_to else None
         self._unsubscribe = _configured_address(settings, "unsubscribe_mailto")
-        self._dkim = DkimSigner(settings.name, settings.dkim) if settings.dkim else None
+        self._dkim = None
+        if settings.dkim:
+            # The import is lazy, because only signing needs OpenSSL's bindings.
+            from notify.providers.dkim import DkimSigner
+
+            self._dkim = DkimSigner(settings.name, settings.dkim)
 
     @property
     def domain(self) -> str:
@@ -274,46 +260,6 @@ class MailComposer:
             message.make_mixed(boundary=f"{boundary}.3")
             for part in attached:
                 message.attach(part)
-
-
-class DkimSigner:
-    """Signs mails with a domain's key (RFC 6376). Raises ``ConfigError`` if the key cannot sign."""
-
-    def __init__(self, provider: str, settings: DkimSettings) -> None:
-        self._settings = settings
-        self._key = settings.key
-        try:
-            self._signature(b"From: probe@example.com\r\n\r\nprobe\r\n")
-        except Exception:
-            # The exception's message might quote the key.
-            raise ConfigError([f"provider {provider}: dkim: the key cannot sign"]) from None
-
-    def sign(self, mail: bytes) -> bytes:
-        """Prepend the signature. Raises ``PermanentFailure``, so that no mail leaves unsigned."""
-        try:
-            return self._signature(mail) + mail
-        except Exception:
-            raise PermanentFailure(
-                Reason.INTERNAL_ERROR, "the mail could not be signed (DKIM)"
-            ) from None
-
-    def _signature(self, mail: bytes) -> bytes:
-        # The import is lazy, because dkimpy loads a DNS client and a crypto library.
-        import dkim
-
-        header: bytes = dkim.sign(
-            mail,
-            selector=self._settings.selector.encode(),
-            domain=self._settings.domain.encode(),
-            privkey=self._key.text.encode(),
-            signature_algorithm=self._key.algorithm.encode(),
-            canonicalize=(b"relaxed", b"relaxed"),
-            include_headers=[*_SIGNED, *_SIGNED_TWICE],
-        )
-        name, _, rest = header.partition(b":")
-        if name != b"DKIM-Signature" or not rest.endswith(b"\r\n") or b"\r\n\r\n" in rest:
-            raise ValueError("not a header")
-        return header
 
 
 class _HeadersAsGiven(Compat32):

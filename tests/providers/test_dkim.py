@@ -42,7 +42,7 @@ def signer(request: pytest.FixtureRequest) -> tuple[DkimSettings, bytes]:
     return settings, _public(key, request.param)
 
 
-def _verified(content: bytes, record: bytes) -> bool:
+def verified(content: bytes, record: bytes) -> bool:
     asked: list[bytes] = []
 
     def answer(name: bytes, timeout: int = 5) -> bytes:
@@ -65,15 +65,15 @@ def test_what_arrives_verifies(
     content = mail(subject=text * 9, body=f"{text}  \n\n.\n\n", html=f"<p>{text}</p>")
     provider.send(content.evolve(unsubscribe="https://example.org/u?a=1"), deadline=5)
     raw = b64decode(sandbox.received()[0].raw or "")
-    assert _verified(raw, record)
+    assert verified(raw, record)
     assert raw.isascii()
-    assert not _verified(raw.replace(b"<p>", b"<q>"), record) or b"<p>" not in raw
+    assert not verified(raw.replace(b"<p>", b"<q>"), record) or b"<p>" not in raw
 
 
 def test_an_address_outside_ascii_verifies_too(signer: tuple[DkimSettings, bytes]) -> None:
     settings, record = signer
     content = written(mail(recipient="jlópez@bücher.example"), mail_settings(25, dkim=settings))
-    assert _verified(content, record)
+    assert verified(content, record)
 
 
 def _signed(content: bytes) -> list[str]:
@@ -97,18 +97,18 @@ def test_what_is_signed(signer: tuple[DkimSettings, bytes]) -> None:
     assert b"c=relaxed/relaxed" in content
     assert re.search(rb"[; ]l=", content.partition(b"\r\n\r\n")[0]) is None
     for line in (b"From: x@example.com", b"Subject: x", b"To: x@example.com", b"Date: x"):
-        assert not _verified(content.replace(b"\r\nFrom:", b"\r\n" + line + b"\r\nFrom:"), record)
-        assert not _verified(line + b"\r\n" + content, record)
+        assert not verified(content.replace(b"\r\nFrom:", b"\r\n" + line + b"\r\nFrom:"), record)
+        assert not verified(line + b"\r\n" + content, record)
     post = content.replace(b"One-Click", b"Two-Click")
-    assert not _verified(post, record)
+    assert not verified(post, record)
 
 
 def test_a_header_that_is_not_there_cannot_be_added(signer: tuple[DkimSettings, bytes]) -> None:
     settings, record = signer
     content = written(mail(), mail_settings(25, dkim=settings))
-    assert _verified(content, record)
+    assert verified(content, record)
     for line in (b"Reply-To: x@example.com", b"Cc: x@e.com", b"List-Unsubscribe: <https://e.com>"):
-        assert not _verified(line + b"\r\n" + content, record)
+        assert not verified(line + b"\r\n" + content, record)
 
 
 @pytest.fixture
@@ -124,8 +124,8 @@ def _broken(*_: object, **__: object) -> bytes:
 def test_a_mail_that_cannot_be_signed_is_not_sent(
     sandbox: Sandbox, rsa: DkimSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("notify.providers.dkim._signing_function", lambda key: _broken)
     provider = build_provider(mail_settings(sandbox.smtp_port, dkim=rsa))
-    monkeypatch.setattr(dkim, "sign", _broken)
     error = failure(provider, mail())
     assert kind(error) == (PermanentFailure, Reason.INTERNAL_ERROR)
     assert "SECRET" not in str(error)
@@ -133,24 +133,10 @@ def test_a_mail_that_cannot_be_signed_is_not_sent(
     assert sandbox.received() == []
 
 
-@pytest.mark.parametrize(
-    "signature", [b"", b"X: y\r\n", b"DKIM-Signature: a", b"DKIM-Signature: a\r\n\r\n"]
-)
-def test_what_is_no_signature_is_not_sent_as_one(
-    sandbox: Sandbox, rsa: DkimSettings, monkeypatch: pytest.MonkeyPatch, signature: bytes
-) -> None:
-    provider = build_provider(mail_settings(sandbox.smtp_port, dkim=rsa))
-    monkeypatch.setattr(dkim, "sign", lambda *_, **__: signature)
-    error = failure(provider, mail())
-    assert kind(error) == (PermanentFailure, Reason.INTERNAL_ERROR)
-    assert error.detail == "the mail could not be signed (DKIM)"
-    assert sandbox.received() == []
-
-
 def test_a_key_that_cannot_sign_is_noticed_before_anything_is_sent(
     rsa: DkimSettings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dkim, "sign", _broken)
+    monkeypatch.setattr("notify.providers.dkim.load_pem_private_key", _broken)
     with pytest.raises(ConfigError, match="provider relay: dkim: the key cannot sign") as caught:
         build_provider(mail_settings(25, dkim=rsa))
     assert "SECRET" not in str(caught.value)

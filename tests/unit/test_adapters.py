@@ -22,8 +22,6 @@ import redis
 import sqlalchemy
 from celery import Celery
 from celery.worker.control import Panel
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ed25519, rsa
 from fastapi import APIRouter, Depends, FastAPI
 from kombu.transport import pyamqp
 from prometheus_client import CollectorRegistry
@@ -32,7 +30,6 @@ from redbeat.schedulers import acquire_distributed_beat_lock, get_redis
 
 from notify.archive.sqlalchemy_internals import write_hints
 from notify.broker import pika_internals
-from notify.config.dkim_internals import read_pkcs8, read_rsa, read_seed
 from notify.core.deadletter import UNDECODABLE
 from notify.core.message import Message
 from notify.delivery import amqp_internals, celery_internals, kombu_internals
@@ -313,19 +310,6 @@ def test_jinja2_calls_macros_and_blocks_and_rewrites_trees():
             return jinja2.nodes.Const(node.value * 2)
 
     assert environment.from_string(Doubler().visit(environment.parse("{{ 2 }}"))).render() == "4"
-
-
-def test_dkimpy_reads_the_keys_that_cryptography_writes():
-    def pkcs8(key):
-        encoding, form = serialization.Encoding.DER, serialization.PrivateFormat.PKCS8
-        return read_pkcs8(key.private_bytes(encoding, form, serialization.NoEncryption()))
-
-    key = ed25519.Ed25519PrivateKey.generate()
-    algorithm, content = pkcs8(key)
-    assert (algorithm.hex(), read_seed(content)) == ("2b6570", key.private_bytes_raw())
-    key = rsa.generate_private_key(65537, 1024)
-    numbers = key.private_numbers()
-    assert read_rsa(pkcs8(key)[1]) == (numbers.public_numbers.n, numbers.p, numbers.q)
 
 
 def test_smtplib_takes_our_socket_and_verifies_our_name(pair):

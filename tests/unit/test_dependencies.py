@@ -36,7 +36,6 @@ ALSO_BOUNDED = {"aiosmtpd", "starlette"}
 DOCUMENTED = {
     "amqp": "",
     "celery": "app.amqp beat concurrency.base exceptions",
-    "dkim": "",
     "fastapi": "concurrency exceptions responses routing security staticfiles",
     "jinja2": "exceptions runtime sandbox",
     "kombu": "common entity messaging",

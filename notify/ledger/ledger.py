@@ -646,6 +646,10 @@ class Ledger:
         found = sorted(map(Cancellation.from_json, entries), key=lambda each: each.before)
         return {each.selector: each for each in reversed(found)}
 
+    def cancellation(self, selector: str) -> Cancellation | None:
+        """Returns the cancellation that is in force for a selector."""
+        return self.cancellations(selector).get(selector)
+
     def lift(self, cancellation: Cancellation) -> None:
         """Removes a cancellation, so that what has not been archived yet is sent."""
         with translated(self._redis.client):

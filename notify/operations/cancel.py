@@ -121,7 +121,7 @@ def cancel(
         return report
 
     ledger = stores.ledger
-    report.earlier = ledger.cancellations().get(cancellation.selector)
+    report.earlier = ledger.cancellation(cancellation.selector)
     scheduled: list[Entry] = []
     if request.kind == SCHEDULE:
         _pause_schedule(schedules, report)
@@ -225,10 +225,9 @@ def lift(
     scheduled again, unless it was cancelled by its id. Raises ``NotFound`` and ``Unavailable``.
     """
     ledger = stores.ledger
-    in_force = ledger.cancellations()
-    found = in_force.get(f"{request.kind} {request.value}")
+    found = ledger.cancellation(f"{request.kind} {request.value}")
     if found is None and request.kind == BATCH:
-        found = in_force.get(f"{REPLAY} {request.value}")
+        found = ledger.cancellation(f"{REPLAY} {request.value}")
     if found is None:
         raise NotFound(f"that {request.kind} is not cancelled; see notify cancel --list")
     if dry_run:
@@ -239,7 +238,8 @@ def lift(
             complete = batch.sent + batch.rejected + batch.failed == batch.total
             batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
     if found.kind != ID:
-        others = {selector: each for selector, each in in_force.items() if each != found}
+        others = ledger.cancellations()
+        others.pop(found.selector, None)
         restore_cancelled(schedules, found.selector, others)
     ledger.lift(found)
     return found
@@ -256,7 +256,7 @@ def _cancel_batch(stores: Stores, report: CancelReport) -> None:
     batches = BatchStore(stores.database)
     if batches.get(name).is_replay:
         report.cancellation = replace(report.cancellation, kind=REPLAY)
-    report.earlier = stores.ledger.cancellations().get(report.cancellation.selector)
+    report.earlier = stores.ledger.cancellation(report.cancellation.selector)
     if report.done and (running := cancel_batch(stores, report.cancellation)):
         report.notes.append(f"It still runs {running}: repeat this in a minute.")
     batch = batches.get(name)

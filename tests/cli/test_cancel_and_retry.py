@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from redis import Redis
 
 from notify.archive import Filter
 from notify.batches import Batch, open_batches
@@ -133,6 +134,23 @@ def test_cancel_reaches_queued_retrying_and_scheduled_notifications_and_no_other
         "sent": 3,
         "cancelled": 1,
     }
+
+
+@pytest.mark.broker
+@pytest.mark.redis
+def test_one_notification_is_looked_up_without_reading_other_cancellations(deploy, redis_url):
+    site = deploy(retry_delays=[600], give_up_after="1h")
+    site.sandbox.script(FAILING, Answer(status=500))
+    site.worker()
+    site.send(sms("retry", FAILING, id="retry", labels=SPRING))
+    site.until_settled("retry")
+    run(site, "cancel --label campaign=spring --yes")
+    with Redis.from_url(redis_url) as redis:
+        redis.hset(
+            f"{site.prefix}:cancelled", "id another", '{"before": "reading this would fail"}'
+        )
+    assert facts(site, "status retry")["cancellation"] is not None
+    run(site, "cancel retry --yes")
 
 
 @pytest.mark.broker

@@ -303,7 +303,12 @@ def _pending_cancellation(
     own = (
         schedule_selectors(entry.schedule) if entry and entry.schedule else selectors(id, None, {})
     )
-    stored = ledger.cancellations() if record and record.tags else ledger.cancellations(*own)
+    details = record.details if record else {}
+    if record and record.tags and not details:  # only hashes are known of its template and labels
+        stored = ledger.cancellations()
+    else:
+        tagged = selectors(id, details.get("template"), details.get("labels", {}))
+        stored = ledger.cancellations(*own, *tagged)
     for selector, each in stored.items():
         covered = selector in own
         if record:

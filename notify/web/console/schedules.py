@@ -39,7 +39,7 @@ def show_schedule(request: Request, services: ServicesDep, user: Viewer, name: s
     entry, instants = services.schedules.get(name), []
     if entry.schedule and entry.state == "active":
         instants = [*preview(entry.schedule, entry.position.watermark, _NEXT_INSTANTS)]
-    cancellation = services.stores.ledger.cancellations().get(f"{ID} {name}")
+    cancellation = services.stores.ledger.cancellation(f"{ID} {name}")
     return render(
         request, "schedule.html", entry=entry, instants=instants, cancellation=cancellation
     )

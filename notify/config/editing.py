@@ -27,21 +27,27 @@ def entry_text(file: str, name: str, values: Mapping[str, Any], form: EntryForm)
     """
     if form == "file":
         return _table(name, values)
-    entries = _in_variable(ENTRY_SOURCES[file]) | {name: values}
+    entries = _in_variable(ENTRY_SOURCES[file], os.environ) | {name: values}
     return json.dumps(entries, separators=(",", ":"), default=str)
 
 
-def set_table(directory: Path, file: str, name: str, values: Mapping[str, Any] | None) -> bool:
+def set_table(
+    directory: Path,
+    file: str,
+    name: str,
+    values: Mapping[str, Any] | None,
+    environ: Mapping[str, str] = os.environ,
+) -> bool:
     """Adds or replaces a table in one step, or removes it if ``values`` is None.
 
     Returns whether it was there before. The file gets the owner and the group of ``notify.toml``,
     and nobody else may read it. Raises ``ConfigError`` and ``OSError``.
     """
     source = ENTRY_SOURCES[file]
-    if name in _in_variable(source):
+    if name in _in_variable(source, environ):
         raise ConfigError([f"{source.variable}: has {name}; change it there, and restart the API"])
     require_config(directory)
-    path = source.path(directory).resolve()
+    path = source.path(directory, environ).resolve()
     with _locked(directory) as model:
         try:
             text = decode_text(path.read_bytes()) if path.exists() else ""
@@ -65,7 +71,7 @@ def set_table(directory: Path, file: str, name: str, values: Mapping[str, Any] |
                     raise
                 remedy = "use --print" if values else f"remove {_header(name)} from its source"
                 reason = f"{error.strerror}; if it is a read-only mount, {remedy}"
-                raise OSError(error.errno, reason, str(source.path(directory))) from None
+                raise OSError(error.errno, reason, str(source.path(directory, environ))) from None
     return existed
 
 
@@ -92,9 +98,9 @@ def _write(path: Path, text: str, model: os.stat_result) -> None:
         written.write(text.encode())
 
 
-def _in_variable(source: EntrySource) -> dict[str, Any]:
+def _in_variable(source: EntrySource, environ: Mapping[str, str]) -> dict[str, Any]:
     try:
-        return source.in_variable()
+        return source.in_variable(environ)
     except ValueError as error:
         raise ConfigError([f"{source.variable}: {error}"]) from None
 

@@ -13,13 +13,15 @@ from typing import Any, Final
 from notify.client import Sent
 from notify.config.api_keys import KEYS_FILE, token_hash
 from notify.config.callbacks import CALLBACKS_FILE
+from notify.config.editing import set_table
 from notify.config.folders import private_file
 from notify.config.links import LINKS_PATH
 from notify.core.notification import PRIORITIES, Notification
 from notify.errors import NotifyError, Unavailable
-from notify.operations.api_keys import create_key
+from notify.operations.api_keys import new_key
 from notify.testing.local.ports import LOOPBACK, choose
 from notify.testing.local.process import START_SECONDS
+from notify.testing.processes import switched_off
 from notify.testing.sandbox import Received, Sandbox
 
 CALLBACK_PATH: Final = "/hook/callbacks"
@@ -58,6 +60,8 @@ class SampleApplication:
         if links:
             self.environ["NOTIFY_LINKS_URL"] = self.url + LINKS_PATH
             self.environ["NOTIFY_LINKS_SECRET_FILE"] = _secret_file(config / ".links-secret")
+        contents = [name.removesuffix("_FILE") for name in self.environ if name.endswith("_FILE")]
+        self.environ |= switched_off("NOTIFY_API_KEYS_FILE", *contents)
         if callbacks_to is not None:
             secret = json.dumps(_secret_file(config / ".callback-secret"), ensure_ascii=False)
             url = callbacks_to.http_url + CALLBACK_PATH
@@ -68,13 +72,14 @@ class SampleApplication:
         kept, hashes = config / ".api-key", config / KEYS_FILE
         self.key = kept.read_text() if kept.exists() else ""
         if not hashes.exists() or token_hash(self.key) not in hashes.read_text(encoding="utf-8"):
-            _, self.key = create_key(
-                config,
+            id, self.key, entry = new_key(
                 name=name,
                 scopes=("send", "read", "suppress", "people"),
                 priorities=PRIORITIES,
                 callback=name if callbacks_to else None,
             )
+            # Never into the file that NOTIFY_API_KEYS_FILE names: that is a real site's.
+            set_table(config, KEYS_FILE, id, entry, environ={})
             with private_file(kept) as file:
                 file.write(self.key.encode())
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 from notify.config.api_keys import KEYS_FILE
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.editing import set_table
+from notify.config.entries import API_KEYS
 from notify.config.folders import private_file
 from notify.config.toml_files import read_toml
 
@@ -48,14 +49,14 @@ def sync_api_keys(source: Path, config: Path) -> None:
     Keys that were created or revoked in ``config`` itself stay so. While the file in ``source``
     cannot be parsed, nothing changes. Raises ``ConfigError`` and ``OSError`` for ``config``.
     """
-    current = _read_keys(source / KEYS_FILE)
+    current = _read_keys(API_KEYS.path(source))
     state = config / _COPIED_KEYS
     copied = json.loads(state.read_bytes()) if state.exists() else {}
     if current is None or current == copied:
         return
     for id in sorted(current.keys() | copied.keys()):
         if current.get(id) != copied.get(id):
-            set_table(config, KEYS_FILE, id, current.get(id))
+            set_table(config, KEYS_FILE, id, current.get(id), environ={})
     with private_file(state) as file:
         file.write(json.dumps(current).encode())
 

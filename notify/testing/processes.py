@@ -19,14 +19,24 @@ from notify.errors import Unavailable
 from notify.ledger.connection import translated
 from notify.stores import Stores
 from notify.stores.provision import declare_all
-from notify.testing.local import Servers
+from notify.testing.local import Servers, servers_from_environment
 from notify.testing.local.process import GuardedProcess
+from notify.testing.local.servers import BROKER_MANAGEMENT_URL
 from notify.testing.sandbox import Sandbox
 
 _START_SECONDS: Final = 90.0
 _POLL_SECONDS: Final = 0.2
 # As RestartSec in the units, but shorter: this machine has nothing else to do.
 _RESTART_AFTER: Final = 1.0
+ARCHIVE_PASSWORD: Final = ("NOTIFY_ARCHIVE_PASSWORD", "NOTIFY_ARCHIVE_PASSWORD_FILE")
+# These describe the user's servers, and would keep a process from using private ones.
+_OF_GIVEN_SERVERS: Final = (
+    *("NOTIFY_BROKER_PASSWORD", "NOTIFY_BROKER_PASSWORD_FILE", "NOTIFY_MANAGEMENT_PASSWORD_FILE"),
+    *("NOTIFY_BROKER_MANAGEMENT_PASSWORD", "NOTIFY_BROKER_MANAGEMENT_PASSWORD_FILE"),
+    *("NOTIFY_REDIS_PASSWORD", "NOTIFY_REDIS_PASSWORD_FILE"),
+    *("NOTIFY_REDIS_SENTINEL_PASSWORD", "NOTIFY_REDIS_SENTINEL_PASSWORD_FILE"),
+    *("NOTIFY_REDIS_DURABILITY", "NOTIFY_REDIS_REPLICAS"),
+)
 
 
 class Supervisor:
@@ -160,7 +170,15 @@ def environment(servers: Servers, sandbox: Sandbox, data: Path, name: str) -> di
     # A terminal may have the addresses of another run, which this one must not use.
     foreign = ("NOTIFY_RECEIPTS_", "NOTIFY_API_LISTEN", "NOTIFY_CONSOLE_LISTEN")
     inherited = {key: value for key, value in os.environ.items() if not key.startswith(foreign)}
+    inherited |= switched_off(BROKER_MANAGEMENT_URL, *ARCHIVE_PASSWORD)
+    if servers != servers_from_environment():
+        inherited |= switched_off(*_OF_GIVEN_SERVERS)
     return inherited | servers.environment() | own
+
+
+def switched_off(*names: str) -> dict[str, str]:
+    """Overrides those of our variables that are set. An empty variable counts as unset."""
+    return {name: "" for name in names if name in os.environ}
 
 
 @contextmanager

@@ -17,8 +17,9 @@ from notify.errors import ConfigError
 from notify.operations.api_keys import create_key, revoke_key
 from notify.testing.application import SampleApplication
 from notify.testing.linked_config import link_config, sync_api_keys
+from notify.testing.local import Servers, servers_from_environment
 from notify.testing.local.ports import reserve
-from notify.testing.processes import find_config
+from notify.testing.processes import environment, find_config
 from notify.testing.sandbox import Sandbox
 from notify.testing.second_terminal import write_instructions
 from notify.testing.up import run_up
@@ -104,3 +105,53 @@ def test_a_new_run_forgets_the_variables_of_an_earlier_one(tmp_path, monkeypatch
     script = f'. {tmp_path}/env; NOTIFY_API_LISTEN=mine {sys.executable} -c "{program}"'
     printed = subprocess.check_output(["sh", "-ec", script], text=True, env=os.environ)
     assert printed.split() == ["None", "DEBUG", "mine"]
+
+
+def test_a_sites_key_file_is_read_but_never_written(tmp_path, monkeypatch):
+    real, config = tmp_path / "real-keys.toml", tmp_path / "linked"
+    monkeypatch.setenv("NOTIFY_API_KEYS_FILE", str(real))
+    monkeypatch.setenv("NOTIFY_LINKS_SECRET", "s" * 40)
+    source = shutil.copytree(ROOT / "config", tmp_path / "source")
+    _, key = create_key(source, name="shop", scopes=["send"])
+    before = real.read_text()
+    config.mkdir()
+    link_config(source, config)
+    sync_api_keys(source, config)
+    dev = SampleApplication("dev", config, "127.0.0.1:1", callbacks_to=None, receipts=True)
+    assert real.read_text() == before
+    keys = load_settings(environ=os.environ | dev.environ).api_keys
+    assert find_key(keys, key)
+    assert find_key(keys, dev.key)
+
+
+def test_a_sites_passwords_go_only_to_its_own_servers(sandbox, tmp_path, monkeypatch):
+    site = {
+        "NOTIFY_BROKER_URLS": "amqp://notify@rabbitmq/notify",
+        "NOTIFY_BROKER_MANAGEMENT_URL": "http://notify@management:15672",
+        "NOTIFY_BROKER_PASSWORD": "theirs",
+        "NOTIFY_REDIS_URL": "redis://default@redis/0",
+        "NOTIFY_REDIS_PASSWORD": "theirs",
+        "NOTIFY_REDIS_DURABILITY": "replicas",
+        "NOTIFY_ARCHIVE_PASSWORD": "theirs",
+    }
+    monkeypatch.delenv("NOTIFY_MANAGEMENT_URL", raising=False)
+    for name, value in site.items():
+        monkeypatch.setenv(name, value)
+
+    def settings_with(servers):
+        environ = os.environ | environment(servers, sandbox, tmp_path, "up")
+        return load_settings(ROOT / "config", environ)
+
+    given = settings_with(servers_from_environment())
+    assert given.broker.management_url == "http://notify:theirs@management:15672"
+    assert (given.redis.url, given.redis.replicas) == ("redis://default:theirs@redis/0", 1)
+
+    ours = Servers(
+        broker_urls=("amqp://a:ours@one/",),
+        management_url="http://a:ours@one",
+        redis_url="redis://:ours@one/0",
+    )
+    private = settings_with(ours)
+    assert private.broker.urls == ("amqp://a:ours@one/up",)
+    assert private.broker.management_url == ours.management_url
+    assert (private.redis.url, private.redis.durability) == (ours.redis_url, "disk")

@@ -5,6 +5,7 @@ reach a real gateway. Its policies for an unknown outcome are the shipped ones.
 """
 
 import json
+import os
 import shutil
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -31,6 +32,7 @@ from notify.testing.local import PrivateServers, servers_from_environment
 from notify.testing.local.cluster import ARCHIVE_URL, FIRST_HOST, HOSTS, RABBITMQ_ADVANCED_SETTINGS
 from notify.testing.local.network import BRIDGE_ADDRESS
 from notify.testing.processes import (
+    ARCHIVE_PASSWORD,
     Supervisor,
     environment,
     notify,
@@ -187,6 +189,7 @@ def start_site(
         environ["NOTIFY_CONFIG"] = str((directory / "config").absolute())
         if plan.archive:
             environ["NOTIFY_ARCHIVE_URL"] = plan.archive
+            environ |= {name: os.environ[name] for name in ARCHIVE_PASSWORD if name in os.environ}
         application = None
         if plan.drill.uses_api:
             application = SampleApplication(

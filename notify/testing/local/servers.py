@@ -24,6 +24,7 @@ from notify.testing.local.programs import (
 
 BROKER_URLS = "NOTIFY_BROKER_URLS"
 MANAGEMENT_URL = "NOTIFY_MANAGEMENT_URL"
+BROKER_MANAGEMENT_URL = "NOTIFY_BROKER_MANAGEMENT_URL"
 REDIS_URL = "NOTIFY_REDIS_URL"
 MANAGEMENT_PORT = 15672
 
@@ -221,9 +222,10 @@ def servers_from_environment(environ: Mapping[str, str] | None = None) -> Server
     redis = values.get(REDIS_URL, "").strip()
     if not (urls and redis):
         return None
+    management = values.get(MANAGEMENT_URL) or values.get(BROKER_MANAGEMENT_URL, "")
     return Servers(
         broker_urls=urls,
-        management_url=values.get(MANAGEMENT_URL, "").strip() or _guess_management_url(urls[0]),
+        management_url=management.strip() or _guess_management_url(urls[0]),
         redis_url=redis,
     )
 

@@ -23,6 +23,7 @@ BUILDERS = {
     "ops/brokers": "echo $PWD/broker/rabbitmq-server",
     "ops/valkey": "echo $PWD/valkey",
     "ops/conda": "mkdir -p conda/bin; ln -sf /bin/true conda/bin/npm; echo $PWD/conda",
+    "ops/containers": 'stage=$1; shift; NOTIFY_TEST_STAGE=$stage exec "$@"',
     "ops/systemd-image": "echo $PWD/image",
     "broker/rabbitmqctl": "echo 4.3.0",
 }

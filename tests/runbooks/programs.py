@@ -11,6 +11,7 @@ _MACHINE: Final = "looks at the machine itself, and may say anything"
 _CHANGES: Final = "changes the system"
 _PACKAGE: Final = "tests/systemd/test_package.py builds and installs the Debian package"
 _INSTALLED: Final = "tests/local/test_installed.py installs the wheel and runs notify up"
+_HELM: Final = "tests/containers/test_helm.py follows the guide on an API server"
 _BACKUP: Final = "tests/runbooks/test_backups.py runs them on archives of its own"
 
 NOT_RUN: Final = {
@@ -65,6 +66,11 @@ NOT_RUN: Final = {
     "python3": _INSTALLED,
     "~/notify-env/bin/pip": _INSTALLED,
     "~/notify-env/bin/notify": _INSTALLED,
+    "cd": "changes the directory",
+    "docker": "tests/containers/test_compose.py follows the guide with podman",
+    "kubectl": _HELM,
+    "helm": _HELM,
+    "ops/helm/config-values": _HELM,
     "celery": "tests/worker/test_tools.py",
 }
 

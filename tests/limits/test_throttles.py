@@ -1,6 +1,7 @@
 """How much one recipient gets."""
 
 import threading
+import time
 from collections import defaultdict
 from uuid import uuid4
 
@@ -84,10 +85,13 @@ def test_without_windows_redis_is_not_asked() -> None:
 
 
 def test_no_key_tells_the_recipient_and_every_key_expires(driver: LimitsDriver) -> None:
+    began = time.monotonic()
     throttle(driver, "a")
     keys = sorted(driver.dump())
-    assert len(keys) == 2
-    assert sorted(round(driver.raw.pttl(key) / 1000) for key in keys) == [30, 60]
+    left = sorted(driver.raw.pttl(key) / 1000 for key in keys)
+    passed = time.monotonic() - began + 0.01
+    for seconds, window in zip(left, (30, 60), strict=True):
+        assert window - passed <= seconds <= window
     for key in keys:
         digits = key.removeprefix(f"{driver.prefix}:t:")
         assert len(digits) == 32

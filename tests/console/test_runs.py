@@ -194,7 +194,7 @@ def test_an_application_gets_a_persons_links(site):
     assert 'name="news.inbox"' in page and "Unsubscribe" not in page
 
     assert problem(site.apps["other"].call("POST", "people/u7/links")) == (403, "not-allowed")
-    assert problem(site.apps["shop"].call("POST", "people/a b/links")) == (422, "invalid")
+    assert problem(site.apps["shop"].call("POST", "people/a%09b/links")) == (422, "invalid")
     trial = site.apps["trial"].call("POST", "people/u7/links")
     assert trial.status_code == 200 and person_key("u7") not in trial.text
 

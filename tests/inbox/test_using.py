@@ -242,7 +242,7 @@ def test_invalid_requests_are_refused_and_change_nothing(site, inbox, person):
         form = call(f"{url}/read", {"all": True}, Content_Type="text/plain", **key)
         assert problem(form) == (415, "unsupported-encoding")
         assert call(f"{url}/read", {"ids": ["\x00", "", "ä"]}, **key).json()["changed"] == 0
-    assert problem(shop.call("GET", "people/two words/inbox")) == (422, "invalid")
+    assert problem(shop.call("GET", "people/two%0Alines/inbox")) == (422, "invalid")
     assert inbox.unread_count(person) == 1
 
 

@@ -21,7 +21,8 @@ def until_shown(port: int) -> str:
     """What a process that was just started shows."""
 
     def shown() -> str:
-        with suppress(requests.ConnectionError):
+        # The port opens for the probes first, and has no metrics until the process has started.
+        with suppress(requests.ConnectionError, requests.HTTPError):
             return scrape(port)
         return ""
 

@@ -19,6 +19,7 @@ from notify.archive.search import Filter
 from notify.archive.store import Purge, Store
 from notify.config import ArchiveSettings
 from notify.errors import NotifyError
+from notify.loop.threads import background_thread
 from notify.telemetry.logs import event, safe_traceback
 
 log = logging.getLogger(__name__)
@@ -100,10 +101,5 @@ def purging(
             except Exception as error:  # a bug here must not end the archiver
                 log.error("purging is broken", extra=event(error=safe_traceback(error)))
 
-    thread = threading.Thread(target=run, name="retention", daemon=True)
-    thread.start()
-    try:
+    with background_thread("retention", run, stop, _STOP_TIMEOUT):
         yield
-    finally:
-        stop.set()
-        thread.join(_STOP_TIMEOUT)

@@ -28,6 +28,7 @@ from notify.config.environment import (
 )
 from notify.config.inbox import InboxChannel
 from notify.config.person import PersonSettings
+from notify.config.platform import sqlite_file
 from notify.config.profiles import MailProfile, Profile, shipped_names
 from notify.config.providers import ProfileProvider, SmtpProvider
 from notify.config.push import PushSettings
@@ -111,9 +112,8 @@ def settings_directory(
 
 def state_directory(settings: Settings) -> Path:
     """The directory for this host's state: that of a SQLite archive, or else systemd's."""
-    kind, _, path = settings.archive.url.partition(":///")
-    if kind == "sqlite":
-        return Path(path.partition("?")[0]).parent
+    if file := sqlite_file(settings.archive.url):
+        return file.parent
     given = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
     return Path(given) if given else Path.home() / ".local" / "state" / "notify"
 

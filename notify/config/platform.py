@@ -22,12 +22,18 @@ def waits_for_servers() -> bool:
     return _is_on(WAIT_FOR_SERVERS)
 
 
+def sqlite_file(url: str) -> Path | None:
+    """The file that an archive's URL names, without its options. None for PostgreSQL."""
+    scheme, _, name = url.partition(":///")
+    return Path(name.partition("?")[0]) if scheme == "sqlite" else None
+
+
 def require_shared_archive(url: str) -> None:
     """Raises ``ConfigError`` in a container whose SQLite archive would be its own."""
-    scheme, _, name = url.partition(":///")
-    if scheme != "sqlite" or not in_container():
+    file = sqlite_file(url)
+    if file is None or not in_container():
         return
-    path = Path(name.partition("?")[0]).resolve()
+    path = file.resolve()
     if not any(os.path.ismount(each) for each in path.parents[:-1]):
         raise ConfigError(
             [

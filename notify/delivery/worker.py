@@ -137,11 +137,11 @@ def check(settings: Settings, queues: Sequence[tuple[str, str]]) -> Settings:
         problems = [stop_problem(settings, channel) for channel, _ in queues]
         if any(problems):
             raise ConfigError([*filter(None, problems)])
-    if not supervised():
-        return when_available(lambda: check_services(settings, queues))
     try:
         return when_available(lambda: check_services(settings, queues))
     except (TopologyMismatch, ConfigError, Unavailable) as error:
+        if not supervised():
+            raise
         tell_status(f"not started, systemd tries again: {error}")
         raise error if isinstance(error, Unavailable) else Unavailable(str(error)) from error
 

@@ -6,14 +6,14 @@ import socket
 import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from pathlib import Path
 from typing import Final
 
 from notify.config import Settings
-from notify.config.platform import in_container
+from notify.config.platform import in_container, sqlite_file
 from notify.errors import Unavailable
 from notify.ledger import SharedRedis
 from notify.ledger.archive_uses import NOTE_EVERY, ArchiveUses
+from notify.loop.threads import background_thread
 
 _RETRY_AFTER: Final = 5.0
 _STOP_TIMEOUT: Final = 0.5
@@ -21,10 +21,9 @@ _STOP_TIMEOUT: Final = 0.5
 
 def archive_identity(url: str) -> str:
     """A hash that is equal for all URLs of one archive. Raises ``StoreUnavailable``."""
-    scheme, _, name = url.partition(":///")
-    if scheme == "sqlite":
+    if file := sqlite_file(url):
         # The file may not exist yet. Containers have host names of their own, also on one volume.
-        path = Path(name.partition("?")[0]).resolve()
+        path = file.resolve()
         folder = next(each for each in path.parents if os.access(each, os.F_OK))
         host, found = "" if in_container() else socket.gethostname(), folder.stat()
         facts = f"{host} {found.st_dev} {found.st_ino} {path.relative_to(folder)}"
@@ -52,10 +51,5 @@ def announcing_archive(settings: Settings, process: str) -> Iterator[None]:
             with suppress(Unavailable):
                 uses.forget(name)
 
-    thread = threading.Thread(target=announce, name="archive's note", daemon=True)
-    thread.start()
-    try:
+    with background_thread("archive's note", announce, stop, _STOP_TIMEOUT):
         yield
-    finally:
-        stop.set()
-        thread.join(_STOP_TIMEOUT)

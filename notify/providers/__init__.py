@@ -3,10 +3,11 @@
 Over HTTP, ``http_provider`` builds the request that a profile in ``profiles/`` describes, ``http``
 sends it, and ``answers`` maps the response to an outcome. ``placeholders`` fills the request, and
 ``email_requests`` and ``push_requests`` supply the parts of an email or a push notification, which
-``web_push`` encrypts for a browser. For mail servers, ``mail_message`` writes the message, ``smtp``
-sends it, and ``smtp_replies`` maps the replies. Both use ``redaction`` to remove personal data and
-secrets from what the other side said. What a vendor reports later is read by ``receipts`` and
-``bounces``; ``smtp_reports`` gives the replies that they quote the same meaning.
+``web_push`` encrypts for a browser. For mail servers, ``mail_message`` writes the message with
+``mime_bytes``, ``smtp`` sends it, and ``smtp_replies`` maps the replies. Both use ``redaction`` to
+remove personal data and secrets from what the other side said. What a vendor reports later is read
+by ``receipts`` and ``bounces``; ``smtp_reports`` gives the replies that they quote the same
+meaning.
 
 Touches gateways and webhook receivers (pycurl), mail servers (``smtplib``), attachment files, and
 the endpoints, files or commands that supply tokens. It also uses certifi, cryptography, idna,

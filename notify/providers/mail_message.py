@@ -31,11 +31,9 @@ from notify.core.media_types import outgoing_type
 from notify.core.notification import Notification, has_control
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure
 from notify.errors import ConfigError
+from notify.providers.mime_bytes import as_bytes, set_text
 from notify.recipients.copies import copies_of
 
-_MAX_LINE: Final = 998
-# RFC 2045: the longest line that no server or relay will break.
-_MAX_SAFE_LINE: Final = 76
 # The limits for a header's text and a piece of a file name leave room for the rest of the line.
 _MAX_PLAIN_HEADER: Final = 60
 _MAX_NAME_PIECE: Final = 48
@@ -43,7 +41,6 @@ _PLAIN: Final = re.compile(r"[!-~]+(?: [!-~]+)*")
 _PLAIN_NAME: Final = re.compile(r"(?:[ !#-~](?<![\\%]))+")
 _NOT_IN_ADDRESSES: Final = re.compile(r'[<>,;:"()\\]|=\?')
 _ATOMS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~ -]+")
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 
 
 class SenderSettings(Protocol):
@@ -221,7 +218,7 @@ class MailComposer:
                 message[name] = value
         # A relay that encoded the texts on their way would break a signature (RFC 6376, 5.3).
         self._add_content(message, email, eight_bit=eight_bit and self._dkim is None)
-        content = message.as_bytes()
+        content = as_bytes(message)
         if self._dkim is not None:
             content = self._dkim.sign(content)
         return Mail(
@@ -246,13 +243,13 @@ class MailComposer:
         boundary = f"=_{notification.digest}"
         html = MIMEPart(policy=_POLICY) if notification.body else message
         if notification.html:
-            _set_text(html, notification.html, "html", eight_bit=eight_bit)
+            set_text(html, notification.html, "html", eight_bit=eight_bit)
             if images:
                 html.make_related(boundary=f"{boundary}.1")
                 for image in images:
                     html.attach(image)
         if notification.body:
-            _set_text(message, notification.body, "plain", eight_bit=eight_bit)
+            set_text(message, notification.body, "plain", eight_bit=eight_bit)
             if notification.html:
                 message.make_alternative(boundary=f"{boundary}.2")
                 message.attach(html)
@@ -263,7 +260,7 @@ class MailComposer:
 
 
 class _HeadersAsGiven(Compat32):
-    """Writes headers as they are given here: encoded, and folded where they may be.
+    """Keeps headers as they are given here: encoded, and folded where they may be.
 
     ``email.policy.SMTP`` reads each one anew and folds what it understood. In supported versions of
     Python an encoded word in a subject or in the name of a file becomes a header of its own
@@ -273,9 +270,6 @@ class _HeadersAsGiven(Compat32):
 
     linesep = "\r\n"
     content_manager = raw_data_manager
-
-    def fold_binary(self, name: str, value: str) -> bytes:
-        return f"{name}: {value}{self.linesep}".encode()
 
 
 _POLICY: Final = _HeadersAsGiven()
@@ -345,19 +339,6 @@ def _filename(name: str) -> str:
     # RFC 2231, section 4.1: the charset stands in the first piece.
     pieces[0] = f"utf-8''{pieces[0]}"
     return ";\r\n ".join(f"filename*{number}*={piece}" for number, piece in enumerate(pieces))
-
-
-def _set_text(part: MIMEPart, text: str, subtype: str, *, eight_bit: bool) -> None:
-    """Set the part's content, in a transfer encoding that no server will need to change."""
-    text = text.replace("\r\n", "\n").replace("\r", "\n")
-    longest = max(map(len, text.encode().split(b"\n")))
-    encoding = "base64"
-    if not _CONTROL.search(text):
-        if text.isascii():
-            encoding = "7bit" if longest <= _MAX_SAFE_LINE else "base64"
-        elif eight_bit and longest <= _MAX_LINE:
-            encoding = "8bit"
-    part.set_content(text, subtype=subtype, cte=encoding)
 
 
 def _encode_header(name: str, text: str) -> str:

@@ -3,6 +3,9 @@
 A mail reuses a pooled connection if that still responds, and opens a new one otherwise. One
 deadline covers everything: name lookup, connecting, TLS, login, and a server that sends or reads
 only a byte at a time.
+
+If the server offers PIPELINING (RFC 2920), the commands before the content travel together, so a
+mail takes two round trips instead of five. The content is written only after all their replies.
 """
 
 import errno
@@ -13,9 +16,9 @@ import socket
 import ssl
 import weakref
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import suppress
 from datetime import UTC, datetime
 from threading import Lock, Thread
 from time import monotonic
@@ -50,6 +53,9 @@ MAX_IDLE: Final = 60.0
 _MAX_REPLY: Final = 100_000
 # A chunk fits one TLS record, so that Python's timeout covers all of it.
 _CHUNK: Final = 16_384
+_Command = tuple[SmtpStage, str]
+_PROBE: Final = SmtpStage.CONNECT, "rset"
+_DATA: Final = SmtpStage.DATA, "DATA"
 
 
 class MailProvider:
@@ -76,15 +82,23 @@ class MailProvider:
             headers = self._profile.headers_for(notification.id, receipts_to)
         # A reply can quote these only once the mail has been composed.
         recipient = subject = ""
+
+        def hand_over(connection: SmtpConnection) -> Receipt:
+            nonlocal recipient, subject
+            eight_bit = connection.has_extn("8bitmime")
+            email = self._composer.prepare(notification, headers)
+            if email.copies and not connection.takes_utf8_addresses:
+                email = email.with_ascii_copies()
+            mail = self._composer.write(email, datetime.now(UTC), eight_bit=eight_bit)
+            recipient, subject = mail.recipient, notification.subject or ""
+            code, text, refused_copies = connection.deliver(mail)
+            left_out = (*email.left_out, *(_left_out(*each) for each in refused_copies.items()))
+            return Receipt(
+                provider=self.name, provider_id=queue_id(text), code=str(code), left_out=left_out
+            )
+
         try:
-            with self._pool.connection(deadline) as connection:
-                eight_bit = connection.has_extn("8bitmime")
-                email = self._composer.prepare(notification, headers)
-                if email.copies and not connection.takes_utf8_addresses:
-                    email = email.with_ascii_copies()
-                mail = self._composer.write(email, datetime.now(UTC), eight_bit=eight_bit)
-                recipient, subject = mail.recipient, notification.subject or ""
-                code, text, refused_copies = connection.deliver(mail)
+            return self._pool.lend(hand_over, deadline)
         except SmtpRefusal as refused:
             failure = refusal(
                 refused.stage, refused.code, refused.text, recipient=recipient, subject=subject
@@ -96,10 +110,6 @@ class MailProvider:
             private = private_to(notification, (*refused.secrets, recipient, token))
             failure.answer = excerpt(readable(refused.text).encode(), private)
             raise failure from None
-        left_out = (*email.left_out, *(_left_out(*each) for each in refused_copies.items()))
-        return Receipt(
-            provider=self.name, provider_id=queue_id(text), code=str(code), left_out=left_out
-        )
 
 
 def _left_out(address: str, refused: "SmtpRefusal") -> LeftOut:
@@ -124,6 +134,10 @@ class SmtpRefusal(Exception):
         self.stage = stage
         self.code = code
         self.text = text if isinstance(text, str) else text.decode(errors="replace")
+
+
+class _Stale(Exception):
+    """A connection that has been used before no longer responds. Nothing was handed over."""
 
 
 class SmtpPool:
@@ -159,19 +173,28 @@ class SmtpPool:
         # In a garbage cycle, a socket could be finalized before the connection that closes it.
         weakref.finalize(self, _close_all, self._idle).atexit = False
 
-    @contextmanager
-    def connection(self, seconds: float) -> Iterator["SmtpConnection"]:
-        """Lend an open connection. Opening and using it must end within ``seconds``.
+    def lend(self, use: Callable[["SmtpConnection"], Receipt], seconds: float) -> Receipt:
+        """Call ``use`` with an open connection. Opening and using it must end within ``seconds``.
 
         If the connection fails, this raises ``TemporaryFailure`` when the mail was surely not
         taken, and ``UnknownOutcome`` when it may have been. A refusal raises ``SmtpRefusal``.
         """
         ends = monotonic() + seconds
-        connection = self._take(ends)
+        if idle := self._take_idle():
+            idle.ends = ends
+            with suppress(_Stale):
+                return self._lend(idle, use)
+        new = SmtpConnection(self._settings, self._tls, self._helo_name, ends, self._tokens)
+        return self._lend(new, use)
+
+    def _lend(
+        self, connection: "SmtpConnection", use: Callable[["SmtpConnection"], Receipt]
+    ) -> Receipt:
+        ends = connection.ends
         try:
             if connection.sock is None:
                 connection.open()
-            yield connection
+            return use(connection)
         except OSError as error:
             # smtplib wraps the socket's error in one of its own, which may quote the server.
             cause = error.__context__ if isinstance(error.__context__, OSError) else error
@@ -189,8 +212,7 @@ class SmtpPool:
             else:
                 connection.close()
 
-    def _take(self, ends: float) -> "SmtpConnection":
-        """Return an idle connection that still responds, or else a new, unopened one."""
+    def _take_idle(self) -> "SmtpConnection | None":
         if self._pid != os.getpid():
             # After a fork, the pooled connections belong to the parent. Only our copies close.
             _close_all(self._idle)
@@ -198,12 +220,7 @@ class SmtpPool:
         with self._lock:
             while self._idle and monotonic() - self._idle[0].idle_since > MAX_IDLE:
                 self._idle.popleft().close()
-            idle = self._idle.pop() if self._idle else None
-        if idle is not None:
-            if idle.probe(ends):
-                return idle
-            idle.close()
-        return SmtpConnection(self._settings, self._tls, self._helo_name, ends, self._tokens)
+            return self._idle.pop() if self._idle else None
 
 
 class SmtpConnection(OwnSocketSMTP):
@@ -291,21 +308,6 @@ class SmtpConnection(OwnSocketSMTP):
 
         return self.auth("XOAUTH2", answer)
 
-    def probe(self, ends: float) -> bool:
-        """Probe an idle connection with RSET, and set its new deadline.
-
-        The probe gets half of the time, so that a silently dead connection leaves time for a new
-        one.
-        """
-        self.ends = (monotonic() + ends) / 2
-        self.stage = SmtpStage.CONNECT
-        try:
-            alive = self.rset()[0] == 250
-        except OSError:
-            return False
-        self.ends = ends
-        return alive
-
     @property
     def takes_utf8_addresses(self) -> bool:
         """RFC 6531 requires servers with SMTPUTF8 to offer 8BITMIME too."""
@@ -315,23 +317,75 @@ class SmtpConnection(OwnSocketSMTP):
         """Send one mail. Return the code and text of the final reply, and the refused copies.
 
         Raises ``PermanentFailure`` if the server's capabilities rule the mail out, and otherwise
-        ``SmtpRefusal`` or ``OSError``.
+        ``SmtpRefusal``, ``OSError`` or ``_Stale``.
         """
         options = self._mail_parameters(mail)
         self.reusable = False
-        self.stage = SmtpStage.MAIL
-        self._check(self.docmd("MAIL", f"FROM:<{mail.sender}>{options}"))
-        self.stage = SmtpStage.RCPT
-        self._check(self.docmd("RCPT", f"TO:<{mail.recipient}>"))
-        refused_copies = self._add_copies(mail.copies)
-        self.stage = SmtpStage.DATA
-        try:
-            reply = self.data(mail.content)
-        except smtplib.SMTPDataError as error:
-            raise self._refusal(error.smtp_code, error.smtp_error) from None
-        self._check(reply)
+        commands = [
+            *([_PROBE] if self.idle_since else []),
+            (SmtpStage.MAIL, f"MAIL FROM:<{mail.sender}>{options}"),
+            (SmtpStage.RCPT, f"RCPT TO:<{mail.recipient}>"),
+        ]
+        refused_copies = {}
+        if mail.copies:
+            # No copy may go out if the recipient is refused, so the copies wait for that reply.
+            self._ask(commands)
+            refused_copies = self._add_copies(mail.copies)
+            self._ask([_DATA])
+        else:
+            self._ask([*commands, _DATA])
+        # RFC 5321, 4.5.2. The content begins with a header, and has CRLF after each line.
+        self.send(mail.content.replace(b"\n.", b"\n..") + b".\r\n")
+        self._check(reply := self.getreply())
         self.reusable = True
         return reply[0], reply[1].decode(errors="replace"), refused_copies
+
+    def _ask(self, commands: list[_Command]) -> None:
+        """Send the commands, together if the server allows it. The first refusal is raised."""
+        if any("\r" in line or "\n" in line for _, line in commands):
+            raise ValueError("a command must be one line")
+        for group in [commands] if self.has_extn("pipelining") else [[each] for each in commands]:
+            unsent = "".join(f"{line}\r\n" for _, line in group)
+            for position, command in enumerate(group, 1):
+                self.stage = command[0]
+                if command is _PROBE:
+                    self._probe(unsent)
+                else:
+                    code, text = self._exchange(unsent)
+                    if not (code == 354 if command is _DATA else code // 100 == 2):
+                        refused = self._refusal(code, text)
+                        self._skip_replies(group[position:])
+                        raise refused
+                unsent = ""
+
+    def _exchange(self, unsent: str) -> tuple[int, bytes]:
+        if unsent:
+            self.send(unsent)
+        return self.getreply()
+
+    def _probe(self, unsent: str) -> None:
+        """Raises ``_Stale`` unless RSET succeeds.
+
+        It gets half of the time, so that a silently dead connection leaves time for a new one.
+        """
+        ends, self.ends = self.ends, (monotonic() + self.ends) / 2
+        try:
+            if self._exchange(unsent)[0] != 250:
+                raise _Stale
+        except OSError:
+            raise _Stale from None
+        self.ends = ends
+
+    def _skip_replies(self, commands: Sequence[_Command]) -> None:
+        """Read the replies to the commands behind a refused one. They change nothing about it.
+
+        A server may answer 354 all the same. Closing the connection then ends that mail unsent.
+        """
+        try:
+            for stage, _ in commands:
+                self.reusable = self.reusable and is_reusable_after(stage, self.getreply()[0])
+        except OSError:
+            self.reusable = False
 
     def _add_copies(self, addresses: Sequence[str]) -> dict[str, SmtpRefusal]:
         """Name each copy to the server, and return its refusals by address.

@@ -1,10 +1,11 @@
 """Derives the text part of an email from its HTML."""
 
 import re
-from html.parser import HTMLParser
 from typing import Final
 
-_NOT_SHOWN: Final = frozenset(("script", "style", "template", "title"))
+from notify.templates.html_tokens import attributes, tokens
+
+_NOT_SHOWN: Final = frozenset(("template", "title"))
 _HIDDEN: Final = re.compile(r"(?:^|[;\s])display\s*:\s*none", re.IGNORECASE)
 _VOID: Final = frozenset(
     "area base br col embed hr img input link meta source track wbr".split()  # noqa: SIM905
@@ -16,20 +17,36 @@ _BREAKS: Final = {
     **dict.fromkeys(("blockquote", "dl", "hr", "ol", "p", "pre", "ul"), 2),
     **dict.fromkeys(("h1", "h2", "h3", "h4", "h5", "h6"), 2),
 }
-_SPACES: Final = re.compile(r"[ \t\r\n\f\u00a0]+")
+_EMPTY_LINES: Final = re.compile(r"\n\n\n+")
+_SCHEME: Final = re.compile(r"(?:mailto|tel):([^?]*)")
 
 
 def html_to_text(html: str) -> str:
     """The visible text, with the target of each link in parentheses after its label."""
     writer = _TextWriter()
-    writer.feed(html)
-    writer.close()
-    return re.sub(r"\n{3,}", "\n\n", "".join(writer.parts)).strip()
+    for text, tag, source in tokens(html):
+        if text:
+            writer.text(text)
+        if tag.startswith("/"):
+            writer.end(tag[1:])
+        elif tag:
+            writer.start(tag, source)
+            if source == "/" or source.endswith((" /", '"/', "'/")):
+                writer.end(tag)
+    return _EMPTY_LINES.sub("\n\n", "".join(writer.parts)).strip()
 
 
-class _TextWriter(HTMLParser):
+def _is_hidden(source: str) -> bool:
+    """Whether these attributes hide their element. Most need not be parsed to tell."""
+    lower = source.lower()
+    if "hidden" not in lower and "none" not in lower:
+        return False
+    values = attributes(source)
+    return "hidden" in values or _HIDDEN.search(values.get("style", "")) is not None
+
+
+class _TextWriter:
     def __init__(self) -> None:
-        super().__init__()
         self.parts: list[str] = []
         # White space is written only once more text follows.
         self._pending = ""
@@ -41,24 +58,23 @@ class _TextWriter(HTMLParser):
         self._bullet = ""
         self._preformatted = False
 
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        values = {name: value or "" for name, value in attrs}
+    def start(self, tag: str, source: str) -> None:
         if self._hidden:
             self._hidden += [tag] if tag == self._hidden[0] else []
-        elif tag in _NOT_SHOWN or "hidden" in values or _HIDDEN.search(values.get("style", "")):
+        elif tag in _NOT_SHOWN or _is_hidden(source):
             self._hidden += [] if tag in _VOID else [tag]
         else:
             self._separate(tag)
-            self._open(tag, values)
+            self._open(tag, source)
 
-    def _open(self, tag: str, values: dict[str, str]) -> None:
+    def _open(self, tag: str, source: str) -> None:
         match tag:
             case "a":
-                self._link = values.get("href", "").strip(), len(self.parts)
+                self._link = attributes(source).get("href", "").strip(), len(self.parts)
             case "br":
                 self._pending = "\n\n" if "\n" in self._pending else "\n"
             case "img":
-                self.handle_data(f" {values.get('alt', '')} ")
+                self.text(f" {attributes(source).get('alt', '')} ")
             case "li" if self._lists and self._lists[-1] is not None:
                 self._lists[-1] += 1
                 self._bullet = f"{self._lists[-1]}. "
@@ -69,7 +85,7 @@ class _TextWriter(HTMLParser):
             case "pre":
                 self._preformatted = True
 
-    def handle_endtag(self, tag: str) -> None:
+    def end(self, tag: str) -> None:
         if self._hidden:
             if tag == self._hidden[0]:
                 self._hidden.pop()
@@ -85,17 +101,22 @@ class _TextWriter(HTMLParser):
             self._preformatted = False
         self._separate(tag)
 
-    def handle_data(self, data: str) -> None:
+    def text(self, data: str) -> None:
         if self._hidden:
             return
         if self._preformatted:
             self._write(data)
             return
-        for number, word in enumerate(_SPACES.split(data)):
-            if number:
-                self._pending = self._pending or " "
-            if word:
-                self._write(word)
+        # Replacing is many times as fast as a regular expression.
+        for space in "\t\r\n\f\u00a0":
+            data = data.replace(space, " ")
+        if data.startswith(" "):
+            self._pending = self._pending or " "
+        if words := data.strip(" "):
+            while "  " in words:
+                words = words.replace("  ", " ")
+            self._write(words)
+            self._pending = " " if data.endswith(" ") else ""
 
     def _separate(self, tag: str) -> None:
         if tag in ("td", "th"):
@@ -110,7 +131,7 @@ class _TextWriter(HTMLParser):
 
     def _write_target(self, href: str, start: int) -> None:
         label = "".join(self.parts[start:]).strip()
-        target = re.sub(r"^(?:mailto|tel):([^?]*).*", r"\1", href)
+        target = named[1] if (named := _SCHEME.match(href)) else href
         if target and not target.startswith("#") and not label.endswith(target):
             following, self._pending = (self._pending, " ") if label else ("", self._pending)
             self._write(f"({target})" if label else target)

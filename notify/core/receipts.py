@@ -1,7 +1,7 @@
 """Delivery receipts: what a provider says about a notification after accepting it."""
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Final, get_type_hints
@@ -80,7 +80,8 @@ _TYPES: Final = get_type_hints(DeliveryReceipt)
 
 def encode_receipt(receipt: DeliveryReceipt) -> Message:
     """Builds the message for the exchange ``notify.receipts``."""
-    values = {k: v for k, v in asdict(receipt).items() if v or k not in OPTIONAL_FIELDS}
+    fields = ((name, getattr(receipt, name)) for name in _TYPES)
+    values = {name: value for name, value in fields if value or name not in OPTIONAL_FIELDS}
     return Message(
         body=json.dumps({"v": VERSION, **values}, default=datetime.isoformat).encode(),
         headers={},

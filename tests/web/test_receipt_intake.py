@@ -6,6 +6,7 @@ import json
 import sys
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -249,3 +250,18 @@ def test_a_mail_server_pipes_a_bounce(site: Deployment, monkeypatch: pytest.Monk
     for broker in (f"amqp://a:b@{NOWHERE}/n", "no URL"):
         monkeypatch.setitem(site.environ, "NOTIFY_BROKER_URLS", broker)
         assert pipe(report) == (75, "")
+
+
+def test_concurrent_requests_get_their_own_answers_once_their_receipts_are_queued(
+    site: Deployment,
+) -> None:
+    url = url_of(site, "sms", "texts")
+
+    def report(number: int) -> int:
+        event = DELIVERED | {"id": f"g-{number}", "padding": "x" * 5000 * (number % 2)}
+        return post(url, data="{" if number % 5 == 0 else json.dumps(event)).status_code
+
+    with ThreadPoolExecutor(16) as pool:
+        assert [*pool.map(report, range(100))] == [400, 200, 200, 200, 200] * 20
+    wanted = [f"g-{number}" for number in range(100) if number % 5]
+    assert sorted(each.provider_id for each in queued(site)) == sorted(wanted)

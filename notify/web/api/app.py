@@ -52,8 +52,10 @@ def build_api(services: Services) -> FastAPI:
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     app.state.services = services
-    app.state.group_commit = GroupCommit(services)
+    app.state.group_commit = GroupCommit()
+    # Routes are tried in this order, so the busiest come first.
     app.include_router(sending.router)
+    app.include_router(receipts.router)
     app.include_router(alertmanager.router)
     app.include_router(tracking.router)
     app.include_router(templates.router)
@@ -62,7 +64,6 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())
-    app.include_router(receipts.router)
     app.include_router(preferences.router)
     app.include_router(inbox.browser_router)
     app.include_router(inbox.preflight_router)

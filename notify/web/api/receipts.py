@@ -6,17 +6,21 @@ are also applied in Redis at once, so that they work while the archiver is down.
 """
 
 import logging
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter, FastAPI, Request, Response
 from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import JSONResponse, PlainTextResponse
+from fastapi.routing import APIRoute
 
 from notify.broker import Outgoing
+from notify.broker.publisher import publish_outcome
 from notify.broker.topology import RECEIPTS
-from notify.config import AnyProvider
+from notify.config import AnyProvider, Settings
 from notify.config.profiles import ReceiptSpec
 from notify.config.receipts import ReceiptScope
 from notify.core.receipts import DeliveryReceipt, encode_receipt
@@ -30,26 +34,47 @@ from notify.errors import (
     Unavailable,
 )
 from notify.providers.receipt_signatures import VendorRequest
-from notify.providers.receipts import answer_handshake, authorize, read_events, read_receipt
+from notify.providers.receipts import (
+    IgnoredEvent,
+    answer_handshake,
+    authorize,
+    read_events,
+    read_receipt,
+)
 from notify.providers.replies import read_reply
 from notify.telemetry.logs import recurring
 from notify.web.api.body_limits import RECEIPT_LIMITS
 from notify.web.api.json_outline import outline_of
 from notify.web.api.problems import ProblemError
-from notify.web.services import Services, ServicesDep
+from notify.web.services import Services
 
 log = logging.getLogger(__name__)
-router = APIRouter(include_in_schema=False, max_body_size=RECEIPT_LIMITS.size)
 
 # Seconds. Twilio and SNS wait 15 for an answer, and Twilio repeats a request only within them.
 _CONFIRM_TIMEOUT: Final = 4.0
 # A 401 must name a scheme (RFC 9110, 15.5.2). With "Basic", some providers would repeat at once.
 _CHALLENGE: Final = {"WWW-Authenticate": "URL-Token"}
+# A body up to this many bytes is read on the event loop, which is quicker than passing it on.
+_SMALL_BODY: Final = 4096
+
+
+class _PlainRoute(APIRoute):
+    """Calls ``async def endpoint(request) -> Response`` without resolving any parameters."""
+
+    def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
+        return self.endpoint
+
+
+router = APIRouter(
+    include_in_schema=False, max_body_size=RECEIPT_LIMITS.size, route_class=_PlainRoute
+)
 
 
 @router.api_route("/receipts/{name}/{token}", methods=["GET", "POST"])
-async def take_receipts(name: str, token: str, request: Request, services: ServicesDep) -> Response:
+async def take_receipts(request: Request) -> Response:
     """Answers 200 also for a repeat or an unknown id, or the vendor would go on sending it."""
+    services: Services = request.app.state.services
+    name, token = request.path_params["name"], request.path_params["token"]
     settings, query = services.settings, request.scope["query_string"].decode("latin-1")
     # A stranger must not be able to invent labels, or to write into the log.
     names = {each.name for channel in settings.channels.values() for each in channel.providers}
@@ -70,7 +95,7 @@ async def take_receipts(name: str, token: str, request: Request, services: Servi
         )
         if (challenge := answer_handshake(sent, provider, spec)) is not None:
             return PlainTextResponse(challenge)
-        await run_in_threadpool(_publish, services, sent, scope, provider, spec)
+        await _take(request.app, sent, scope, provider, spec)
     except ForgedReceipt as error:
         # Postmark stops retrying after a 403, but not after a 401.
         response = (
@@ -87,40 +112,67 @@ async def take_receipts(name: str, token: str, request: Request, services: Servi
     return (PlainTextResponse if isinstance(spec.answer, str) else JSONResponse)(spec.answer)
 
 
-def _publish(
-    services: Services,
+async def _take(
+    app: FastAPI,
     request: VendorRequest,
     scope: ReceiptScope,
     provider: AnyProvider,
     spec: ReceiptSpec,
 ) -> None:
     """Returns when all receipts in the request are confirmed, and counts its events."""
-    if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
-        raise ProblemError("too-large", f"the body has more than {exceeded}")
-    events = read_events(request, provider, spec)
-    now = request.received_at
-    results = [
-        read_reply(event, provider, scope, services.settings, now)
-        or read_receipt(event, spec, scope, now)
-        for event in events
-    ]
-    replies = [each for each in results if isinstance(each, Reply)]
-    messages = [encode_receipt(each) for each in results if isinstance(each, DeliveryReceipt)]
-    messages += map(encode_reply, replies)
+    services = app.state.services
+    read = partial(_read, services.settings, request, scope, provider, spec)
+    # SNS's certificates and confirmations need requests of our own.
+    is_quick = len(request.body) <= _SMALL_BODY and spec.format != "sns"
+    results = read() if is_quick else await run_in_threadpool(read)
     # This comes first because some vendors do not repeat a reply that RabbitMQ fails to take.
-    with suppress(LedgerUnavailable):
-        for reply in replies:
-            services.stores.suppressions.apply_reply(reply)
-    if len(messages) == 1:  # ``publish_many`` would take a connection for each request
-        services.stores.publisher.publish(RECEIPTS, messages[0], timeout=_CONFIRM_TIMEOUT)
-    else:
-        items = (Outgoing(key=None, exchange=RECEIPTS, message=each) for each in messages)
-        for published in services.stores.publisher.publish_many(items, timeout=_CONFIRM_TIMEOUT):
-            if published.error is not None:
-                raise published.error
+    if replies := [each for each in results if isinstance(each, Reply)]:
+        await run_in_threadpool(_apply_replies, services, replies)
+    if events := [each for each in results if not isinstance(each, IgnoredEvent)]:
+        kind = RECEIPTS, scope.channel, scope.provider
+        await app.state.group_commit.join(kind, events, partial(_publish, services))
     for result in results:
         if isinstance(result, Reply):
             state = "stop" if result.stop else "start"
         else:
             state = result.state if isinstance(result, DeliveryReceipt) else result
         services.metrics.receipt_events.labels(scope.channel, scope.provider, state).inc()
+
+
+def _read(
+    settings: Settings,
+    request: VendorRequest,
+    scope: ReceiptScope,
+    provider: AnyProvider,
+    spec: ReceiptSpec,
+) -> list[DeliveryReceipt | Reply | IgnoredEvent]:
+    if exceeded := RECEIPT_LIMITS.exceeded_by(outline_of(request.body)):
+        raise ProblemError("too-large", f"the body has more than {exceeded}")
+    now = request.received_at
+    return [
+        read_reply(event, provider, scope, settings, now) or read_receipt(event, spec, scope, now)
+        for event in read_events(request, provider, spec)
+    ]
+
+
+def _apply_replies(services: Services, replies: Iterable[Reply]) -> None:
+    with suppress(LedgerUnavailable):
+        for reply in replies:
+            services.stores.suppressions.apply_reply(reply)
+
+
+def _publish(services: Services, requests: Iterable[Iterable[DeliveryReceipt | Reply]]) -> None:
+    """Raises unless all events are confirmed. The vendor then repeats them, which does no harm."""
+    messages = [
+        encode_reply(each) if isinstance(each, Reply) else encode_receipt(each)
+        for events in requests
+        for each in events
+    ]
+    if len(messages) == 1:  # ``publish_many`` needs a connection to itself
+        services.stores.publisher.publish(RECEIPTS, messages[0], timeout=_CONFIRM_TIMEOUT)
+        return
+    items = (Outgoing(key=None, exchange=RECEIPTS, message=each) for each in messages)
+    for published in services.stores.publisher.publish_many(items, timeout=_CONFIRM_TIMEOUT):
+        services.metrics.publishes.labels(publish_outcome(published.error)).inc()
+        if published.error is not None:
+            raise published.error

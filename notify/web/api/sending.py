@@ -1,6 +1,7 @@
 """``POST /v1/notifications``, and its batch."""
 
 import math
+from functools import partial
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
@@ -12,6 +13,7 @@ from notify.intake.accepting import Submission
 from notify.intake.permissions import full_id, id_from_text
 from notify.ledger.admissions import Allowance
 from notify.web.api.accepting import (
+    accept_all,
     accept_in_groups,
     batch_answer,
     rate_headers,
@@ -89,7 +91,11 @@ async def send_notification(new: NewNotification, request: Request) -> Response:
         else:
             submission = submit_new(*arguments)
         acceptance.id = submission.id
-        headers = _report_rate(request, await state.group_commit.accept(key, submission))
+        # Only notifications of one key and one queue are grouped, so that urgent ones never wait
+        # for normal ones, and a queue in trouble holds up no other.
+        note, commit = submission.admission, partial(accept_all, state.services, key)
+        kind = key, note.channel, note.priority, submission.schedule is None
+        headers = _report_rate(request, await state.group_commit.join(kind, submission, commit))
         accepted = single_answer(submission)
     return Response(
         accepted.model_dump_json(),

@@ -15,7 +15,7 @@ from typing import Any, Final
 from sqlalchemy import Connection, delete, func, select, update
 
 from notify.archive.columns import instant, micros
-from notify.archive.database import Database, insert_rows
+from notify.archive.database import Database, among, insert_rows
 from notify.archive.schema import CALLBACKS, NOTIFICATIONS
 from notify.core.callbacks import OptOutReason, callback_for, is_reported, opt_out_callback_for
 from notify.core.consent import OPTED_OUT
@@ -99,10 +99,10 @@ def finish_callbacks(
     """Mark the ``published`` rows and delete the ``dropped`` ones, in one transaction."""
     seq = CALLBACKS.c.seq
     with database.writing() as connection:
-        connection.execute(
-            update(CALLBACKS).where(seq.in_(published)).values(published_at=micros(now))
-        )
-        connection.execute(delete(CALLBACKS).where(seq.in_(dropped)))
+        mark = update(CALLBACKS).where(among(connection, seq, published))
+        connection.execute(mark.values(published_at=micros(now)))
+        if dropped:
+            connection.execute(delete(CALLBACKS).where(among(connection, seq, dropped)))
 
 
 def oldest_waiting_callbacks(database: Database) -> dict[str, datetime]:

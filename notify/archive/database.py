@@ -7,7 +7,7 @@ import re
 import sqlite3
 import stat
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from operator import itemgetter
@@ -17,10 +17,13 @@ from typing import Any, Final, TypeAlias
 from sqlalchemy import (
     JSON,
     URL,
+    BigInteger,
     ColumnElement,
     Connection,
     Engine,
+    Integer,
     Table,
+    TableValuedAlias,
     Text,
     any_,
     cast,
@@ -31,6 +34,7 @@ from sqlalchemy import (
     literal,
     make_url,
     select,
+    update,
 )
 from sqlalchemy.dialects import postgresql
 from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
@@ -39,6 +43,7 @@ from notify.archive import migrations
 from notify.archive.migrations import additions, downgrades
 from notify.archive.schema import METADATA
 from notify.archive.sqlalchemy_internals import write_hints
+from notify.archive.subscriptions import Subscriptions
 from notify.compat.archive.tables import kept_tables
 from notify.errors import QueryTimeout, StoreUnavailable
 from notify.telemetry.logs import event as fields
@@ -119,6 +124,9 @@ class Database:
             shared = source._engine if isinstance(source, Database) else None
             self._engine: Engine = shared or make_engine(self.url)
             self._writer = self._engine.execution_options(**{_WRITES: True})
+        self.subscriptions: Subscriptions = (
+            source.subscriptions if isinstance(source, Database) else Subscriptions()
+        )
 
     def create(self) -> None:
         """Create or migrate the tables in one transaction. Many processes may call this at once."""
@@ -247,18 +255,20 @@ def chunks(values: Collection[Any]) -> list[list[Any]]:
 
 
 def among(
-    connection: Connection, texts: ColumnElement[Any], values: Collection[str]
+    connection: Connection, keys: ColumnElement[Any], values: Collection[str] | Collection[int]
 ) -> ColumnElement[bool]:
-    """Like ``texts.in_(values)``, but with one parameter, which is much cheaper for thousands."""
+    """Like ``keys.in_(values)``, but with one parameter, which is much cheaper for thousands."""
     array = literal(json.dumps([*values]), Text)
     if connection.dialect.name == "sqlite":
-        return texts.in_(select(func.json_each(array).table_valued("value")))
+        return keys.in_(select(func.json_each(array).table_valued("value")))
+    element: ColumnElement[Any] = func.json_array_elements_text(cast(array, JSON))
+    if isinstance(keys.type, Integer):
+        element = cast(element, BigInteger)
     # As an array it is looked up in the index, whatever the planner thinks of the table's size.
-    listed = select(func.json_array_elements_text(cast(array, JSON))).scalar_subquery()
-    return texts == any_(func.array(listed))
+    return keys == any_(func.array(select(element).scalar_subquery()))
 
 
-# Inserting many rows.
+# Writing many rows.
 
 
 def insert_rows(connection: Connection, table: Table, rows: Sequence[RowValues]) -> None:
@@ -282,10 +292,30 @@ def postgresql_inserts(table: Table, rows: Sequence[RowValues]) -> Iterator[Any]
     the client more than everything else.
     """
     for content in _json_arrays(rows):
-        fields = [column(name, table.c[name].type) for name in rows[0]]
-        records = func.json_to_recordset(cast(literal(content, Text), JSON))
-        source = records.table_valued(*fields).render_derived(with_types=True)
+        source = _json_table(table, rows[0], content)
         yield postgresql.insert(table).from_select([*rows[0]], select(*source.c))
+
+
+def update_rows(connection: Connection, table: Table, rows: Sequence[RowValues]) -> None:
+    """Like ``insert_rows``, for rows that exist. Their first column is the key that finds them."""
+    if not rows:
+        return
+    key, *names = rows[0]
+    if connection.dialect.name == "sqlite":
+        assignments = ", ".join(f'"{name}" = ?' for name in names)
+        statement = f'UPDATE "{table.name}" SET {assignments} WHERE "{key}" = ?'
+        connection.exec_driver_sql(statement, [*map(itemgetter(*names, key), rows)])
+        return
+    for content in _json_arrays(rows):
+        source = _json_table(table, rows[0], content)
+        change = update(table).values({name: source.c[name] for name in names})
+        connection.execute(change.where(table.c[key] == source.c[key]))
+
+
+def _json_table(table: Table, names: Iterable[str], content: str) -> TableValuedAlias:
+    fields = [column(name, table.c[name].type) for name in names]
+    records = func.json_to_recordset(cast(literal(content, Text), JSON))
+    return records.table_valued(*fields).render_derived(with_types=True)
 
 
 def _json_arrays(rows: Sequence[RowValues]) -> Iterator[str]:

@@ -8,13 +8,14 @@ as due in the same transaction, and the archiver carries it out.
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, fields
-from typing import Any, Final
+from dataclasses import dataclass, fields, replace
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
 
 from sqlalchemy import Connection, Row, bindparam, select, update
 
 from notify.archive.columns import clean, instant, micros
-from notify.archive.database import chunks, insert_rows
+from notify.archive.database import among, insert_rows
 from notify.archive.letters import DELIVERED, DISMISSED, OPEN
 from notify.archive.schema import DEAD_LETTERS, RECEIPTS
 from notify.core.outcomes import Reason
@@ -25,7 +26,15 @@ from notify.core.settlement import awaiting_run, generation_of, settle, whom_to_
 _IDENTITY: Final = ("channel", "provider", "id", "generation", "provider_id", "state", "code")
 _FIELDS: Final = tuple(each.name for each in fields(DeliveryReceipt))
 _TIMES: Final = ("at", "received_at")
+_TEXTS: Final = tuple(
+    each.name for each in fields(DeliveryReceipt) if each.type in (str, str | None)
+)
+_get_identity: Final = attrgetter(*_IDENTITY)
+_get_fields: Final = attrgetter(*_FIELDS)
+_get_texts: Final = attrgetter(*_TEXTS)
 _MAX_TEXT: Final = 256
+# Records by id and generation.
+_Known = Mapping[str, Mapping[int, NotificationRecord]]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -38,58 +47,111 @@ class DueReceipt:
     receipt: DeliveryReceipt
 
 
-def insert_receipts(
+class _Match(NamedTuple):
+    """The columns that attach a receipt to its record."""
+
+    id: str
+    generation: int
+    due: bool
+
+
+def new_receipts(
     connection: Connection, receipts: Iterable[DeliveryReceipt]
-) -> list[dict[str, Any]]:
-    """Insert the events that are not there yet as unmatched, and return their rows."""
-    rows: dict[str, dict[str, Any]] = {}
-    for receipt in sorted(receipts, key=lambda each: each.received_at):
-        row = {
-            name: clean(str(value), _MAX_TEXT) if isinstance(value, str) else value
-            for name, value in asdict(receipt).items()
-        }
-        row |= {name: micros(row[name]) for name in _TIMES}
-        optional = [(name, row[name]) for name in OPTIONAL_FIELDS if row[name]]
-        event = ascii([row[name] for name in _IDENTITY] + optional)
-        identity = hashlib.sha256(event.encode()).hexdigest()[:32]
-        flags = {"unmatched": True, "stray": False, "due": False}
-        rows.setdefault(identity, {"identity": identity, **row, **flags})
-    known = select(RECEIPTS.c.identity).where(RECEIPTS.c.identity.in_(rows))
+) -> dict[str, DeliveryReceipt]:
+    """Return the events that are not stored yet by their identity, as they will be stored."""
+    new: dict[str, DeliveryReceipt] = {}
+    for receipt in map(_storable, sorted(receipts, key=lambda each: each.received_at)):
+        new.setdefault(_identity(receipt), receipt)
+    known = select(RECEIPTS.c.identity).where(among(connection, RECEIPTS.c.identity, new))
     for identity in connection.scalars(known).all():
-        del rows[identity]
-    insert_rows(connection, RECEIPTS, [*rows.values()])
-    return [*rows.values()]
+        del new[identity]
+    return new
 
 
-def match_receipts(
-    connection: Connection, known: Mapping[str, Mapping[int, NotificationRecord]]
+def _storable(receipt: DeliveryReceipt) -> DeliveryReceipt:
+    texts = _get_texts(receipt)
+    together = "".join(filter(None, texts))
+    if clean(together, _MAX_TEXT) == together:
+        return receipt
+    cleaned = (clean(text, _MAX_TEXT) for text in texts)
+    return replace(receipt, **dict(zip(_TEXTS, cleaned, strict=True)))
+
+
+def _identity(receipt: DeliveryReceipt) -> str:
+    """The hash that the repeats of an event share. It is a stored format."""
+    values = [str(each) if isinstance(each, str) else each for each in _get_identity(receipt)]
+    optional = [(name, value) for name in OPTIONAL_FIELDS if (value := getattr(receipt, name))]
+    return hashlib.sha256(ascii(values + optional).encode()).hexdigest()[:32]
+
+
+def insert_receipts(
+    connection: Connection, new: Mapping[str, DeliveryReceipt], known: _Known
 ) -> list[NotificationRecord]:
-    """Attach the unmatched receipts of these notifications, given by id and generation.
+    """Insert the result of ``new_receipts``, each attached to its record if that is ``known``.
 
-    Returns the records that the receipts change, which the caller must save. The dead letter of a
-    notification that has arrived after all is closed.
+    Returns the records that the receipts change, which the caller must save.
+    """
+    changed, matches = _settle_all(connection, new, known)
+    rows = []
+    for identity, receipt in new.items():
+        match = matches.get(identity)
+        row = dict(zip(_FIELDS, _get_fields(receipt), strict=True))
+        row["at"], row["received_at"] = micros(receipt.at), micros(receipt.received_at)
+        row.update(identity=identity, state=str(receipt.state), unmatched=not match, stray=False)
+        row["id"], row["generation"], row["due"] = match or (receipt.id, receipt.generation, False)
+        rows.append(row)
+    insert_rows(connection, RECEIPTS, rows)
+    return changed
+
+
+def match_receipts(connection: Connection, known: _Known) -> list[NotificationRecord]:
+    """Attach the stored, unmatched receipts of these notifications.
+
+    Returns the records that the receipts change, which the caller must save.
     """
     columns = RECEIPTS.c
     unmatched = select(RECEIPTS).where(columns.unmatched)
     if connection.execute(unmatched.limit(1)).first() is None:
         return []
-    ids = {
+    provider_ids = [provider_id for _, _, provider_id in _ids_by_provider(known)]
+    waiting = {
+        row.identity: receipt_from_row(row)
+        for keys, values in ((columns.id, [*known]), (columns.provider_id, provider_ids))
+        for row in connection.execute(unmatched.where(among(connection, keys, values)))
+    }
+    changed, matches = _settle_all(connection, waiting, known)
+    if matches:
+        attach = update(RECEIPTS).where(columns.identity == bindparam("key"))
+        rows = [{"key": identity, **match._asdict()} for identity, match in matches.items()]
+        connection.execute(attach.values(unmatched=False, stray=False), rows)
+    return changed
+
+
+def _ids_by_provider(known: _Known) -> dict[tuple[str, str | None, str], str]:
+    return {
         (each.channel, each.provider, each.provider_id): id
         for id, generations in known.items()
         for each in generations.values()
         if each.provider_id
     }
-    conditions = [columns.id.in_(chunk) for chunk in chunks(known)]
-    conditions += [columns.provider_id.in_(chunk) for chunk in chunks([key[2] for key in ids])]
-    found: dict[tuple[str, int], dict[str, DeliveryReceipt]] = defaultdict(dict)
-    for condition in conditions:
-        for row in connection.execute(unmatched.where(condition)):
-            receipt = receipt_from_row(row)
-            id = row.id or ids.get((row.channel, row.provider, row.provider_id), "")
-            if record := generation_of(receipt, known.get(id, {}).values()):
-                found[id, record.generation][row.identity] = receipt
 
-    changed, matches = [], []
+
+def _settle_all(
+    connection: Connection, unmatched: Mapping[str, DeliveryReceipt], known: _Known
+) -> tuple[list[NotificationRecord], dict[str, _Match]]:
+    """Return the records that these receipts change, and the match of each receipt that has one.
+
+    The dead letter of a notification that has arrived after all is closed.
+    """
+    ids = _ids_by_provider(known)
+    found: dict[tuple[str, int], dict[str, DeliveryReceipt]] = defaultdict(dict)
+    for identity, receipt in unmatched.items():
+        named = receipt.channel, receipt.provider, receipt.provider_id or ""
+        id = receipt.id or ids.get(named, "")
+        if record := generation_of(receipt, known.get(id, {}).values()):
+            found[id, record.generation][identity] = receipt
+
+    changed, matches = [], {}
     for (id, generation), receipts in found.items():
         before = known[id][generation]
         in_parts = any(each.part for each in receipts.values())
@@ -107,11 +169,8 @@ def match_receipts(
         awaited = after.state != before.state and awaiting_run(after) is not None
         for identity, receipt in receipts.items():
             due = closes or awaited or whom_to_suppress(receipt, after) is not None
-            matches.append({"key": identity, "id": id, "generation": generation, "due": due})
-    if matches:
-        match = update(RECEIPTS).where(columns.identity == bindparam("key"))
-        connection.execute(match.values(unmatched=False, stray=False), matches)
-    return changed
+            matches[identity] = _Match(id, generation, due)
+    return changed, matches
 
 
 def _matched_receipts(connection: Connection, record: NotificationRecord) -> list[DeliveryReceipt]:

@@ -90,7 +90,8 @@ class Store(Database):
                 found = connection.execute(select(columns.identity, columns.state).where(these))
                 erased = {row.identity for row in found if row.state == ERASED}
                 letters = [letter for letter in letters if identity(letter) not in erased]
-            save_records(connection, filter(None, map(record_of_letter, letters)))
+            records = filter(None, map(record_of_letter, letters))
+            save_records(connection, records, self.subscriptions)
         return len(new)
 
     def find(self, wanted: Filter) -> list[ArchivedLetter]:

@@ -115,6 +115,10 @@ class ArchiverOptions:
     renew_after: float = 30.0
 
 
+# Receipts are small, and a transaction has a fixed cost of about a hundred of them.
+RECEIPT_OPTIONS: Final = ArchiverOptions(batch_size=2000)
+
+
 class Archiver:
     """Keeps archiving a queue through outages of RabbitMQ and the archive, until ``stop`` is set.
 

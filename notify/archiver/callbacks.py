@@ -44,8 +44,7 @@ class CallbackRelay:
             return False
         outgoing, unwanted = [], []
         for row in rows:
-            wanted = callbacks[row.name]
-            if row.state not in wanted.events or row.channel not in wanted.channels:
+            if not callbacks[row.name].reports(row.state, row.channel):
                 unwanted.append(row.seq)
                 continue
             try:

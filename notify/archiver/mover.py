@@ -22,6 +22,7 @@ _INTERVAL: Final = 0.2
 # With a backlog, one transaction takes so many batches. Records are spread over the pages of three
 # indexes, and each commit writes every page that it has touched.
 _BATCHES: Final = 4
+LARGEST_BATCH: Final = _BATCHES * BATCH_SIZE
 # SQLite has no queue of writers: the others try for the lock ten times a second, and must find it
 # free even while records have a backlog.
 _BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
@@ -39,7 +40,7 @@ def move_batch(stream: RecordStream, archive: Database) -> int:
             if len(entries) == full * BATCH_SIZE:
                 entries |= stream.read(after=next(reversed(entries)))
         records = [record for record in entries.values() if record]
-        save_records(connection, records)
+        save_records(connection, records, archive.subscriptions)
     if unreadable := len(entries) - len(records):
         log.error("unreadable records were dropped", extra=recurring(count=unreadable))
     return stream.remove(entries, dropped=unreadable)
@@ -53,6 +54,6 @@ def moving(
     def step() -> bool:
         moved = move_batch(stream, archive)
         on_moved(moved)
-        return moved >= _BATCHES * BATCH_SIZE and not stop.wait(_BACKLOG_PAUSE[archive.dialect])
+        return moved >= LARGEST_BATCH and not stop.wait(_BACKLOG_PAUSE[archive.dialect])
 
     return repeating(step, _INTERVAL, stop)

@@ -6,7 +6,13 @@ from contextlib import nullcontext
 from typing import Final
 
 from notify.archiver.addresses import indexing
-from notify.archiver.archiver import ARCHIVING, CONNECTING, RECEIPTS_QUEUE, Archiver
+from notify.archiver.archiver import (
+    ARCHIVING,
+    CONNECTING,
+    RECEIPT_OPTIONS,
+    RECEIPTS_QUEUE,
+    Archiver,
+)
 from notify.archiver.callbacks import CallbackRelay
 from notify.archiver.consent import consent_jobs
 from notify.archiver.erasures import LateLetters
@@ -62,6 +68,7 @@ def run_archiver(settings: Settings) -> None:
     metrics = ArchiverMetrics()
     metrics.serve(settings, "archiver")
     with Stores(settings, metrics) as stores, announcing_archive(settings, "archiver"):
+        stores.database.subscriptions.configured = lambda: callbacks
         store, publisher = stores.dead_letters, stores.publisher
         receipts = ReceiptArchive(stores.records, stores.ledger, stores.suppressions, metrics)
         relay = CallbackRelay(stores.database, publisher, metrics)
@@ -72,7 +79,12 @@ def run_archiver(settings: Settings) -> None:
             "late letters": repeating(LateLetters(stores).step, _ERASURE_SECONDS, stop),
             "records": moving(stores.stream, store, stop, metrics.records_moved.inc),
             "receipts": lambda on_alive: Archiver(
-                settings.broker, receipts, stop=stop, queue=RECEIPTS_QUEUE, on_alive=on_alive
+                settings.broker,
+                receipts,
+                stop=stop,
+                queue=RECEIPTS_QUEUE,
+                options=RECEIPT_OPTIONS,
+                on_alive=on_alive,
             ).run(),
             "effects of receipts": repeating(receipts.carry_out, _OUTBOX_SECONDS, stop),
             "stray receipts": repeating(receipts.sweep, _SWEEP_SECONDS, stop),

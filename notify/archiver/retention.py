@@ -2,12 +2,13 @@
 
 Inbox items are purged by age too, if the caller gives ``keep_inbox``, in seconds.
 
-The archiver does this in a background thread, slowly enough not to delay its work. Several
+The archiver does this in a background thread, which takes turns with its other writers. Several
 archivers may purge at once: each deletes what it still finds.
 """
 
 import logging
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -26,8 +27,12 @@ log = logging.getLogger(__name__)
 
 FIRST_DELAY: Final = 30.0
 _INTERVAL: Final = 3600.0
-# The pause between two transactions of a purge.
-_PAUSE: Final = 0.25
+# After each transaction a purge pauses for this share of the time that the transaction took, which
+# includes its wait for other writers. So it is back in time to have every other turn.
+_PAUSE_SHARE: Final = 0.25
+_LONGEST_PAUSE: Final = 0.25
+# SQLite has no queue of writers: the others try for the lock ten times a second.
+_SHORTEST_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 # How long a stopping archiver waits for the thread. Its next start resumes the purge.
 _STOP_TIMEOUT: Final = 5.0
 
@@ -75,6 +80,20 @@ def purge(
     return total
 
 
+def pausing(dialect: str, stop: threading.Event) -> Callable[[], bool]:
+    """Return the ``stop`` function for one purge, which also makes its pauses."""
+    resumed = time.monotonic()
+
+    def pause() -> bool:
+        nonlocal resumed
+        seconds = min((time.monotonic() - resumed) * _PAUSE_SHARE, _LONGEST_PAUSE)
+        stopped = stop.wait(max(seconds, _SHORTEST_PAUSE[dialect]))
+        resumed = time.monotonic()
+        return stopped
+
+    return pause
+
+
 @contextmanager
 def purging(
     store: Store,
@@ -90,12 +109,12 @@ def purging(
     """
 
     def run() -> None:
-        pause = FIRST_DELAY
-        while not stop.wait(pause):
-            pause = _INTERVAL
+        due = time.monotonic() + FIRST_DELAY
+        while not stop.wait(max(0.0, due - time.monotonic())):
+            due = time.monotonic() + _INTERVAL
             try:
                 now = datetime.now(UTC)
-                on_purged(purge(store, settings, now, lambda: stop.wait(_PAUSE), keep_inbox))
+                on_purged(purge(store, settings, now, pausing(store.dialect, stop), keep_inbox))
             except NotifyError as error:
                 log.warning("not purged", extra=event(problem=str(error)))
             except Exception as error:  # a bug here must not end the archiver

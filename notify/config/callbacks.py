@@ -52,6 +52,9 @@ class CallbackSettings(Strict):
     ca_file: CertificateFile | None = Field(default=None, repr=False)
     """CA certificates (PEM) to trust instead of the system's."""
 
+    def reports(self, event: str, channel: str) -> bool:
+        return event in self.events and channel in self.channels
+
     def provider(self, name: str) -> CallbackProvider:
         """The provider of channel webhook that signs this callback's events and posts them."""
         secrets = {"secret_file": self.secret_file, "previous_file": self.previous_file}

@@ -4,14 +4,17 @@ import threading
 from datetime import UTC, datetime, timedelta
 from queue import SimpleQueue
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 
 from notify.archive import Filter, Store
 from notify.archiver import retention
+from notify.archiver.mover import LARGEST_BATCH
 from notify.config import ArchiveSettings
 from notify.core.outcomes import Reason
 from tests.archive.letters import dead
+from tests.archive.test_records import sent
 
 NOW = datetime.now(UTC)
 DAY = timedelta(days=1)
@@ -80,3 +83,19 @@ def test_the_background_thread_purges_and_reports(
     with retention.purging(filled, settings, threading.Event(), purged.put):
         assert purged.get(timeout=20) == 6
     assert filled.count(Filter()) == 6
+
+
+@pytest.mark.parametrize(
+    ("dialect", "pauses"), [("postgresql", [0.01, 0.25]), ("sqlite", [0.1, 0.25])]
+)
+def test_pauses_follow_the_work_and_let_sqlites_other_writers_in(dialect, pauses) -> None:
+    stop = Mock()
+    with patch.object(retention, "time", Mock(monotonic=Mock(side_effect=[0, 0.04, 1, 9, 10]))):
+        pause = retention.pausing(dialect, stop)
+        pause(), pause()
+    assert [each.args[0] for each in stop.wait.mock_calls] == pauses
+
+
+def test_a_purge_deletes_more_in_one_turn_than_the_archiver_writes(records) -> None:
+    records.add(sent(f"n-{n}") for n in range(LARGEST_BATCH + 1))
+    assert records.purge(NOW + DAY, stop=lambda: True) == LARGEST_BATCH + 1

@@ -2,9 +2,10 @@
 
 import json
 from collections.abc import Sequence
+from dataclasses import fields
 from functools import lru_cache
 from hashlib import blake2b
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Final
 
 from sqlalchemy import (
@@ -14,6 +15,7 @@ from sqlalchemy import (
 from notify.archive.columns import clean, instant, micros
 from notify.archive.schema import (
     META,
+    NOTIFICATIONS,
 )
 from notify.core.channels import CHANNELS
 from notify.core.copies import CopyRecord, decode_copies, encode_copies
@@ -33,7 +35,14 @@ _TEXTS: Final = (
     *("provider", "provider_id", "reason", "code", "trace"),
 )
 _get_texts: Final = attrgetter(*_TEXTS)
-_TIMES: Final = ("created_at", "changed_at", "sent_at")
+_PLAIN: Final = (*_TEXTS, "generation", "parts")
+_ENCODED: Final = ("labels", "attempts", "copies", "state", "created_at", "changed_at", "sent_at")
+_get_plain: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _PLAIN))
+_get_encoded: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _ENCODED))
+_OUTCOME: Final = ("state", "changed_at", "reason", "code")
+_get_rest: Final = attrgetter(
+    *(each.name for each in fields(NotificationRecord) if each.name not in _OUTCOME)
+)
 MAX_TEXT: Final = 256
 QUARTER_HOUR: Final = 900_000_000  # in microseconds
 CHANGES: Final = META.c.name == "changes"
@@ -73,6 +82,22 @@ def record_row(record: NotificationRecord, seq: int, change: int, latest: bool) 
     )
 
 
+def outcome_row(record: NotificationRecord, seq: int, change: int) -> dict[str, Any]:
+    """Return the columns of ``record_row`` that can differ if ``differ_in_outcome_only`` holds."""
+    return {
+        "seq": seq,
+        "change": change,
+        "state": str(record.state),
+        "changed_at": micros(record.changed_at),
+        "reason": clean(record.reason, MAX_TEXT),
+        "code": clean(record.code, MAX_TEXT),
+    }
+
+
+def differ_in_outcome_only(one: NotificationRecord, other: NotificationRecord) -> bool:
+    return bool(_get_rest(one) == _get_rest(other))
+
+
 def copies_column(copies: Sequence[CopyRecord]) -> str | None:
     return _encode(encode_copies(copies)) if copies else None
 
@@ -89,16 +114,18 @@ def label_row(label: tuple[str, str], row: dict[str, Any]) -> dict[str, Any]:
 
 
 def record_from_row(row: Row[Any]) -> NotificationRecord:
-    """Read a whole row of ``notifications``."""
-    stored = row._mapping
-    values = {name: stored[name] for name in (*_TEXTS, "generation", "parts")}
-    values |= {name: instant(stored[name]) for name in _TIMES}
+    """Read a row that begins with all columns of ``notifications``."""
+    # Reading a row's values by position takes a tenth of the time that names take.
+    labels, attempts, copies, state, created_at, changed_at, sent_at = _get_encoded(row)
     return NotificationRecord(
-        **values,
-        state=State(row.state),
-        labels=json.loads(row.labels),
-        attempts=tuple(json.loads(row.attempts)),
-        copies=decode_copies(json.loads(row.copies)) if row.copies else (),
+        **dict(zip(_PLAIN, _get_plain(row), strict=True)),
+        state=State(state),
+        created_at=instant(created_at),
+        changed_at=instant(changed_at),
+        sent_at=instant(sent_at),
+        labels={} if labels == "{}" else json.loads(labels),
+        attempts=() if attempts == "[]" else tuple(json.loads(attempts)),
+        copies=decode_copies(json.loads(copies)) if copies else (),
     )
 
 

@@ -1,7 +1,6 @@
 """``RecordStore``: the transactions that add, find and purge records and receipts."""
 
 import json
-from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import datetime
 from itertools import product
@@ -18,15 +17,13 @@ from notify.archive.columns import clean, instant, micros
 from notify.archive.database import Database
 from notify.archive.receipts import (
     DueReceipt,
-    insert_receipts,
-    match_receipts,
     receipt_from_row,
 )
 from notify.archive.records import sums
 from notify.archive.records.rows import STATES, record_from_row
 from notify.archive.records.search import RecordFilter, RecordPage, find_records
 from notify.archive.records.sums import ActivityCount, ApplicationCount, Periods
-from notify.archive.records.writing import delete_records, lock_records, save_records
+from notify.archive.records.writing import delete_records, lock_records, save_receipts, save_records
 from notify.archive.schema import (
     CALLBACKS,
     DEAD_LETTERS,
@@ -41,7 +38,8 @@ from notify.core.record import NotificationRecord, State
 from notify.core.settlement import apply_receipt
 from notify.core.status import DEAD_STATES
 
-_IDS_PER_QUERY: Final = 2000
+# A purge takes turns with the archiver, so its batch must be larger than the archiver's largest.
+PURGE_BATCH: Final = 5000
 
 
 class RecordStore(Database):
@@ -50,24 +48,12 @@ class RecordStore(Database):
     def add(self, records: Iterable[NotificationRecord]) -> int:
         """Save the records in one transaction, and return how many of them were news."""
         with self.writing() as connection:
-            return len(save_records(connection, records))
+            return len(save_records(connection, records, self.subscriptions))
 
     def add_receipts(self, receipts: Iterable[DeliveryReceipt]) -> int:
         """Save the receipts and apply them in one transaction; return how many were new."""
-        columns = NOTIFICATIONS.c
         with self.writing() as connection:
-            lock_records(connection)
-            new = insert_receipts(connection, receipts)
-            ids = {row["id"] for row in new if row["id"]}
-            if others := {row["provider_id"] for row in new if not row["id"]}:
-                ids |= {
-                    *connection.scalars(select(columns.id).where(columns.provider_id.in_(others)))
-                }
-            known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
-            for row in connection.execute(select(NOTIFICATIONS).where(columns.id.in_(ids))):
-                known[row.id][row.generation] = record_from_row(row)
-            save_records(connection, match_receipts(connection, known))
-        return len(new)
+            return save_receipts(connection, receipts, self.subscriptions)
 
     def receipts(self, ids: Collection[str]) -> dict[str, list[AppliedReceipt]]:
         """Return the receipts of those notifications that have any, oldest first."""
@@ -199,7 +185,7 @@ class RecordStore(Database):
         states = set(STATES) - set(DEAD_STATES) | {State.CANCELLED}
         for state, channel in product(states, CHANNELS):
             query = expired.where(columns.state == state, columns.channel == channel)
-            page = query = query.order_by(columns.created_at).limit(_IDS_PER_QUERY)
+            page = query = query.order_by(columns.created_at).limit(PURGE_BATCH)
             while True:
                 with self.reading() as connection:
                     rows = connection.execute(page).all()

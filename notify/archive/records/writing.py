@@ -1,7 +1,7 @@
 """Merges new results into the stored records, and deletes records.
 
 Workers' results, dead letters and receipts arrive by separate paths: late, twice and in any order.
-All of them go through ``save_records``, which decides what is new.
+All of them go through ``_merge``, which decides what is new.
 
 Writers take turns: each locks a counter until it commits, and numbers its changes from that
 counter. The numbers therefore follow the order of the commits, and a reader that continues from the
@@ -12,7 +12,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
-from itertools import product
 from typing import Final
 
 from sqlalchemy import (
@@ -20,20 +19,25 @@ from sqlalchemy import (
     Connection,
     delete,
     exists,
+    func,
     select,
     update,
 )
 
 from notify.archive.callbacks import insert_callbacks
-from notify.archive.database import among, chunks, insert_rows
+from notify.archive.database import among, insert_rows, update_rows
 from notify.archive.receipts import (
+    insert_receipts,
     match_receipts,
+    new_receipts,
     release_receipts,
 )
 from notify.archive.records.rows import (
     CHANGES,
     STATES,
+    differ_in_outcome_only,
     label_row,
+    outcome_row,
     record_from_row,
     record_row,
 )
@@ -46,6 +50,8 @@ from notify.archive.schema import (
     NOTIFICATIONS,
     RECEIPTS,
 )
+from notify.archive.subscriptions import Subscriptions
+from notify.core.receipts import DeliveryReceipt
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import left_its_digest
 from notify.core.status import DEAD_STATES
@@ -62,8 +68,25 @@ def lock_records(connection: Connection) -> int:
     return int(connection.execute(query).scalar_one())
 
 
+class _StoredRecords:
+    """The records of some ids by id and generation, and the numbers of their rows and changes."""
+
+    def __init__(self, connection: Connection, ids: Collection[str]) -> None:
+        self.known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
+        self.numbers: dict[tuple[str, int], tuple[int, int]] = {}
+        self.without_replay: dict[str, NotificationRecord] = {}
+        """The stored record of each id that has had no other. Merging changes only ``known``."""
+        query = select(NOTIFICATIONS).where(among(connection, NOTIFICATIONS.c.id, ids))
+        for row in connection.execute(query).all():
+            record = record_from_row(row)
+            self.known[record.id][record.generation] = record
+            self.numbers[record.id, record.generation] = row.seq, row.change
+            if row.latest and record.generation == 1:
+                self.without_replay[record.id] = record
+
+
 def save_records(
-    connection: Connection, records: Iterable[NotificationRecord]
+    connection: Connection, records: Iterable[NotificationRecord], subscriptions: Subscriptions
 ) -> list[NotificationRecord]:
     """Write the records in the caller's transaction, and return those that were news.
 
@@ -71,18 +94,39 @@ def save_records(
     after the ledger has forgotten it begins anew: the records of its earlier use are deleted.
     Each new state gets its callback, and receipts that came early are applied.
     """
-    records, columns = list(records), NOTIFICATIONS.c
+    records = list(records)
     if not records:
         return []
     change = lock_records(connection)
-    known: dict[str, dict[int, NotificationRecord]] = defaultdict(dict)
-    numbers: dict[tuple[str, int], tuple[int, int]] = {}  # of the row, and of its last change
-    theirs = among(connection, columns.id, {record.id for record in records})
-    for row in connection.execute(select(NOTIFICATIONS).where(theirs)):
-        known[row.id][row.generation] = record_from_row(row)
-        numbers[row.id, row.generation] = row.seq, row.change
-    stored = dict(numbers)
+    stored = _StoredRecords(connection, {record.id for record in records})
+    return _merge(connection, records, stored, change, subscriptions)
 
+
+def save_receipts(
+    connection: Connection, receipts: Iterable[DeliveryReceipt], subscriptions: Subscriptions
+) -> int:
+    """Write and apply the receipts in the caller's transaction, and return how many were new."""
+    change, columns = lock_records(connection), NOTIFICATIONS.c
+    new = new_receipts(connection, receipts)
+    ids = {each.id for each in new.values() if each.id}
+    if others := {each.provider_id for each in new.values() if each.provider_id and not each.id}:
+        theirs = among(connection, columns.provider_id, others), columns.provider_id.is_not(None)
+        ids.update(connection.scalars(select(columns.id).where(*theirs)))
+    stored = _StoredRecords(connection, ids)
+    if settled := insert_receipts(connection, new, stored.known):
+        _merge(connection, settled, stored, change, subscriptions)
+    return len(new)
+
+
+def _merge(
+    connection: Connection,
+    records: Iterable[NotificationRecord],
+    before: _StoredRecords,
+    change: int,
+    subscriptions: Subscriptions,
+) -> list[NotificationRecord]:
+    """``before`` and the last ``change`` were read under the lock. This uses ``before`` up."""
+    columns, known, numbers = NOTIFICATIONS.c, before.known, dict(before.numbers)
     news, counted, failures = [], [], []
     for record in records:
         if record.created_at - record.changed_at > _MAX_CLOCK_SKEW:
@@ -112,25 +156,49 @@ def save_records(
         change += 1
         numbers[key] = numbers[key][0] if key in numbers else change, change
 
-    # All generations of a changed id are written anew, since another may be the latest now.
-    changed = dict.fromkeys(key[0] for key in numbers if numbers[key] != stored.get(key))
-    rows, labels = [], []
-    for id in changed:
-        for generation, record in known[id].items():
-            values = record_row(record, *numbers[id, generation], generation == max(known[id]))
-            rows.append(values)
-            if values["latest"]:
-                labels += [label_row(label, values) for label in record.labels.items()]
-    _delete_rows(connection, [seq for (id, _), (seq, _) in stored.items() if id in changed])
-    insert_rows(connection, NOTIFICATIONS, rows)
-    insert_rows(connection, NOTIFICATION_LABELS, labels)
+    _write_changes(connection, before, numbers)
     count_changes(connection, counted)
     count_failures(connection, failures)
     connection.execute(update(META).where(CHANGES).values(value=change))
-    named = [each for each in counted if each.callback]
+    named = filter(subscriptions.include, counted)
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
-    save_records(connection, match_receipts(connection, known))
+    save_records(connection, match_receipts(connection, known), subscriptions)
     return news
+
+
+def _write_changes(
+    connection: Connection, stored: _StoredRecords, numbers: dict[tuple[str, int], tuple[int, int]]
+) -> None:
+    """Write those of ``stored.known`` whose ``numbers`` have changed."""
+    changed = dict.fromkeys(key[0] for key in numbers if numbers[key] != stored.numbers.get(key))
+    rows, labels, outcomes, rewritten = [], [], [], set()
+    labelled: dict[State, list[int]] = defaultdict(list)
+    for id in changed:
+        generations, first = stored.known[id], stored.without_replay.get(id)
+        # A receipt usually changes only the outcome, which is updated in place.
+        if first and len(generations) == 1:
+            (record,) = generations.values()
+            if differ_in_outcome_only(first, record):
+                outcomes.append(outcome_row(record, *numbers[id, record.generation]))
+                if record.labels:
+                    labelled[record.state].append(outcomes[-1]["seq"])
+                continue
+        # All generations are written anew, since another may be the latest now.
+        rewritten.add(id)
+        for generation, record in generations.items():
+            values = record_row(record, *numbers[id, generation], generation == max(generations))
+            rows.append(values)
+            if values["latest"]:
+                labels += [label_row(label, values) for label in record.labels.items()]
+    _delete_rows(
+        connection, [seq for (id, _), (seq, _) in stored.numbers.items() if id in rewritten]
+    )
+    insert_rows(connection, NOTIFICATIONS, rows)
+    insert_rows(connection, NOTIFICATION_LABELS, labels)
+    update_rows(connection, NOTIFICATIONS, outcomes)
+    for state, seqs in labelled.items():
+        theirs = among(connection, NOTIFICATION_LABELS.c.seq, seqs)
+        connection.execute(update(NOTIFICATION_LABELS).where(theirs).values(state=str(state)))
 
 
 def _progress(record: NotificationRecord) -> tuple[int, datetime]:
@@ -158,18 +226,19 @@ def delete_records(
     connection: Connection, ids: Collection[str], *conditions: ColumnElement[bool]
 ) -> int:
     """Delete the records of these ids that meet the conditions, and return their number."""
-    columns, deleted = NOTIFICATIONS.c, 0
-    for chunk in chunks(ids):
-        lock_records(connection)
-        query = select(columns.seq).where(columns.id.in_(chunk), *conditions)
-        seqs = connection.scalars(query).all()
-        for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), (CALLBACKS, [])):
-            same = columns.id == table.c.id, columns.generation == table.c.generation
-            theirs = select(columns.seq).where(*same, *conditions).exists()
-            connection.execute(delete(table).where(table.c.id.in_(chunk), theirs, *own))
-        _delete_rows(connection, seqs)
-        deleted += len(seqs)
-    return deleted
+    if not ids:
+        return 0
+    lock_records(connection)
+    columns = NOTIFICATIONS.c
+    query = select(columns.seq).where(among(connection, columns.id, ids), *conditions)
+    seqs = connection.scalars(query).all()
+    for table, own in ((RECEIPTS, [~RECEIPTS.c.unmatched]), (CALLBACKS, [])):
+        same = columns.id == table.c.id, columns.generation == table.c.generation
+        # PostgreSQL would turn EXISTS into a join, for which it may read all records.
+        theirs = select(func.count()).where(*same, *conditions).scalar_subquery() > 0
+        connection.execute(delete(table).where(among(connection, table.c.id, ids), theirs, *own))
+    _delete_rows(connection, seqs)
+    return len(seqs)
 
 
 def delete_records_of_letters(connection: Connection, ids: Iterable[str | None]) -> None:
@@ -184,5 +253,5 @@ def delete_records_of_letters(connection: Connection, ids: Iterable[str | None])
 
 
 def _delete_rows(connection: Connection, seqs: Collection[int]) -> None:
-    for chunk, table in product(chunks(seqs), (NOTIFICATION_LABELS, NOTIFICATIONS)):
-        connection.execute(delete(table).where(table.c.seq.in_(chunk)))
+    for table in (NOTIFICATION_LABELS, NOTIFICATIONS) if seqs else ():
+        connection.execute(delete(table).where(among(connection, table.c.seq, seqs)))

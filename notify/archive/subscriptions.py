@@ -1,0 +1,23 @@
+"""Which changes of records need a status callback."""
+
+from collections.abc import Callable, Mapping
+
+from notify.config.callbacks import CallbackSettings
+from notify.core.record import NotificationRecord
+
+
+class Subscriptions:
+    """The events that applications have asked for, as far as this process knows them.
+
+    The archiver sets ``configured``. A callback for a name that is not configured is always stored,
+    and the relay decides about it later.
+    """
+
+    def __init__(self) -> None:
+        self.configured: Callable[[], Mapping[str, CallbackSettings]] = dict
+
+    def include(self, record: NotificationRecord) -> bool:
+        if not record.callback:
+            return False
+        settings = self.configured().get(record.callback)
+        return settings is None or settings.reports(record.state, record.channel)

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from collections.abc import Callable
+from threading import Event
 
 import pytest
 import redis
@@ -11,7 +12,7 @@ from notify.broker.topology import work_queue
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
 from notify.testing.local import PrivateServers
-from notify.testing.sandbox import Answer
+from notify.testing.sandbox import Answer, gateway
 from tests.broker.node import restart
 from tests.deployment import Deployment, sms
 from tests.waiting import eventually
@@ -97,15 +98,28 @@ def test_a_confirmed_publish_survives_a_killed_broker(
 
 
 def test_a_worker_consumes_again_after_a_broker_restart(
-    deployment: Deployment, restartable: PrivateServers
+    deploy: Callable[..., Deployment], restartable: PrivateServers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What was being sent is sent once; that it comes again is nothing to be alarmed by."""
-    slow = sms(recipient="+491700000001")
-    deployment.sandbox.script(slow.recipient, Answer(delay=4), then=Answer())
+    deployment = deploy(deadline="60s")
+    slow, asked, may_answer = sms(recipient="+491700000001"), Event(), Event()
+    answer = gateway._GatewayHandler._perform
+
+    def answer_later(*arguments):
+        asked.set()
+        may_answer.wait(120)
+        answer(*arguments)
+
+    monkeypatch.setattr(gateway._GatewayHandler, "_perform", answer_later)
     worker = deployment.worker()
     deployment.send(slow)
-    deployment.sandbox.wait_for(1, 20, accepted_only=False)
-    restartable.restart_broker()
+    try:
+        eventually(asked.is_set, "the request")
+        restartable.stop_broker()
+        deployment.until_logged(worker, "Connection to broker lost")
+    finally:
+        may_answer.set()
+    restartable.start_broker()
     notification = sms()
     deployment.send(notification)
     deployment.until_sent(notification.id)

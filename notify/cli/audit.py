@@ -15,6 +15,7 @@ import click
 
 from notify.config import load_settings
 from notify.config.load import load_log_settings
+from notify.config.platform import sqlite_file
 from notify.errors import ConfigError, StoreUnavailable, UsageError
 from notify.telemetry.audit import log_action
 
@@ -83,10 +84,10 @@ def _note_in_archive(
 def _may_write(url: str) -> bool:
     """No command creates an SQLite archive just for its entry, and root leaves the service's alone:
     it would come to own files that the archiver needs."""
-    if not url.startswith("sqlite:///"):
+    if (file := sqlite_file(url)) is None:
         return True
     try:
-        return Path(url.removeprefix("sqlite:///")).stat().st_uid == os.geteuid()
+        return file.stat().st_uid == os.geteuid()
     except OSError:
         return False
 

@@ -10,6 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
+from notify.config.platform import sqlite_file
 from notify.errors import LedgerUnavailable
 from notify.stores import Stores
 
@@ -43,9 +44,9 @@ def _last_archived(url: str) -> int:
 
     This does without ``notify.archive``, whose libraries a worker does not load.
     """
-    scheme, _, name = url.partition(":///")
+    file = sqlite_file(url)
     with suppress(OSError):
-        if scheme == "sqlite" and (path := Path(name).absolute()).is_file():
+        if file and (path := file.absolute()).is_file():
             import sqlite3
 
             # Without "immutable", reading a closed database would have to create its WAL files.

@@ -11,9 +11,9 @@ from notify.batches.store import BatchStore
 from notify.config import Settings
 from notify.config.api_keys import KEYS_FILE, ApiKey, new_token, token_hash
 from notify.config.editing import set_table
+from notify.config.platform import sqlite_file
 from notify.config.types import describe_error
 from notify.errors import NotFound, UsageError
-from notify.operations.doctor.archive import sqlite_path
 
 
 def check_name_is_free(settings: Settings, name: str) -> None:
@@ -25,7 +25,7 @@ def check_name_is_free(settings: Settings, name: str) -> None:
     if any(key.name == name for key in settings.api_keys.values()):
         return
     # On an installed host this runs as root, which must not become the owner of a new archive.
-    if (file := sqlite_path(settings)) and not file.exists():
+    if (file := sqlite_file(settings.archive.url)) and not file.exists():
         return
     with closing(BatchStore(settings.archive.url)) as batches:
         with batches.reading() as connection:

@@ -7,10 +7,10 @@ from typing import Final
 
 from notify.archive import SCHEMA
 from notify.config import Settings
+from notify.config.platform import sqlite_file
 from notify.core.times import utc
 from notify.errors import StoreUnavailable
 from notify.ledger.consent.watch import ConsentState
-from notify.operations.doctor.archive import sqlite_path
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 from notify.operations.people.consent import needs_restore
 from notify.stores import Stores
@@ -30,7 +30,7 @@ class ConsentFacts:
 
 def gather(settings: Settings) -> ConsentFacts:
     """Raises ``LedgerUnavailable``. Makes neither tables nor a file."""
-    path, lacking = sqlite_path(settings), None
+    path, lacking = sqlite_file(settings.archive.url), None
     with Stores(settings, create_tables=False) as stores:
         with suppress(StoreUnavailable):
             if path is not None and not path.exists():

@@ -10,8 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from notify.config import WORKERS, Settings
-from notify.config.platform import in_container
-from notify.operations.doctor.archive import sqlite_path
+from notify.config.platform import in_container, sqlite_file
 from notify.operations.doctor.checks import Finding, critical, fine, note, warning
 from notify.telemetry.open_files import file_limit, files_needed, raise_file_limit
 
@@ -49,7 +48,7 @@ def check(settings: Settings) -> Iterator[Finding]:
     raise_file_limit(files_needed(largest))  # as a worker does
     yield from check_open_files(largest)
     yield check_audit(settings.log.audit)
-    path = sqlite_path(settings)
+    path = sqlite_file(settings.archive.url)
     if path is not None and path.parent.is_dir():
         yield from check_disk(path.parent)
     others = ("archiver", "beat", "exporter", "api")

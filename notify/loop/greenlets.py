@@ -2,12 +2,19 @@
 
 import threading
 from collections.abc import Callable
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any, Final, Generic, ParamSpec, TypeVar
 
 from greenlet import getcurrent, greenlet
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+
+# So many items show that more are on their way, so such a batch also sits out a few idle turns. A
+# full batch gains little by growing.
+_BUSY_BATCH: Final = 3
+_FULL_BATCH: Final = 32
+_MAX_TURNS: Final = 30
+_IDLE_TURNS: Final = 2
 
 
 class LoopGreenlet(greenlet):
@@ -93,7 +100,8 @@ class Batcher(Generic[_T]):
     """Collects items from the greenlets of one loop, and calls ``process`` with many at once.
 
     A batch has all items of one turn of the loop. If ``process`` parks, the next batch grows
-    meanwhile. No item waits for a batch to fill.
+    meanwhile. On a busy loop it also grows for a few more turns, because every batch has a fixed
+    cost. No item waits for a timer.
     """
 
     def __init__(self, process: Callable[[list[_T]], object]) -> None:
@@ -112,7 +120,17 @@ class Batcher(Generic[_T]):
             getcurrent().loop.spawn(self._run)
         processed.wait()
 
+    def _gather(self) -> None:
+        loop, idle = getcurrent().loop, 0
+        for _ in range(_MAX_TURNS):
+            count = len(self._items)
+            idle = 0 if loop.has_work else idle + 1
+            if count >= _FULL_BATCH or idle > (_IDLE_TURNS if count >= _BUSY_BATCH else 0):
+                return
+            loop.skip_turn()
+
     def _run(self) -> None:
+        self._gather()
         items, wakeups = self._items, self._wakeups
         self._items, self._wakeups = [], []
         try:

@@ -6,6 +6,9 @@ from collections import deque
 from collections.abc import Callable
 from queue import SimpleQueue
 from threading import Thread, get_ident
+from typing import Any
+
+from greenlet import getcurrent
 
 from notify.loop.greenlets import LoopGreenlet
 
@@ -28,6 +31,7 @@ class EventLoop:
         """Only for the loop's own thread."""
         self._ready: deque[Callback] = deque()
         self._turn_due = False
+        self._skipping = 0
         self._idle: list[LoopGreenlet] = []
         self._thread = Thread(target=self._asyncio.run_forever, name="event-loop", daemon=True)
         self._thread.start()
@@ -53,6 +57,19 @@ class EventLoop:
                 self._asyncio.call_soon(self._turn)
             else:
                 self._asyncio.call_soon_threadsafe(self._turn)
+
+    @property
+    def has_work(self) -> bool:
+        """Whether anything is ready to run, apart from the greenlets in ``skip_turn``."""
+        return len(self._ready) > self._skipping
+
+    def skip_turn(self) -> None:
+        """Parks the calling greenlet until the next turn."""
+        current: Any = getcurrent()
+        self._skipping += 1
+        self.call_soon(current.switch)
+        current.parent.switch()
+        self._skipping -= 1
 
     def close(self) -> None:
         """Ends the loop and its threads. No greenlet may be left unfinished."""

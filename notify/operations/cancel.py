@@ -97,13 +97,21 @@ class CancelReport:
 
 
 def cancel(
-    stores: Stores, schedules: Schedules, request: CancelRequest, *, dry_run: bool
+    stores: Stores,
+    schedules: Schedules,
+    request: CancelRequest,
+    *,
+    dry_run: bool,
+    search: bool = True,
 ) -> CancelReport:
     """Cancels, then counts; a ``dry_run`` only counts. It is safe to repeat after a failure.
 
     A batch stops publishing, a schedule is paused, and what ``send_at`` has stored ends at once.
     Raises ``NotFound`` for an unknown batch, and ``Unavailable`` without Redis or, for a batch, the
     archive. RabbitMQ is not needed.
+
+    Counting by label, template or schedule reads the whole ledger. Without ``search`` that is left
+    out, and the work depends only on how much is cancelled.
     """
     before = datetime.now(UTC) + timedelta(seconds=request.ahead)
     kept = _seconds_kept(stores.settings)
@@ -129,7 +137,7 @@ def cancel(
         # If this is interrupted before it has ended them, the beat does so at their times.
         last = max(before, *(e.schedule.at for e in scheduled if e.schedule and e.schedule.at))
         cancellation = replace(cancellation, kept_until=int(last.timestamp() + kept))
-    # Looking through the schedules may have taken some seconds.
+    # Reading many schedules may have taken some seconds.
     before = datetime.now(UTC) + timedelta(seconds=request.ahead)
     report.cancellation = replace(cancellation, before=before)
     if report.done:
@@ -143,16 +151,16 @@ def cancel(
             else "Its digest has closed. To stop what is left of that digest:"
             f" notify cancel {joined.digest.id}"
         )
-    else:
+    elif search or request.kind == ID:
         _count_records(ledger, report)
     if report.done:
         end_cancelled(schedules, scheduled, report.cancellation)
         if request.keep_scheduled and report.earlier:
-            restore_cancelled(schedules, cancellation.selector, ledger.cancellations())
+            restore_cancelled(schedules, cancellation.selector)
 
     if request.kind != ID:
         _check_running_batches(stores, report)
-    if request.kind != ID or not report.counts:
+    if search and (request.kind != ID or not report.counts):
         try:
             queues = read_queues(stores).queues
         except Unavailable as error:
@@ -238,9 +246,7 @@ def lift(
             complete = batch.sent + batch.rejected + batch.failed == batch.total
             batches.set_state(batch.name, PUBLISHED if complete else PAUSED, (CANCELLED,))
     if found.kind != ID:
-        others = ledger.cancellations()
-        others.pop(found.selector, None)
-        restore_cancelled(schedules, found.selector, others)
+        restore_cancelled(schedules, found.selector)
     ledger.lift(found)
     return found
 
@@ -286,7 +292,10 @@ def _find_scheduled(schedules: Schedules, report: CancelReport) -> list[Entry]:
     """Counts and returns the notifications of ``send_at`` that the cancellation covers."""
     cancellation, found, recurring = report.cancellation, [], []
     by_id = cancellation.kind == ID
-    for entry in schedules.read([cancellation.value]) if by_id else schedules.entries():
+    entries = (
+        schedules.read([cancellation.value]) if by_id else schedules.selected(cancellation.selector)
+    )
+    for entry in entries:
         schedule = entry.schedule
         if schedule is None or cancellation.selector not in schedule_selectors(schedule):
             continue
@@ -324,6 +333,8 @@ def _count_records(ledger: Ledger, report: CancelReport) -> None:
     deadline, hour_ago = time.monotonic() + _SEARCH_TIMEOUT, datetime.now(UTC) - timedelta(hours=1)
     seen: set[str] = set()
     report.sent_last_hour = 0
+    if not by_id and ledger.compaction.last_expiry():
+        report.notes.append("Those whose entries have been compacted are not counted as sent.")
     for page in pages:
         records = {each.id: each for each in page if each and each.id not in seen}
         seen.update(records)

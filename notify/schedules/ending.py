@@ -41,19 +41,19 @@ def end_cancelled(
         schedules.update(entry.name, change)
 
 
-def restore_cancelled(
-    schedules: Schedules, selector: str, in_force: Mapping[str, Cancellation]
-) -> None:
-    """Schedules again what was cancelled by ``selector``, unless one ``in_force`` covers it."""
+def restore_cancelled(schedules: Schedules, selector: str) -> None:
+    """Schedules again what was cancelled by ``selector``, unless another cancellation covers it."""
 
     def change(entry: Entry) -> Entry | None:
         if entry.schedule is None or entry.state != "cancelled":
             return None
         return entry.evolve(entry.schedule, entry.position)
 
-    for entry in schedules.entries():
-        matches = entry.state == "cancelled" and selector in _selectors(entry)
-        if matches and not _covering(entry, in_force):
+    entries = [each for each in schedules.selected(selector) if each.state == "cancelled"]
+    in_force = _in_force(schedules, entries)
+    in_force.pop(selector, None)
+    for entry in entries:
+        if not _covering(entry, in_force):
             schedules.ledger.reopen_unqueued(entry.name)
             schedules.update(entry.name, change)
 
@@ -64,15 +64,18 @@ def without_cancelled(schedules: Schedules, entries: Sequence[Entry]) -> list[En
     Cancelling ends what is stored at that moment. This finds what was accepted later within its
     ``--for``, or was left by an interrupted command or an earlier release.
     """
-    wanted = {selector for entry in entries for selector in _selectors(entry)}
-    in_force = schedules.ledger.cancellations(*wanted) if wanted else {}
-    others = []
+    in_force, others = _in_force(schedules, entries), []
     for entry in entries:
         if in_force and (cancellation := _covering(entry, in_force)):
             end_cancelled(schedules, [entry], cancellation)
         else:
             others.append(entry)
     return others
+
+
+def _in_force(schedules: Schedules, entries: Iterable[Entry]) -> dict[str, Cancellation]:
+    wanted = {selector for entry in entries for selector in _selectors(entry)}
+    return schedules.ledger.cancellations(*wanted) if wanted else {}
 
 
 def _selectors(entry: Entry) -> list[str]:

@@ -1,4 +1,5 @@
-"""The index from a recipient to the schedules that send to them, or send them a copy.
+"""The index from a recipient to the schedules that send to them, or send them a copy. It also lists
+schedules by their template and their labels, for cancelling.
 
 ``PREFIX:beat::recipients`` is a sorted set of "HASH:NAME", read by prefix. Its member "filled" says
 that it has covered all schedules once. An entry's hash has two fields for it: ``recipients``, the
@@ -8,10 +9,13 @@ earlier release writes neither, which is how the beat's sweep finds its work.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from hashlib import blake2b
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from notify.core.email_fields import COPY_FIELDS, Mailbox
+from notify.ledger.cancellations import LABEL, TEMPLATE
 from notify.ledger.connection import Script, SharedRedis, translated
+from notify.ledger.ledger import selectors
 from notify.recipients import hash_recipient
 from notify.schedules.schedule import Schedule
 
@@ -57,7 +61,7 @@ end
 return names
 """
 )
-# ARGV, two for each entry: the definition that was read, and its recipients.
+# ARGV, two for each entry: the definition that was read, and its hashes.
 _REPAIR: Final = Script(
     INDEX_FUNCTIONS
     + """
@@ -98,11 +102,18 @@ class _Stored(Protocol):
 _Entry = TypeVar("_Entry", bound=_Stored)
 
 
-def recipient_keys(schedule: Schedule | None) -> list[str]:
-    """The hashes of a schedule's recipient and copies. Rows of files are not among them."""
+def selector_key(selector: str) -> str:
+    """The hash under which schedules are listed by a selector such as "label trial=42"."""
+    return blake2b(selector.encode(errors="replace"), digest_size=8).hexdigest()
+
+
+def index_keys(schedule: Schedule | None) -> list[str]:
+    """The hashes of a schedule's recipient, copies, template and labels. Rows of files are not
+    among them."""
     if schedule is None:
         return []
-    keys = []
+    own = selectors(schedule.name, schedule.template, schedule.labels)
+    keys = [selector_key(each) for each in own if each.startswith((LABEL, TEMPLATE))]
     for copy in (each for name in COPY_FIELDS for each in getattr(schedule, name)):
         with suppress(ValueError):  # A stored schedule's copies are checked only when it fires.
             keys.append(hash_recipient("email", Mailbox.parse(copy).address))
@@ -130,7 +141,7 @@ class RecipientIndex(Generic[_Entry]):
         self._due_key, self._key = f"{prefix}:schedule", f"{prefix}:recipients"
 
     def entries(self, key: str, limit: int | None = None) -> list[_Entry]:
-        """Returns the entries, in any state, that send to the recipient with this hash.
+        """Returns the entries, in any state, that are listed under this hash.
 
         If no beat has filled the index yet, the first call does.
         """
@@ -140,14 +151,14 @@ class RecipientIndex(Generic[_Entry]):
             members = self._client.zrangebylex(self._key, f"({key}:", f"({key};", 0, limit or -1)
         pages = (members[start : start + _PAGE] for start in range(0, len(members), _PAGE))
         found = (each for page in pages for each in self._read(self._prune(page)))
-        return [each for each in found if key in recipient_keys(each.schedule)]
+        return [each for each in found if key in index_keys(each.schedule)]
 
     def sweep(self) -> Iterator[None]:
         """Repairs the whole index, and yields after each page."""
         for page in self._pages(self._due_key):
             if entries := self._read(self._redis.run(_OUTDATED, (self._due_key, *page), ())):
                 keys = self._due_key, *(self._prefix + each.name for each in entries)
-                pairs = ((e.definition, " ".join(recipient_keys(e.schedule))) for e in entries)
+                pairs = ((e.definition, " ".join(index_keys(e.schedule))) for e in entries)
                 self._redis.run(_REPAIR, keys, [text for pair in pairs for text in pair])
                 self._on_missed(entries)
             yield

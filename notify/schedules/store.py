@@ -4,7 +4,7 @@ Below the prefix (``notify:beat:``) there are:
 
     NAME         RedBeat's hash: "definition", with the schedule as one JSON text, and "meta"
     :schedule    RedBeat's sorted set: entries by the second they are due; inactive ones below 0
-    :recipients  the entries by recipient; see ``recipient_index``
+    :recipients  the entries by recipient, template and label; see ``recipient_index``
     :lock        held by the leading beat
     :copies      the stamps of the copies that ``notify schedule export`` wrote, by host and path
 
@@ -44,6 +44,7 @@ from notify.errors import (
 from notify.intake import SendRequest
 from notify.ledger import Ledger
 from notify.ledger.admissions import admission_keys
+from notify.ledger.cancellations import LABEL, SCHEDULE
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.durability import check_can_keep, wait_until_durable
@@ -51,7 +52,12 @@ from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.ledger.template_versions import TemplateVersions
 from notify.recipients import hash_recipient
 from notify.schedules import once
-from notify.schedules.recipient_index import INDEX_FUNCTIONS, RecipientIndex, recipient_keys
+from notify.schedules.recipient_index import (
+    INDEX_FUNCTIONS,
+    RecipientIndex,
+    index_keys,
+    selector_key,
+)
 from notify.schedules.recurrence import RULES
 from notify.schedules.schedule import (
     AUDIENCE,
@@ -77,7 +83,7 @@ _Item = TypeVar("_Item")
 
 # KEYS: the sorted set, then the entries. ARGV, six for each entry: the expected meta ("" for none)
 # and definition ("" for any, if there is a meta); the new definition and meta ("" keeps them); the
-# new score ("" removes the entry); the new definition's recipients. Returns 1 for each entry that
+# new score ("" removes the entry); the hashes for the index. Returns 1 for each entry that
 # was written, otherwise 0.
 _WRITE: Final = Script(
     INDEX_FUNCTIONS
@@ -461,7 +467,7 @@ class Schedules:
                 arguments += [each.meta, "" if moved else each.definition]
                 arguments += [definition if edited else "", meta]
                 arguments.append("" if each.score is None else repr(each.score))
-                arguments.append(" ".join(recipient_keys(each.schedule)) if edited else "")
+                arguments.append(" ".join(index_keys(each.schedule)) if edited else "")
             keys = [self.due_key, *(self.prefix + each.name for each in chunk)]
             written: Command[list[int]] = _WRITE.command(keys, arguments)
             if replicated:
@@ -514,6 +520,14 @@ class Schedules:
                 keys = self.redis.zrangebyscore(self.due_key, low, high)
             for chunk in chunks(map(self._name, keys)):
                 yield from (each for each in self.read(chunk) if each.score is not None)
+
+    def selected(self, selector: str) -> list[Entry]:
+        """Returns the entries with a template or label, given as a cancellation's selector."""
+        found = {each.name: each for each in self.by_recipient.entries(selector_key(selector))}
+        # Each firing has this label, which is not stored with the schedule.
+        if (name := selector.removeprefix(f"{LABEL} {SCHEDULE}=")) != selector:
+            found |= {each.name: each for each in self.read([name]) if each.schedule}
+        return [*found.values()]
 
     def page(self, state: str, start: int, limit: int) -> tuple[list[Entry], dict[str, int]]:
         """Reads ``limit`` entries of one state from the ``start``-th on, the soonest first, and

@@ -37,8 +37,24 @@ def list_upcoming(
         if not (parts := _CURSOR.fullmatch(cursor)):
             raise InvalidInput("cursor: must be what the previous page gave as next")
         after = max(after, (float(parts[1]), parts[2]))
+    # Most pages fill from their first few names.
+    for names in (min(2 * limit, _MAX_NAMES), _MAX_NAMES):
+        found, following = _read_page(schedules, after, names, prefix, matches, limit)
+        if len(found) == limit or following is None:
+            break
+    return found, following
+
+
+def _read_page(
+    schedules: Schedules,
+    after: _Position,
+    names: int,
+    prefix: str,
+    matches: Callable[[Entry], bool],
+    limit: int,
+) -> tuple[list[Entry], str | None]:
     with translated(schedules.redis):
-        window, more = _positions_after(schedules, after)
+        window, more = _positions_after(schedules, after, names)
     named = [each for each in window if each[1].startswith(prefix) and each[0] != ENDED]
     found: list[Entry] = []
     for start in range(0, len(named), _READ_AT_ONCE):
@@ -64,7 +80,9 @@ def _cursor(position: _Position) -> str:
     return f"{score!r}_{position[1]}"
 
 
-def _positions_after(schedules: Schedules, after: _Position) -> tuple[list[_Position], bool]:
+def _positions_after(
+    schedules: Schedules, after: _Position, names: int
+) -> tuple[list[_Position], bool]:
     """Reads a window of the sorted set, and says whether it goes on.
 
     Many entries can share a score, and the entry at ``after`` may be gone, so its rank is found by
@@ -82,7 +100,7 @@ def _positions_after(schedules: Schedules, after: _Position) -> tuple[list[_Posi
         low, high = (redis.zcount(key, "-inf", bound) for bound in (f"({score!r}", score))
         rank = bisect_right(range(high), [after], low, key=lambda each: read(each, 1))
         start = max(0, rank - overlap)
-        count = rank - start + _MAX_NAMES
+        count = rank - start + names
         rows = read(start, count)
         if start == 0 or (rows and rows[0] <= after):
             window = [each for each in rows if each > after]

@@ -139,18 +139,18 @@ def _collect(id: str, stores: Stores, schedules: Schedules) -> Story:
     )
     is_run = ledger and (ledger.state == State.ROUTED or ledger.queue.startswith(f"{PERSON}."))
     membership = stores.digests.membership(id) if is_run else None
+    details = _details(record, ledger, note or hold, entry, row)
     cancellation = None
     if membership and derive_state(evidence) in (State.ROUTED, *PENDING_STATES):
         cancellation = _item_cancellation(id, membership, stores)
         evidence = replace(evidence, cancelled=cancellation is not None, in_digest=True)
     elif derive_state(evidence) in (None, *PENDING_STATES):
         accepted = admission.at if admission else hold.first_queued if hold else None
-        cancellation = _pending_cancellation(id, stores.ledger, ledger, entry, accepted)
+        cancellation = _pending_cancellation(id, stores.ledger, ledger, entry, accepted, details)
         evidence = replace(evidence, cancelled=cancellation is not None)
     state = derive_state(evidence)
 
     earlier = [each for each in records if each.generation != generation]
-    details = _details(record, ledger, note or hold, entry, row)
     letters = {each.seq: letter_history(each, stores, reveal=False) for each in rows}
     # An attempt without a response can be settled as undelivered, and then has its dead letter.
     denied = state is State.UNDELIVERED and record is not None and record.sent_at is None
@@ -297,18 +297,20 @@ def _item_cancellation(id: str, membership: Membership, stores: Stores) -> Cance
 
 
 def _pending_cancellation(
-    id: str, ledger: Ledger, record: Record | None, entry: Entry | None, accepted: datetime | None
+    id: str,
+    ledger: Ledger,
+    record: Record | None,
+    entry: Entry | None,
+    accepted: datetime | None,
+    details: Details,
 ) -> Cancellation | None:
     """Finds a cancellation by what is known of a notification without its message."""
-    own = (
-        schedule_selectors(entry.schedule) if entry and entry.schedule else selectors(id, None, {})
-    )
-    details = record.details if record else {}
-    if record and record.tags and not details:  # only hashes are known of its template and labels
-        stored = ledger.cancellations()
-    else:
-        tagged = selectors(id, details.get("template"), details.get("labels", {}))
-        stored = ledger.cancellations(*own, *tagged)
+    own = selectors(id, details.template, details.labels or {})
+    if entry and entry.schedule:
+        own += schedule_selectors(entry.schedule)
+    # Of an entry of fb34684 that the archive does not have, only the hashes of these are known.
+    only_hashes = record and record.tags and details.labels is None
+    stored = ledger.cancellations() if only_hashes else ledger.cancellations(*own)
     for selector, each in stored.items():
         covered = selector in own
         if record:
@@ -318,6 +320,8 @@ def _pending_cancellation(
             covered &= entry.position.watermark < each.before and not each.keep_scheduled
         elif accepted:
             covered &= accepted < each.before
+        else:  # Nothing says when it was accepted.
+            covered &= selector in selectors(id, None, {})
         if covered:
             return each
     return None

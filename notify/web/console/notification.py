@@ -190,6 +190,7 @@ def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) 
             services.schedules,
             CancelRequest(kind=ID, value=id, by=user.name),
             dry_run=False,
+            search=False,
         )
         story = _story(services, id)
     if story.state is not State.CANCELLED:

@@ -72,7 +72,7 @@ def cancel_schedule(request: Request, services: ServicesDep, user: Operator, nam
     kind = ID if schedule and schedule.origin == "once" else SCHEDULE
     wanted = CancelRequest(kind=kind, value=name, by=user.name)
     record_action(request, "cancel", name, "a schedule")
-    report = cancel(services.stores, services.schedules, wanted, dry_run=False)
+    report = cancel(services.stores, services.schedules, wanted, dry_run=False, search=False)
     if kind == ID:
         return redirect(url("/notifications", name), "Cancelled. Its content was deleted.")
     return redirect(url("/schedules", name), " ".join(["Cancelled.", *report.notes]))

@@ -14,6 +14,7 @@ from notify.archiver.archiver import (
     Archiver,
 )
 from notify.archiver.callbacks import CallbackRelay
+from notify.archiver.compacting import compaction_jobs
 from notify.archiver.consent import consent_jobs
 from notify.archiver.erasures import LateLetters
 from notify.archiver.inbox import inbox_jobs
@@ -74,6 +75,7 @@ def run_archiver(settings: Settings) -> None:
         relay = CallbackRelay(stores.database, publisher, metrics)
         jobs: dict[str, Job] = {
             **consent_jobs(stores.consent_sync, stores.database, stop),
+            **compaction_jobs(stores, stop),
             **inbox_jobs(stores, metrics, stop),
             "index of addresses": indexing(stores.people.index, stop),
             "late letters": repeating(LateLetters(stores).step, _ERASURE_SECONDS, stop),

@@ -151,6 +151,10 @@ class RedisSettings(Strict):
     """What keeps the data if the server dies. With "disk", it must have an append-only file. Use
     "replicas" for a managed server that has none: Notify then waits for a replica instead of the
     disk, and sends nothing without one."""
+    compact_after: Duration | None = None
+    """How long after its last change the entry of a finished notification is compacted to a fifth
+    of its size, such as "6h". Set this only when no process of an earlier release runs, because
+    its workers would send a compacted id again. By default nothing is compacted."""
 
     @model_validator(mode="before")
     @classmethod

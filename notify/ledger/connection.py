@@ -5,15 +5,13 @@
 a client is made. Errors of redis-py leave this module as ``LedgerUnavailable``.
 """
 
-import hashlib
 import os
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import redis
 from redis.backoff import NoBackoff
@@ -24,6 +22,9 @@ from redis.retry import Retry
 from notify.config.certificates import SINCE_PYTHON_313
 from notify.config.types import read_sentinel_url
 from notify.errors import LedgerUnavailable
+from notify.ledger.commands import Command as Command
+from notify.ledger.commands import Script as Script
+from notify.ledger.commands import Trip
 from notify.ledger.redis_internals import (
     EncryptedMasterConnection,
     MajoritySentinels,
@@ -32,8 +33,7 @@ from notify.ledger.redis_internals import (
 )
 from notify.loop import Batcher, in_thread, on_loop
 
-_T = TypeVar("_T")
-_Args = Sequence[Any]
+_Commands = Sequence[Command[Any]]
 
 # No limit in effect: any number of threads may need a connection at once.
 _MAX_CONNECTIONS: Final = 2**31
@@ -41,68 +41,12 @@ _COUNT_REPLICAS_EVERY: Final = 5.0
 _UNENCODABLE: Final = (UnicodeEncodeError, redis.DataError)
 
 
-def _unparsed(reply: Any) -> Any:
-    return reply
-
-
-class Command(Generic[_T]):
-    """A Redis command. After it was executed, ``reply`` holds what ``parse`` made of the reply.
-
-    Redis may refuse an ``optional`` command without failing the others; it then has no ``reply``. A
-    ``read_only`` command is safe to execute twice.
-    """
-
-    __slots__ = ("args", "optional", "parse", "read_only", "reply", "script")
-
-    reply: _T
-
-    def __init__(
-        self,
-        *args: Any,
-        parse: Callable[[Any], _T] = _unparsed,
-        optional: bool = False,
-        read_only: bool = False,
-        script: str = "",
-    ) -> None:
-        self.args = args
-        self.parse = parse
-        self.optional = optional
-        self.read_only = read_only
-        self.script = script
-
-
-class Script:
-    """A Lua script, called by its hash.
-
-    redis-py's own class asks in every pipeline whether the server knows the script, which costs a
-    round trip. ``SharedRedis`` sends the text only after the server has answered NOSCRIPT.
-    """
-
-    def __init__(self, text: str) -> None:
-        self._text = text
-        self._sha = hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
-
-    def command(
-        self,
-        keys: Sequence[str],
-        args: Sequence[Any] = (),
-        parse: Callable[[Any], _T] = _unparsed,
-        *,
-        optional: bool = False,
-        read_only: bool = False,
-    ) -> Command[_T]:
-        """Returns the command that calls this script."""
-        args = ("EVALSHA", self._sha, len(keys), *keys, *args)
-        return Command(
-            *args, parse=parse, optional=optional, read_only=read_only, script=self._text
-        )
-
-
 class SharedRedis:
     """A connection to Redis whose round trips are shared by many threads or greenlets.
 
     Commands that arrive while a round trip is under way are sent together in the next one
-    (auto-pipelining). For greenlets, a thread makes the round trip while they park.
+    (auto-pipelining), where those of one group are joined. For greenlets, a thread makes the round
+    trip while they park.
 
     It is safe after a fork. A call ends within twice ``timeout`` seconds: once for the round trip
     that is under way, and once for its own.
@@ -117,7 +61,7 @@ class SharedRedis:
         self._batches = Batcher[_PendingCall](lambda calls: in_thread(self._send_calls, calls))
         # These have a round trip of their own, so that a slow replica delays no other command.
         self._replicated_batches = Batcher[_PendingCall](
-            lambda calls: in_thread(self._send_replicated, calls)
+            lambda calls: in_thread(self._send_calls, calls, waiting=True)
         )
 
     def execute(self, *commands: Command[Any]) -> None:
@@ -126,16 +70,16 @@ class SharedRedis:
         Raises ``LedgerUnavailable`` if Redis refuses a command that is not optional, or does not
         answer in time. After a timeout Redis may have executed the commands, or may do so later.
         """
-        self._execute(commands, self._shared_round_trip)
+        self._execute(commands, self._send_shared)
 
     def execute_alone(self, *commands: Command[Any]) -> None:
         """Like ``execute``, for commands that block: no other thread waits for this connection."""
-        in_thread(self._execute, commands, self._round_trip)
+        in_thread(self._execute, commands, lambda call: self._send_calls([call]))
 
     def execute_replicated(self, *commands: Command[Any]) -> None:
         """Like ``execute_alone``, where the last command is ``WAIT``. Greenlets share that one."""
         if on_loop():
-            self._execute(commands, partial(_join_batch, self._replicated_batches))
+            self._execute(commands, self._replicated_batches.submit)
         else:
             self.execute_alone(*commands)
 
@@ -148,26 +92,21 @@ class SharedRedis:
     def close(self) -> None:
         self.client.close()
 
-    def _execute(
-        self, commands: Sequence[Command[Any]], round_trip: Callable[[Sequence[_Args]], list[Any]]
-    ) -> None:
+    def _execute(self, commands: _Commands, send: "Callable[[_PendingCall], object]") -> None:
+        def round_trip(call: _PendingCall) -> list[Any]:
+            send(call)
+            return call.replies()
+
         try:
-            replies = round_trip([command.args for command in commands])
+            replies = round_trip(_PendingCall(commands))
             forgotten = {n for n, reply in enumerate(replies) if isinstance(reply, NoScriptError)}
             if forgotten:
                 # These scripts did not run. Reads that follow them must see what they write,
                 # so those are repeated too.
                 later = range(min(forgotten), len(commands))
                 again = [n for n in later if n in forgotten or commands[n].read_only]
-                repeated, known = [], {""}
-                for command in (commands[n] for n in again):
-                    if command.script in known:
-                        repeated.append(command.args)
-                    else:
-                        # EVAL also puts the script back into the server's cache.
-                        repeated.append(("EVAL", command.script, *command.args[2:]))
-                        known.add(command.script)
-                for n, reply in zip(again, round_trip(repeated), strict=True):
+                repeated = round_trip(_PendingCall([commands[n] for n in again], texts=True))
+                for n, reply in zip(again, repeated, strict=True):
                     replies[n] = reply
         except redis.RedisError as error:
             raise _unavailable(self.client, error) from error
@@ -177,44 +116,25 @@ class SharedRedis:
             elif not command.optional:
                 raise _unavailable(self.client, reply) from reply
 
-    def _round_trip(self, commands: Sequence[_Args]) -> list[Any]:
-        """Returns a reply for each command; for a refused one, that is the error."""
-        pipeline = self.client.pipeline(transaction=False)
-        for args in commands:
-            pipeline.execute_command(*args)
-        return pipeline.execute(raise_on_error=False)
-
-    def _shared_round_trip(self, commands: Sequence[_Args]) -> list[Any]:
+    def _send_shared(self, call: "_PendingCall") -> None:
         if on_loop():
-            return _join_batch(self._batches, commands)
+            self._batches.submit(call)
+            return
         process = os.getpid()
         queue = self._queues.get(process) or self._queues.setdefault(process, _CallQueue())
-        call = _PendingCall(commands)
         queue.calls.append(call)
         with queue.lock:
             # The thread that held the lock before may have sent this call with its own.
             if call.result is None:
                 self._send_calls([queue.calls.popleft() for _ in range(len(queue.calls))])
-        return call.replies()
 
-    def _send_replicated(self, calls: "Sequence[_PendingCall]") -> None:
-        """Sends calls that each end with ``WAIT``, but with only one ``WAIT``, after them all."""
-        wait = _PendingCall([max(tuple(each.commands[-1]) for each in calls)])
-        writes = [_PendingCall(each.commands[:-1]) for each in calls]
-        try:
-            self._send_together([*writes, wait])
-        except _UNENCODABLE:
-            self._send_calls(calls)
-            return
-        for call, own in zip(calls, writes, strict=True):
-            call.result = (
-                own.result + wait.replies() if isinstance(own.result, list) else own.result
-            )
+    def _send_calls(self, calls: "Sequence[_PendingCall]", *, waiting: bool = False) -> None:
+        """Sends the calls in one round trip. Each gets a result, whatever happens.
 
-    def _send_calls(self, calls: "Sequence[_PendingCall]") -> None:
-        """Sends the calls in one round trip. Each gets a result, whatever happens."""
+        If they are ``waiting``, each ends with ``WAIT``, and only one is sent, after them all.
+        """
         try:
-            self._send_together(calls)
+            self._send_together(calls, waiting)
         except _UNENCODABLE as error:
             # One call cannot be encoded, so nothing was sent. The others must not fail with it.
             if len(calls) == 1:
@@ -223,12 +143,21 @@ class SharedRedis:
                 for each in calls:
                     self._send_calls([each])
 
-    def _send_together(self, calls: "Sequence[_PendingCall]") -> None:
+    def _send_together(self, calls: "Sequence[_PendingCall]", waiting: bool) -> None:
         """Gives each call a result, unless one of them cannot be encoded."""
         try:
-            replies = iter(self._round_trip([args for each in calls for args in each.commands]))
-            for each in calls:
-                each.result = [next(replies) for _ in each.commands]
+            trip = Trip(
+                [each.commands[:-1] if waiting else each.commands for each in calls],
+                texts=any(each.texts for each in calls),
+            )
+            wait = [max(each.commands[-1].args for each in calls)] if waiting else []
+            pipeline = self.client.pipeline(transaction=False)
+            for args in (*trip.commands(), *wait):
+                pipeline.execute_command(*args)
+            replies = pipeline.execute(raise_on_error=False)
+            waited = [replies.pop()] if waiting else []
+            for each, own in zip(calls, trip.distribute(replies), strict=True):
+                each.result = own + waited
         except _UNENCODABLE:
             raise
         except redis.RedisError as error:
@@ -241,12 +170,13 @@ class SharedRedis:
 
 
 class _PendingCall:
-    """The commands of one caller, and their replies or the error."""
+    """The commands of one caller, and their replies or the error. ``texts`` is ``Trip``'s."""
 
-    __slots__ = ("commands", "result")
+    __slots__ = ("commands", "result", "texts")
 
-    def __init__(self, commands: Sequence[_Args]) -> None:
+    def __init__(self, commands: _Commands, *, texts: bool = False) -> None:
         self.commands = commands
+        self.texts = texts
         self.result: list[Any] | BaseException | None = None
 
     def replies(self) -> list[Any]:
@@ -254,12 +184,6 @@ class _PendingCall:
             raise self.result
         assert self.result is not None
         return self.result
-
-
-def _join_batch(batches: Batcher[_PendingCall], commands: Sequence[_Args]) -> list[Any]:
-    call = _PendingCall(commands)
-    batches.submit(call)
-    return call.replies()
 
 
 class _CallQueue:

@@ -36,6 +36,8 @@ from notify.ledger.cancellations import (
     Cancellation,
     covering,
 )
+from notify.ledger.commands import OnKey
+from notify.ledger.compaction import Compaction
 from notify.ledger.connection import (
     Command,
     Replication,
@@ -201,6 +203,7 @@ class Ledger:
         self.consent = ConsentWatch(redis, prefix=prefix)
         self.runs = Runs(redis, prefix=prefix, replicas=replicas)
         self.digests = DigestStore(redis, prefix=prefix, replicas=replicas)
+        self.compaction = Compaction(redis, prefix=prefix)
         self.holds = ThrottleHolds(redis, prefix=prefix)
         self._redis = redis
         self._replication = Replication(redis, replicas)
@@ -235,30 +238,36 @@ class Ledger:
         """
         id, notification = envelope.notification.id, envelope.notification
         own = selectors(id, notification.template, notification.labels)
-        arguments = (
-            owner,
-            envelope.generation,
-            envelope.attempt,
-            envelope.notification.digest,
-            _ms(terms.lease),
-            terms.on_unknown,
-            _ms(terms.retention),
-            envelope.routing_key,
-            envelope.first_queued.isoformat(),
-            self._steps_seen,
-            int(redelivered),
-            _ms(envelope.first_queued.timestamp()),
-            provider,
-            terms.first_delay,
-            _tags(own),
-            notification.request_hash,
-            _details(envelope),
-            self.consent.seen,
-            int(may_wait),
+        script: Command[list[Any]] = scripts.CLAIM.command(
+            (self._key(id), *admission_keys(self._prefix, id)),
+            (
+                owner,
+                envelope.generation,
+                envelope.attempt,
+                notification.digest,
+                envelope.first_queued.isoformat(),
+                int(redelivered),
+                _ms(envelope.first_queued.timestamp()),
+                _tags(own),
+                notification.request_hash,
+                _details(envelope),
+            ),
+            shared_keys=(self._marker, self.consent.key),
+            shared_args=(
+                _ms(terms.lease),
+                terms.on_unknown,
+                _ms(terms.retention),
+                envelope.routing_key,
+                self._steps_seen,
+                provider,
+                terms.first_delay,
+                self.consent.seen,
+                int(may_wait),
+            ),
         )
-        keys = self._key(id), self._marker, *admission_keys(self._prefix, id), self.consent.key
-        script: Command[list[Any]] = scripts.CLAIM.command(keys, arguments)
-        cancellations: Command[list[Any]] = Command("HMGET", self._cancelled, *own, read_only=True)
+        cancellations = Command[list[Any]](
+            *own, group=OnKey("HMGET", self._cancelled), read_only=True
+        )
         self._unanswered.pop((id, owner), None)
         try:
             lacking = self._replication.execute(script, cancellations, *commands)
@@ -315,7 +324,11 @@ class Ledger:
         Returns False if the claim is no longer the caller's.
         """
         arguments = failed.to_json(), provider, _ms(terms.lease), _ms(terms.retention)
-        return self._run_under_claim(scripts.FAIL_OVER, id, claim, *arguments, commands=commands)
+        step: Command[list[Any]] = scripts.FAIL_OVER.command(
+            (self._key(id), self._marker),
+            (claim.owner, claim.generation, claim.attempt, *arguments, self._steps_seen),
+        )
+        return self._run_under_claim(step, commands)
 
     def record_sent(
         self,
@@ -333,11 +346,9 @@ class Ledger:
         With its ``envelope``, the same step passes the notification's record on to the archiver.
         """
         provider = _provider_parts(receipt.provider, receipt.provider_id)
-        # The script puts the time in place of %.0f.
-        text = f"v1|{claim.generation}|{claim.attempt}|{content_hash}|%.0f|{provider}"
+        text = _around_time(claim, content_hash, provider)
         entry = self._stream_entry(envelope, "sent", receipt.provider, receipt.provider_id, receipt)
-        outcome = ("sent", "", "", _ms(retention), text, *entry)
-        return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
+        return self._record(id, claim, ("sent", "", "", *text, entry), retention, commands)
 
     def record_closed(
         self,
@@ -358,13 +369,12 @@ class Ledger:
         if history and history[-1].reason == Reason.ERASED:
             envelope = envelope.evolve(notification=envelope.notification.evolve(labels={}))
         notification = envelope.notification
-        parts = claim.generation, claim.attempt, notification.digest, "%.0f", scripts.CLOSED + state
         suffixes = ",".join(each.removeprefix(f"{id}:") for each in messages)
-        text = f"v1|{'|'.join(map(str, parts))}|{suffixes}"
+        text = _around_time(claim, notification.digest, f"{scripts.CLOSED}{state}|{suffixes}")
         provider = ROUTER if notification.channel == PERSON else ""
         entry = self._stream_entry(envelope, state, provider, "")
-        outcome = ("sent", _lines(history), "", _ms(retention), text, *entry)
-        return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
+        outcome = ("sent", _lines(history), "", *text, entry)
+        return self._record(id, claim, outcome, retention, commands)
 
     def record_next_step(
         self,
@@ -388,8 +398,24 @@ class Ledger:
         provider = attempt.provider if attempt else ROUTER if is_run else ""
         entry = self._stream_entry(envelope, step.state, provider, "")
         history = _lines([*events, attempt] if attempt else events)
-        outcome = (step.state, history, step.to_json(), _ms(retention), "", *entry)
-        return self._run_under_claim(scripts.RECORD, id, claim, *outcome, commands=commands)
+        outcome = (step.state, history, step.to_json(), "", "", entry)
+        return self._record(id, claim, outcome, retention, commands)
+
+    def _record(
+        self,
+        id: str,
+        claim: Claimed,
+        outcome: Sequence[str],
+        retention: float,
+        commands: Sequence[Command[Any]],
+    ) -> bool:
+        step: Command[list[Any]] = scripts.RECORD.command(
+            (self._key(id),),
+            (claim.owner, claim.generation, claim.attempt, *outcome),
+            shared_keys=(self._marker, self._stream),
+            shared_args=(_ms(retention), self._max_backlog, self._steps_seen),
+        )
+        return self._run_under_claim(step, commands)
 
     def _stream_entry(
         self,
@@ -398,10 +424,10 @@ class Ledger:
         provider: str,
         provider_id: str,
         receipt: Receipt | None = None,
-    ) -> tuple[str, int]:
-        """Returns the entry that ``stream`` reads, or "" for none, and the stream's cap."""
+    ) -> str:
+        """Returns the entry that ``stream`` reads, or "" for none."""
         if envelope is None or not self._max_backlog:
-            return "", 0
+            return ""
         notification = envelope.notification
         extras: dict[str, Any] = {"parts": receipt.parts} if receipt and receipt.parts else {}
         if notification.has_copies:
@@ -425,7 +451,7 @@ class Ledger:
             provider_id[:_MAX_PROVIDER_ID],
             *([extras] if extras else []),
         )
-        return _encode(entry), self._max_backlog
+        return _encode(entry)
 
     def end_unqueued(self, letter: DeadLetter, request_hash: str, kept: float) -> bool:
         """Ends a notification that never reached its queue, unless a worker has had its id.
@@ -789,18 +815,8 @@ class Ledger:
         """Runs a script on one record and returns its reply."""
         return self._redis.run(script, (self._key(id), self._marker), arguments)
 
-    def _run_under_claim(
-        self,
-        script: Script,
-        id: str,
-        claim: Claimed,
-        *arguments: Any,
-        commands: Sequence[Command[Any]],
-    ) -> bool:
+    def _run_under_claim(self, step: Command[list[Any]], commands: Sequence[Command[Any]]) -> bool:
         """Runs a script that needs the claim. Returns False if that is no longer the caller's."""
-        keys = self._key(id), self._marker, self._stream
-        arguments = (claim.owner, claim.generation, claim.attempt, *arguments, self._steps_seen)
-        step: Command[list[Any]] = script.command(keys, arguments)
         # The caller repeats the step until the replicas have it, which must not count twice.
         pending = (each for each in commands if each.read_only or not hasattr(each, "reply"))
         if lacking := self._replication.execute(step, *pending):
@@ -857,6 +873,11 @@ def _details(envelope: Envelope) -> str:
 
 def _lines(history: Sequence[AttemptRecord]) -> str:
     return "\n".join(each.to_json() for each in history)
+
+
+def _around_time(claim: Claimed, content_hash: str, ending: str) -> tuple[str, str]:
+    """Returns the string of a sent record in two halves, between which the script puts the time."""
+    return f"v1|{claim.generation}|{claim.attempt}|{content_hash}|", f"|{ending}"
 
 
 def _provider_parts(provider: str, provider_id: str) -> str:

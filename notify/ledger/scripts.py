@@ -12,10 +12,11 @@ it shrinks to one string, from which empty trailing parts may be omitted:
 A notification that ends as routed or skipped shrinks to the same string, with "=routed" or
 "=skipped" in place of the provider. The scripts treat it as sent: no copy or replay follows it.
 An item that is withdrawn from its digest changes from "=routed" to "=cancelled".
+Later, the string may give way to a tombstone, which the scripts read as a string with fewer parts.
 
 The marker is a hash that detects lost keys, as after a flush or a failover to a replica that
-lagged. Every step increments its counter. Each process passes in the highest count that it has
-seen, so a lower count in Redis means that steps were lost.
+lagged. Every step, or group of steps, increments its counter. Each process passes in the highest
+count that it has seen, so a lower count in Redis means that steps were lost.
 
 Unless a comment lists other keys, a script's keys are the record and the marker. Times are in
 milliseconds, by the Redis server's clock.
@@ -25,8 +26,9 @@ from enum import StrEnum
 from string import Template
 from typing import Final
 
-from notify.ledger.connection import Script
+from notify.ledger.commands import GroupScript, Script
 from notify.ledger.consent.watch import WATCH_FUNCTIONS
+from notify.ledger.tombstones import TOMBSTONE_FUNCTIONS
 
 STREAM: Final = "records"
 """The key, without the prefix, of the stream that the archiver reads."""
@@ -94,7 +96,14 @@ local function now_ms()
   local time = redis.call('TIME')
   return time[1] * 1000 + math.floor(time[2] / 1000)
 end
-local function type_of(name) return redis.call('TYPE', name)['ok'] end
+-- Returns a record's form: 'none', 'hash' or 'string'. ``get_text`` then returns that string.
+local compacted
+local function form_of(record, has_no_key)
+  local form = has_no_key and 'none' or redis.call('TYPE', record)['ok']
+  compacted = form == 'none' and read_tombstone(record)
+  return compacted and 'string' or form
+end
+local function get_text(record) return compacted or redis.call('GET', record) end
 -- Returns the values of these fields of the record; false for a field that is not set.
 local function get(...) return unpack(redis.call('HMGET', key, ...)) end
 -- Returns the parts of a sent record, which these constants index.
@@ -102,7 +111,7 @@ local GENERATION, ATTEMPT, CONTENT_HASH, PROVIDER, PROVIDER_ID, EARLIER_HASHES, 
   2, 3, 4, 6, 7, 8, 9
 local function get_sent()
   local parts = {}
-  for part in string.gmatch(redis.call('GET', key) .. '|', '([^|]*)|') do
+  for part in string.gmatch(get_text(key) .. '|', '([^|]*)|') do
     parts[#parts + 1] = part
   end
   return parts
@@ -137,31 +146,44 @@ end
 """
 
 
-def _script(body: str) -> Script:
+def _lua(body: str) -> str:
     letters = {field.name.lower(): f"'{field}'" for field in (*RecordField, *MarkerField)}
-    return Script(Template(_PRELUDE + NOTE_FUNCTIONS + body).substitute(letters))
+    return TOMBSTONE_FUNCTIONS + Template(_PRELUDE + NOTE_FUNCTIONS + body).substitute(letters)
+
+
+def _script(body: str) -> Script:
+    return Script(_lua(body))
+
+
+def _group_script(body: str) -> GroupScript:
+    """The marker is the first shared key, and the record is a member's first key."""
+    return GroupScript(_lua("marker = KEYS[1]" + body))
 
 
 # Grants the exclusive right to send for the duration of a lease, or says why it is refused.
-# KEYS[3] and KEYS[4]: the API's note; KEYS[5]: the hash of ``consent_watch``
-CLAIM: Final = _script(
+# Shared keys: the marker and the hash of ``consent.watch``. A member's: the record and the note's.
+CLAIM: Final = _group_script(
     WATCH_FUNCTIONS
     + """
-local owner, generation, attempt, content_hash, lease, on_unknown, retention, queue, first_queued,
-  steps_seen, redelivered, first_queued_ms, provider, first_delay, tags,
-  request_hash, details, consent_seen, may_wait = unpack(ARGV)
-generation, attempt, lease = tonumber(generation), tonumber(attempt), tonumber(lease)
+local lease, on_unknown, retention, queue, steps_seen, provider, first_delay, consent_seen,
+  may_wait = unpack(ARGV, 1, 9)
 local now = now_ms()
+local changed_at, lease_end = string.format('%.0f', now), string.format('%.0f', now + lease)
 local steps = count_step(steps_seen)
-local consent_position, consent_lost = watch_consent(KEYS[5], consent_seen)
+local intact_since = tonumber(redis.call('HGET', marker, $intact_since))
+local consent_position, consent_lost = watch_consent(KEYS[2], consent_seen)
 local must_wait = consent_lost == 1 and may_wait == '1'
+local all_new, has_notes, met = none_exists(1), not none_exists(2, 3), {}
+-- The arguments of the member whose turn it is.
+local owner, generation, attempt, content_hash, first_queued, redelivered, first_queued_ms, tags,
+  request_hash, details
 
 local function grant(its_generation, its_attempt, is_new)
   if must_wait then return {'awaiting consent'} end
   redis.call('HSET', key, $state, 'sending', $generation, its_generation, $attempt, its_attempt,
-    $content_hash, content_hash, $owner, owner, $lease_until, now + lease, $queue, queue,
-    $first_queued, first_queued, $provider, provider, $details, details, $changed_at, now,
-    is_new and $created_at or $changed_at, now)
+    $content_hash, content_hash, $owner, owner, $lease_until, lease_end, $queue, queue,
+    $first_queued, first_queued, $provider, provider, $details, details, $changed_at, changed_at,
+    is_new and $created_at or $changed_at, changed_at)
   if tags ~= '' then redis.call('HSET', key, $tags, tags) end
   if not is_new then
     redis.call('HSETNX', key, $created_at, now)
@@ -199,15 +221,15 @@ local function record_unknown(its_generation, its_attempt, its_provider, reason,
   return {'unpublished', its_generation, its_attempt, step}
 end
 
-local function claim()
-  local form = type_of(key)
+local function claim(k)
+  local form = form_of(key, all_new and not met[key])
+  met[key] = true
   if form == 'none' then
-    local predates_loss = tonumber(first_queued_ms)
-      < tonumber(redis.call('HGET', marker, $intact_since))
+    local predates_loss = tonumber(first_queued_ms) < intact_since
     -- Waiting publishes the message again, which would hide that it was delivered before.
     if must_wait and not (predates_loss and redelivered == '1') then return {'awaiting consent'} end
     -- The record takes the place of the HTTP API's note.
-    delete_note(KEYS[3], KEYS[4])
+    if has_notes then delete_note(KEYS[k + 2], KEYS[k + 3]) end
     if request_hash ~= '' then redis.call('HSET', key, $earlier_hashes, request_hash .. ',') end
     if predates_loss then
       -- The message is older than the last loss of keys: its record may have been among them.
@@ -232,6 +254,7 @@ local function claim()
     $state, $generation, $attempt, $content_hash, $earlier_hashes, $owner, $lease_until,
     $released, $provider, $unpublished, $next_step)
   its_generation, its_attempt = tonumber(its_generation), tonumber(its_attempt)
+  generation, attempt = tonumber(generation), tonumber(attempt)
   if generation < its_generation and not unpublished and state ~= 'sending' then
     return {'stale', state}
   end
@@ -242,7 +265,7 @@ local function claim()
   if state == 'sending' then
     if its_owner == owner then
       -- The caller is retrying its own claim, because the reply was lost.
-      redis.call('HSET', key, $lease_until, now + lease)
+      redis.call('HSET', key, $lease_until, lease_end)
       return {'claimed', its_generation, its_attempt}
     end
     if released then return grant(its_generation, its_attempt) end
@@ -258,64 +281,80 @@ local function claim()
   if unpublished then return {'unpublished', its_generation, its_attempt, next_step} end
   return {'stale', state}
 end
-return {steps, consent_position, consent_lost, unpack(claim())}
+return for_each_member(function(k, ...)
+  key = KEYS[k + 1]
+  owner, generation, attempt, content_hash, first_queued, redelivered, first_queued_ms, tags,
+    request_hash, details = ...
+  return {steps, consent_position, consent_lost, unpack(claim(k))}
+end)
 """
 )
 
 # Writes the outcome together with its next step. Repeating it after a lost reply is safe.
-# KEYS[3]: the stream to the archiver, see ``stream``
-RECORD: Final = _script("""
-local owner, generation, attempt, new_state, new_history, next_step, retention, sent_format,
-  entry, max_backlog, steps_seen = unpack(ARGV)
-local now = now_ms()
+# Shared keys: the marker and the stream to the archiver, see ``stream``. A member's: the record.
+RECORD: Final = _group_script("""
+local stream, retention, max_backlog, steps_seen = KEYS[2], unpack(ARGV, 1, 3)
+local now = string.format('%.0f', now_ms())
 local steps = count_step(steps_seen)
-
-local form = type_of(key)
-if form == 'string' then
-  -- If this same attempt is recorded as sent, the caller is retrying its own write.
-  local sent = get_sent()
-  local repeated = new_state == 'sent' and sent[GENERATION] == generation
-    and sent[ATTEMPT] == attempt
-  return {steps, repeated and 'ok' or 'lost'}
-end
--- One read serves the whole script. A missing record has no fields, and so no claim.
-local state, its_owner, its_generation, its_attempt, history_length, earlier_hashes, tags = get(
-  $state, $owner, $generation, $attempt, $history_length, $earlier_hashes, $tags)
-if its_owner ~= owner or its_generation ~= generation or its_attempt ~= attempt then
-  return {steps, 'lost'}
-end
-if state ~= 'sending' then return {steps, state == new_state and 'ok' or 'lost'} end
+local added, dropped = 0, 0
 
 -- An error in the stream is counted, and does not fail the delivery.
-local function add_to_stream(attempts)
+local function add_to_stream(entry, attempts)
   if entry == '' then return end
   local history = {}
   for n = 1, tonumber(attempts or 0) do history[n] = get($history .. n) end
-  local id = redis.pcall('XADD', KEYS[3], '*', 'r', entry, 'h', table.concat(history, ','))
-  local dropped = 1
-  if type(id) == 'string' then
-    dropped = tonumber(redis.pcall('XTRIM', KEYS[3], 'MAXLEN', '~', max_backlog)) or 0
-  end
-  if dropped > 0 then redis.call('HINCRBY', marker, $dropped, dropped) end
+  local id = redis.pcall('XADD', stream, '*', 'r', entry, 'h', table.concat(history, ','))
+  if type(id) == 'string' then added = added + 1 else dropped = dropped + 1 end
 end
 
--- One entry on each line. An evaluation of a run may add several, or none.
-for json in string.gmatch(new_history, '[^\\n]+') do history_length = add_to_history(json) end
-if new_state == 'sent' then
-  add_to_stream(history_length)
-  local suffix = string.gsub('|' .. (earlier_hashes or '') .. '|' .. (tags or ''), '|+$$', '')
-  redis.call('SET', key, string.format(sent_format, now) .. suffix, 'PX', retention)
-else
-  if new_state == 'waiting' and entry ~= '' and get($reported) ~= generation then
-    redis.call('HSET', key, $reported, generation)
-    add_to_stream(history_length)
+local function record(owner, generation, attempt, new_state, new_history, next_step, before_time,
+    after_time, entry)
+  -- One read serves the whole step. A missing record has no fields, and so no claim.
+  local fields = redis.pcall('HMGET', key,
+    $state, $owner, $generation, $attempt, $history_length, $earlier_hashes, $tags)
+  if not fields[1] and form_of(key) == 'string' then
+    -- If this same attempt is recorded as sent, the caller is retrying its own write.
+    local sent = get_sent()
+    return new_state == 'sent' and sent[GENERATION] == generation and sent[ATTEMPT] == attempt
   end
-  redis.call('HSET', key, $state, new_state, $unpublished, '1', $next_step, next_step,
-    $changed_at, now)
-  redis.call('HDEL', key, $lease_until)
-  redis.call('PEXPIRE', key, retention)
+  if fields.err then error(fields) end
+  local state, its_owner, its_generation, its_attempt, history_length, earlier_hashes, tags =
+    unpack(fields)
+  if its_owner ~= owner or its_generation ~= generation or its_attempt ~= attempt then
+    return false
+  end
+  if state ~= 'sending' then return state == new_state end
+
+  -- One entry on each line. An evaluation of a run may add several, or none.
+  for json in string.gmatch(new_history, '[^\\n]+') do history_length = add_to_history(json) end
+  if new_state == 'sent' then
+    add_to_stream(entry, history_length)
+    local rest = tags and '|' .. (earlier_hashes or '') .. '|' .. tags
+      or earlier_hashes and '|' .. earlier_hashes or ''
+    redis.call('SET', key, before_time .. now .. after_time .. rest, 'PX', retention)
+  else
+    if new_state == 'waiting' and entry ~= '' and get($reported) ~= generation then
+      redis.call('HSET', key, $reported, generation)
+      add_to_stream(entry, history_length)
+    end
+    redis.call('HSET', key, $state, new_state, $unpublished, '1', $next_step, next_step,
+      $changed_at, now)
+    redis.call('HDEL', key, $lease_until)
+    redis.call('PEXPIRE', key, retention)
+  end
+  return true
 end
-return {steps, 'ok'}
+
+local ok, lost = {steps, 'ok'}, {steps, 'lost'}
+local replies = for_each_member(function(k, ...)
+  key = KEYS[k + 1]
+  return record(...) and ok or lost
+end)
+if added > 0 then
+  dropped = dropped + (tonumber(redis.pcall('XTRIM', stream, 'MAXLEN', '~', max_backlog)) or 0)
+end
+if dropped > 0 then redis.call('HINCRBY', marker, $dropped, dropped) end
+return replies
 """)
 
 # Marks a notification that never reached its queue as dead, unless a worker has claimed it.
@@ -324,7 +363,7 @@ return {steps, 'ok'}
 # KEYS: the record and the stream
 END_UNQUEUED: Final = _script("""
 local content_hash, request_hash, queue, first_queued, tags, next_step, entry, kept = unpack(ARGV)
-local form = type_of(key)
+local form = form_of(key)
 if form == 'none' then
   local now = now_ms()
   redis.call('HSET', key, $state, 'dead', $generation, 1, $attempt, 1, $content_hash, content_hash,
@@ -346,7 +385,7 @@ return state == 'dead' and not owner and unpublished and 1 or 0
 
 # Takes back END_UNQUEUED for a cancelled notification. A record that a worker has written stays.
 REOPEN_UNQUEUED: Final = _script("""
-if type_of(key) ~= 'hash' then return end
+if form_of(key) ~= 'hash' then return end
 local owner, next_step = get($owner, $next_step)
 if not owner and next_step and cjson.decode(next_step).reason == 'cancelled' then
   redis.call('DEL', key)
@@ -357,7 +396,7 @@ end
 MARK_PUBLISHED: Final = _script("""
 local generation, attempt = unpack(ARGV)
 -- The message of the next attempt may have been claimed, or even sent, before this call.
-if type_of(key) ~= 'hash' then return 'ok' end
+if form_of(key) ~= 'hash' then return 'ok' end
 local state, its_generation, its_attempt = get($state, $generation, $attempt)
 if its_generation == generation and its_attempt == attempt and state ~= 'sending' then
   redis.call('HDEL', key, $unpublished)
@@ -370,7 +409,7 @@ FAIL_OVER: Final = _script("""
 local owner, generation, attempt, failed_json, provider, lease, retention, steps_seen = unpack(ARGV)
 local now = now_ms()
 local steps = count_step(steps_seen)
-if type_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
+if form_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
   return {steps, 'lost'}
 end
 -- An unchanged provider means a retry after a lost reply: the failure is already in the history.
@@ -383,7 +422,7 @@ return {steps, 'ok'}
 # Gives up a claim under which nothing was sent.
 RELEASE: Final = _script("""
 local owner, generation, attempt = unpack(ARGV)
-if type_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
+if form_of(key) ~= 'hash' or state_under_claim(owner, generation, attempt) ~= 'sending' then
   return 'lost'
 end
 redis.call('HSET', key, $released, '1', $lease_until, '0')
@@ -396,7 +435,7 @@ local generation, content_hash, retention, queue, first_queued, archived_attempt
   archived_hash, details = unpack(ARGV)
 generation = tonumber(generation)
 local now = now_ms()
-local form = type_of(key)
+local form = form_of(key)
 if form == 'string' then return {'sent', get_sent()[GENERATION]} end
 
 local earlier = ''
@@ -438,7 +477,7 @@ return {'ok', generation}
 # Marks a dead generation as sent, because a receipt shows that it arrived.
 CONFIRM_DELIVERY: Final = _script("""
 local generation, provider_and_id = unpack(ARGV)
-if type_of(key) ~= 'hash' then return 0 end
+if form_of(key) ~= 'hash' then return 0 end
 local state, its_generation, attempt, content_hash, earlier_hashes, tags = get(
   $state, $generation, $attempt, $content_hash, $earlier_hashes, $tags)
 if its_generation ~= generation or (state ~= 'unknown' and state ~= 'dead') then return 0 end
@@ -452,7 +491,7 @@ return 1
 # KEYS: the record and the stream
 RECORD_WITHDRAWN: Final = _script("""
 local entry, history = unpack(ARGV)
-if type_of(key) ~= 'string' then return end
+if form_of(key) ~= 'string' or compacted then return end
 local sent = get_sent()
 if sent[PROVIDER] ~= '=routed' then return end
 sent[PROVIDER] = '=cancelled'
@@ -465,8 +504,9 @@ if entry ~= '' then redis.call('XADD', KEYS[2], '*', 'r', entry, 'h', history) e
 # KEYS: the record and the note's two keys
 ERASE: Final = _script("""
 delete_note(KEYS[2], KEYS[3])
-local form = type_of(key)
+local form = form_of(key)
 if form == 'none' then return 0 end
+if compacted then return 1 end
 if form == 'string' then
   local sent = get_sent()
   sent[PROVIDER_ID], sent[TAGS] = '', nil
@@ -480,8 +520,8 @@ return 1
 
 # A record changes its type when the notification is sent, so type and value are read in one step.
 READ: Final = _script("""
-local form = type_of(key)
-if form == 'string' then return {form, redis.call('GET', key)} end
+local form = form_of(key)
+if form == 'string' then return {form, get_text(key)} end
 if form == 'hash' then return {form, unpack(redis.call('HGETALL', key))} end
 return {form}
 """)
@@ -490,9 +530,9 @@ return {form}
 SUMMARIES: Final = _script("""
 local summaries = {}
 for i, record in ipairs(KEYS) do
-  local form = type_of(record)
+  local form = form_of(record)
   if form == 'string' then
-    summaries[i] = {'sent', redis.call('GET', record)}
+    summaries[i] = {'sent', get_text(record)}
   elseif form == 'hash' then
     summaries[i] = redis.call('HMGET', record,
       $state, $generation, $attempt, $content_hash, $lease_until, $earlier_hashes)
@@ -508,8 +548,8 @@ return summaries
 SEARCH: Final = _script("""
 local found = {}
 for _, record in ipairs(KEYS) do
-  local form = type_of(record)
-  local text = form == 'string' and redis.call('GET', record)
+  local form = form_of(record)
+  local text = form == 'string' and get_text(record)
     or form == 'hash' and redis.call('HGET', record, $tags)
   if text and string.find(text, ARGV[1], 1, true) then
     local reply = {record, form, text}
@@ -574,7 +614,7 @@ RESERVE_ID: Final = _script(
     _REQUEST
     + """
 local pending, seconds, selector = unpack(ARGV, 4)
-local form, use = type_of(key), 'claimed'
+local form, use = form_of(key), 'claimed'
 if note then
   if not note_is_same() then return 'conflict' end
 elseif form == 'string' then
@@ -607,7 +647,7 @@ SETTLE_ID: Final = _script(
     + """
 local accepted, seconds = unpack(ARGV, 4)
 if note and not (is_pending and note_is_same()) then return end
-if accepted == '' or type_of(key) ~= 'none' then return delete_note(KEYS[2], KEYS[3]) end
+if accepted == '' or form_of(key) ~= 'none' then return delete_note(KEYS[2], KEYS[3]) end
 return redis.call('SET', KEYS[2], accepted, 'EX', seconds)
 """
 )

@@ -20,6 +20,7 @@ from zoneinfo import ZoneInfo
 
 from notify.config.limits import BreakerSettings, LimitSettings, ThrottleSettings
 from notify.errors import InvalidInput
+from notify.ledger.commands import OnKey
 from notify.ledger.connection import Command, Script, SharedRedis
 from notify.limits import scripts
 from notify.limits.values import (
@@ -91,18 +92,22 @@ class Limits:
         flight expires ``lease`` seconds after the slot.
         """
         token = f"{random.getrandbits(96):024x}"
-        keys = self._keys(account, "pace", "normal", "urgent")
-        if unless is not None:
-            keys.append(unless)
         # The script takes an empty argument for a limit that is not set.
         rate = "" if limits.rate is None else limits.rate
-        values: list[Any] = [token, priority, cost, _micros(lease), rate, limits.burst]
+        values: list[Any] = [self._now(), priority, _micros(lease), rate, limits.burst]
         for cap in (limits.concurrency, limits.daily):
             values += ("", "") if cap is None else (cap, limits.for_normal(cap))
         if limits.daily is not None:
             zone = ZoneInfo(limits.daily_zone)
             values += _day_starts(zone, datetime.fromtimestamp(self._clock(), zone).date())
-        reply = self._run(scripts.RESERVE, keys, *values)
+        command: Command[list[Any]] = scripts.RESERVE.command(
+            () if unless is None else (unless,),
+            (token, cost),
+            shared_keys=tuple(self._keys(account, "pace", "normal", "urgent")),
+            shared_args=tuple(values),
+        )
+        self._redis.execute(command)
+        reply = command.reply
         result, wait = reply[0], reply[1] / 1e6
         if result == "concurrency":
             return Denied(reason=result, wait=0.05 + 0.2 * self._chance())
@@ -144,9 +149,8 @@ class Limits:
             return []
         priority = "urgent" if granted.urgent else "normal"
         if not unused:
-            return [
-                Command("ZREM", *self._keys(account, priority), granted.token, optional=optional)
-            ]
+            tokens = OnKey("ZREM", *self._keys(account, priority))
+            return [Command(granted.token, group=tokens, optional=optional)]
         count = "du" if granted.urgent else "dn"
         taken_then = granted.day, granted.before, granted.after
         values = (self._now(), granted.token, granted.cost, count, *taken_then)

@@ -7,7 +7,7 @@ key exists, the recipient is suppressed, and the script takes and counts nothing
 
 from typing import Final
 
-from notify.ledger.connection import Script
+from notify.ledger.commands import GroupScript, Script
 
 _PRELUDE: Final = """
 local SECOND, HOUR = 1e6, 3600e6
@@ -99,105 +99,142 @@ end
 # their lease. Bulk counts as normal.
 
 
-RESERVE: Final = Script(
+# Shared keys: pace, normal, urgent. A member's key: suppression. The members change the variables,
+# which are stored at the end.
+RESERVE: Final = GroupScript(
     _PRELUDE
     + _SLOWED_RATE
     + """
 -- How far ahead slots are given out.
 local URGENT_AHEAD, NORMAL_AHEAD = 5 * SECOND, 0.25 * SECOND
-local pace, normal_tokens, urgent_tokens, suppression = unpack(KEYS)
-local token, urgent, bulk = ARGV[2], ARGV[3] == 'urgent', ARGV[3] == 'bulk'
--- A limit that is not set is nil. The remaining arguments are the starts of the next days.
-local cost, lease, rate, burst, concurrency, normal_concurrency, daily, normal_daily =
-  numbers(ARGV, 4, 11)
-if suppression and redis.call('EXISTS', suppression) == 1 then return {'suppressed', 0} end
+local pace, normal_tokens, urgent_tokens = unpack(KEYS, 1, 3)
+local urgent, bulk = ARGV[2] == 'urgent', ARGV[2] == 'bulk'
+-- A limit that is not set is nil. The remaining shared arguments are the starts of the next days.
+local lease, rate, burst, concurrency, normal_concurrency, daily, normal_daily = numbers(ARGV, 3, 9)
 local tat, turn, day, normal_today, urgent_today, top, hold, back, seen, first = numbers(
   redis.call('HMGET', pace,
     'tat', 'turn', 'day', 'dn', 'du', 'top', 'hold', 'back', 'seen', 'first'))
 normal_today, urgent_today = normal_today or 0, urgent_today or 0
+local none_suppressed = own_keys == 0 or none_exists(1)
+-- The fields of ``pace`` to write, or to delete if false; how long to keep it; the new tokens.
+local changes, kept, tokens, longest_lease = {}, 0, {}, 0
 
 -- A caller that is denied asks again within a second. Until then bulk gives way to it.
 local gives_way = bulk and first and now < first and not in_future(first)
 local function denied(reason, wait)
   if not bulk then
-    redis.call('HSET', pace, 'first', exact(now + math.min(wait, SECOND) + 0.1 * SECOND))
-    keep(pace, HOUR)
+    first = now + math.min(wait, SECOND) + 0.1 * SECOND
+    changes.first, kept = first, math.max(kept, HOUR)
   end
   return {reason, wait}
 end
 local slowed = slowed_rate(top, back, hold)
 if top and not slowed then
   redis.call('HDEL', pace, 'hold', 'usual', 'top', 'back', 'last', 'vain')
-elseif top and now < hold then
-  return denied('slowed', hold - now)
+end
+if daily and (not day or now >= day or in_future(day - 48 * HOUR)) then
+  normal_today, urgent_today, day = 0, 0, now + 24 * HOUR
+  for i = shared_args, 10, -1 do
+    if tonumber(ARGV[i]) > now then day = tonumber(ARGV[i]) end
+  end
+end
+local day_text = daily and exact(day) or ''
+
+local normal_sends, urgent_sends, purged
+local function count_sends()
+  normal_sends = redis.call('ZCARD', normal_tokens) + (gives_way and 1 or 0)
+  urgent_sends = redis.call('ZCARD', urgent_tokens)
+end
+local function is_full()
+  local granted = #tokens / 2
+  if normal_sends + urgent_sends + granted < concurrency
+    and (urgent or normal_sends + granted < normal_concurrency) then return false end
+  if purged then return true end
+  -- The tokens of workers that died matter only when they are in the way.
+  redis.call('ZREMRANGEBYSCORE', normal_tokens, '-inf', exact(now))
+  redis.call('ZREMRANGEBYSCORE', urgent_tokens, '-inf', exact(now))
+  purged = true
+  count_sends()
+  return is_full()
+end
+if concurrency then count_sends() end
+
+-- Formatting a number is slow, and a slot begins where the one before it ends.
+local texts = {}
+local function text_of(number)
+  texts[number] = texts[number] or exact(number)
+  return texts[number]
 end
 
-if daily then
-  if not day or now >= day or in_future(day - 48 * HOUR) then
-    normal_today, urgent_today, day = 0, 0, now + 24 * HOUR
-    for i = #ARGV, 12, -1 do
-      if tonumber(ARGV[i]) > now then day = tonumber(ARGV[i]) end
+local function reserve(k, token, cost)
+  cost = tonumber(cost)
+  if not none_suppressed and redis.call('EXISTS', KEYS[k + 1]) == 1 then
+    return {'suppressed', 0}
+  end
+  if slowed and now < hold then return denied('slowed', hold - now) end
+  if daily then
+    local over = normal_today + urgent_today + cost > daily
+    if over or (not urgent and normal_today + cost > normal_daily) then
+      return {'daily', day - now}
     end
   end
-  local over = normal_today + urgent_today + cost > daily
-  if over or (not urgent and normal_today + cost > normal_daily) then
-    return {'daily', day - now}
+  if concurrency and is_full() then return denied('concurrency', 0.25 * SECOND) end
+
+  local wait, before, after = 0, '', ''
+  -- Without a configured rate a slow-down counts sends, as they were measured, not units of cost.
+  local speed, units = rate, cost
+  if slowed and rate then speed = math.min(rate, slowed) end
+  if slowed and not rate then speed, units = slowed, 1 end
+  if speed then
+    if gives_way then return {'priority', first - now} end
+    local unit = SECOND / speed
+    -- No burst while slowed.
+    local credit = slowed and 0 or burst * unit
+    if not tat or in_future(seen or 0) then tat = now - credit end
+    local slot = math.max(tat, now - credit)
+    local too_early = slot - now - (urgent and URGENT_AHEAD or NORMAL_AHEAD)
+    if too_early > 0 then
+      -- Callers that are denied ask again one after the other, within a second.
+      local own_turn = math.max(turn or 0, now + too_early)
+      turn = own_turn + math.min(units * unit, 38200)
+      changes.turn, kept = turn, math.max(kept, HOUR)
+      return denied(rate and 'rate' or 'slowed', too_early + (own_turn - now - too_early) % SECOND)
+    end
+    wait, tat, seen = math.max(0, slot - now), slot + units * unit, now
+    before, after = text_of(slot), text_of(tat)
+    changes.tat, changes.seen, kept = tat, now, math.max(kept, HOUR, credit + wait + units * unit)
   end
+  if daily then
+    if urgent then urgent_today = urgent_today + cost else normal_today = normal_today + cost end
+    changes.day, changes.dn, changes.du = day, normal_today, urgent_today
+    kept = math.max(kept, HOUR, day - now)
+  end
+  if first and not bulk then changes.first = false end
+  if concurrency then
+    longest_lease = math.max(longest_lease, lease + wait)
+    tokens[#tokens + 1], tokens[#tokens + 2] = text_of(now + lease + wait), token
+  end
+  return {'granted', wait, day_text, before, after}
 end
 
-if concurrency then
-  local function is_full()
-    local normal = redis.call('ZCARD', normal_tokens) + (gives_way and 1 or 0)
-    return normal + redis.call('ZCARD', urgent_tokens) >= concurrency
-      or (not urgent and normal >= normal_concurrency)
-  end
-  -- The tokens of workers that died matter only when they are in the way.
-  if is_full() then
-    redis.call('ZREMRANGEBYSCORE', normal_tokens, '-inf', exact(now))
-    redis.call('ZREMRANGEBYSCORE', urgent_tokens, '-inf', exact(now))
-    if is_full() then return denied('concurrency', 0.25 * SECOND) end
+local replies, fields = for_each_member(reserve), {}
+for name, value in pairs(changes) do
+  if value then
+    fields[#fields + 1], fields[#fields + 2] = name, text_of(value)
+  else
+    redis.call('HDEL', pace, name)
   end
 end
-
-local wait, before, after, kept = 0, '', '', HOUR
--- Without a configured rate a slow-down counts sends, as they were measured, not units of cost.
-local speed, units = rate, cost
-if slowed and rate then speed = math.min(rate, slowed) end
-if slowed and not rate then speed, units = slowed, 1 end
-if speed then
-  if gives_way then return {'priority', first - now} end
-  local unit = SECOND / speed
-  -- No burst while slowed.
-  local credit = slowed and 0 or burst * unit
-  if not tat or in_future(seen or 0) then tat = now - credit end
-  local slot = math.max(tat, now - credit)
-  local too_early = slot - now - (urgent and URGENT_AHEAD or NORMAL_AHEAD)
-  if too_early > 0 then
-    -- Callers that are denied ask again one after the other, within a second.
-    turn = math.max(turn or 0, now + too_early)
-    redis.call('HSET', pace, 'turn', exact(turn + math.min(units * unit, 38200)))
-    keep(pace, HOUR)
-    return denied(rate and 'rate' or 'slowed', too_early + (turn - now - too_early) % SECOND)
-  end
-  wait, before, after = math.max(0, slot - now), exact(slot), exact(slot + units * unit)
-  redis.call('HSET', pace, 'tat', after, 'seen', exact(now))
-  kept = math.max(kept, credit + wait + units * unit)
+if fields[1] then
+  redis.call('HSET', pace, unpack(fields))
+  keep(pace, kept)
 end
-if daily then
-  if urgent then urgent_today = urgent_today + cost else normal_today = normal_today + cost end
-  redis.call('HSET', pace, 'day', exact(day),
-    'dn', exact(normal_today), 'du', exact(urgent_today))
-  kept = math.max(kept, day - now)
-end
-if speed or daily then keep(pace, kept) end
-if first and not bulk then redis.call('HDEL', pace, 'first') end
-if concurrency then
+if tokens[1] then
   local key = urgent and urgent_tokens or normal_tokens
-  lease = lease + wait
-  redis.call('ZADD', key, exact(now + lease), token)
-  keep(key, lease)
+  redis.call('ZADD', key, unpack(tokens))
+  keep(key, longest_lease)
 end
-return {'granted', wait, daily and exact(day) or '', before, after}
+return replies
 """
 )
 

@@ -14,6 +14,7 @@ from notify.archive import migrations
 from notify.archive.database import Database, translated
 from notify.broker.queues import reach
 from notify.config import Settings, load_settings
+from notify.core.times import utc
 from notify.errors import NotifyError
 from notify.operations.downgrade import describe_losses, downgrade
 from notify.stores import Stores
@@ -37,12 +38,25 @@ def back_up(archive: Database) -> None:
     sys.stdout.write(f"backed up the archive to {backup}\n")
 
 
+def _compaction_problems(settings: Settings) -> list[str]:
+    """Say why a release that cannot read compacted entries must not run yet."""
+    if settings.redis.compact_after is not None:
+        return ["redis.compact_after is set: remove it, and restart the archivers"]
+    with Stores(settings) as stores:
+        until = stores.ledger.compaction.last_expiry()
+        if until is None or until <= stores.ledger.now():
+            return []
+    return [f"the ledger has compacted entries until {utc(until)} UTC"]
+
+
 def run(options: argparse.Namespace, settings: Settings) -> list[str]:
     """Run one step and return the problems that it finds. Raises ``NotifyError``."""
     if options.step == "check-servers":
         reach(settings.broker)
         with Stores(settings) as stores:
             return [f"Redis: {problem}" for problem in stores.ledger.check()]
+    if options.step == "check-uncompacted":
+        return _compaction_problems(settings)
     with closing(Database(settings.archive.url)) as archive:
         if options.step == "archive-dialect":
             sys.stdout.write(f"{archive.dialect}\n")
@@ -59,7 +73,7 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     steps = parser.add_subparsers(dest="step", required=True)
-    for step in ("check-servers", "archive-dialect", "back-up-archive"):
+    for step in ("check-servers", "check-uncompacted", "archive-dialect", "back-up-archive"):
         steps.add_parser(step)
     for step in ("downgrade-losses", "downgrade-archive"):
         steps.add_parser(step).add_argument("schema", type=int)

@@ -242,6 +242,7 @@ ARCHIVE = archive.ArchiveFacts(version=6, newest=6, embedded=False, retention=Tr
         ({"version": 5}, {"archive-schema": "critical"}),
         ({"version": 7}, {"archive-schema": "critical"}),
         ({"waiting": 50_000}, {"archive-backlog": "warning"}),
+        ({"uncompacted": ("sms",)}, {"archive-compaction": "warning"}),
         ({"waiting": None}, {}),
         ({"retention": False}, {"archive-retention": "warning"}),
         ({"embedded": True}, {}),

@@ -32,7 +32,7 @@ class LedgerDriver:
 
     @property
     def key(self) -> str:
-        return f"{self.prefix}:n:{ID}"
+        return f"{self.prefix}:n:{self.notification.id}"
 
     def envelope(self, generation: int = 1, attempt: int = 1, **changes: Any) -> Envelope:
         return Envelope(
@@ -74,7 +74,7 @@ class LedgerDriver:
         if state == "sent":
             receipt = Receipt(provider="texts", provider_id="abc-1")
             return self.ledger.record_sent(
-                ID,
+                self.notification.id,
                 claim,
                 content_hash=self.notification.digest,
                 receipt=receipt,
@@ -82,7 +82,7 @@ class LedgerDriver:
                 envelope=envelope,
             )
         return self.ledger.record_next_step(
-            ID,
+            self.notification.id,
             claim,
             attempt=attempt_record(claim),
             step=STEPS[state],
@@ -92,7 +92,7 @@ class LedgerDriver:
 
     def fail_over(self, claim: Claimed, provider: str) -> bool:
         return self.ledger.fail_over(
-            ID,
+            self.notification.id,
             claim,
             failed=attempt_record(claim),
             provider=provider,
@@ -119,7 +119,7 @@ class LedgerDriver:
         elif state != "sending":
             self.record(claim, state.rstrip("!"))
             if not state.endswith("!"):
-                self.ledger.mark_published(ID, generation, attempt)
+                self.ledger.mark_published(self.notification.id, generation, attempt)
 
     def expire(self) -> None:
         """Lets the lease end, as if its time had passed."""

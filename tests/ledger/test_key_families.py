@@ -95,6 +95,7 @@ def fill_every_family(stores, driver):
     sender.record(sender.claimed(), "sent")
     stores.ledger.cancel(cancellation(OWNER))
     stores.ledger.probe()
+    stores.ledger.compaction.note_cursor("1")
     stores.ledger.note_progress("sms.normal", 1)
     stores.ledger.note_pause("sms.normal", "a reason")
     driver.raw.persist(f"{driver.prefix}:paused:sms.normal")

@@ -209,6 +209,34 @@ def test_the_way_back_always_leads_to_a_version_that_worked(
     assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current_previous_kept
 
 
+_LEDGER = """
+source ops/installing
+prefix=$1 yes=yes
+for version in old new newer; do
+    folder=$prefix/$version/lib/python3.11/site-packages/notify/ledger
+    mkdir -p "$folder" && touch "$prefix/$version/.complete"
+    [[ $version == old ]] || cp notify/ledger/tombstones.py "$folder"
+done
+ln -s newer "$prefix/current"
+answer=$3
+step_of() { [[ $* == "newer check-uncompacted" ]] && "$answer"; }
+prepare_archive() { :; }
+(switch_to "$2") >&2 || true
+current_version
+"""
+
+
+@pytest.mark.parametrize(
+    ("wanted", "uncompacted", "current"),
+    [("old", "false", "newer"), ("old", "true", "old"), ("new", "false", "new")],
+)
+def test_a_compacted_ledger_stops_a_switch_to_a_version_that_cannot_read_it(
+    tmp_path, wanted, uncompacted, current
+):
+    command = ["bash", "-c", _LEDGER, "ledger", str(tmp_path), wanted, uncompacted]
+    assert subprocess.check_output(command, cwd=ROOT, text=True).strip() == current
+
+
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [

@@ -16,7 +16,7 @@ Earlier releases ignore ``scope``, so their workers stop everything.
 
 from typing import Final
 
-from notify.ledger.connection import Script
+from notify.ledger.commands import GroupScript, Script
 from notify.ledger.consent.changes import CHANGE_FUNCTIONS
 
 # Replies of the scripts that remove a suppression, besides 1 (changed) and 0 (unchanged).
@@ -76,11 +76,15 @@ end
 """
 )
 
-# Unlike the others: KEYS are the entry and the mark of an erasure. Returns nothing if neither
-# exists, and otherwise the time of the erasure, or "", and the entry's fields.
-STANDING: Final = Script("""
-if redis.call('EXISTS', KEYS[1], KEYS[2]) == 0 then return {} end
-return {redis.call('GET', KEYS[2]) or '', unpack(redis.call('HGETALL', KEYS[1]))}
+# Unlike the others: a member's keys are the entry and the mark of an erasure. Its reply is empty if
+# neither exists, and otherwise has the time of the erasure, or "", and the entry's fields.
+STANDING: Final = GroupScript("""
+local unhindered = none_exists(1, 2)
+return for_each_member(function(k)
+  local entry, mark = KEYS[k + 1], KEYS[k + 2]
+  if unhindered or redis.call('EXISTS', entry, mark) == 0 then return {} end
+  return {redis.call('GET', mark) or '', unpack(redis.call('HGETALL', entry))}
+end)
 """)
 
 ADD: Final = Script(_PRELUDE + "return suppress(unpack(ARGV, 3))")

@@ -3,13 +3,13 @@
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from notify.archive import SCHEMA, Store
 from notify.broker.management import Management
 from notify.broker.topology import DEAD
 from notify.config import Settings
+from notify.config.platform import sqlite_file
 from notify.errors import Unavailable
 from notify.ledger import SharedRedis
 from notify.ledger.archive_uses import ArchiveUses
@@ -29,12 +29,14 @@ class ArchiveFacts:
     embedded: bool
     retention: bool
     waiting: int | None
+    uncompacted: tuple[str, ...] = ()
+    """The channels that compaction has to leave out, because their records go first."""
 
 
 def gather(settings: Settings) -> ArchiveFacts:
     """Raises ``StoreUnavailable``. Makes neither tables nor a file."""
     url = settings.archive.url
-    path = sqlite_path(settings)
+    path = sqlite_file(url)
     if path is not None and not path.exists():
         version = None
     else:
@@ -51,13 +53,12 @@ def gather(settings: Settings) -> ArchiveFacts:
         embedded=path is not None,
         retention=settings.archive.keep is not None or settings.archive.keep_most is not None,
         waiting=None if dead is None else dead.ready + dead.unacknowledged,
+        uncompacted=tuple(
+            name
+            for name, channel in settings.channels.items()
+            if settings.redis.compact_after and channel.send.retention > settings.archive.keep_sent
+        ),
     )
-
-
-def sqlite_path(settings: Settings) -> Path | None:
-    """The archive's file; None for PostgreSQL."""
-    scheme, _, path = settings.archive.url.partition(":///")
-    return Path(path) if scheme == "sqlite" else None
 
 
 def check(facts: ArchiveFacts) -> Iterator[Finding]:
@@ -71,6 +72,12 @@ def check(facts: ArchiveFacts) -> Iterator[Finding]:
         yield critical("archive-schema", message)
     else:
         yield fine("archive-schema", f"schema {facts.version}")
+    if facts.uncompacted:
+        yield warning(
+            "archive-compaction",
+            f"entries of {', '.join(facts.uncompacted)} are not compacted, because"
+            " archive.keep_sent is shorter than their send.retention",
+        )
     if facts.waiting is None:
         yield note("archive-backlog", "not looked at: RabbitMQ does not answer")
     elif facts.waiting > _MAX_BACKLOG:

@@ -327,6 +327,11 @@ ALL_CHECKS: Final = (
         causes=("archive-schema", "rabbitmq-consumers"),
     ),
     Check(
+        "archive-compaction",
+        "redis-memory",
+        "Redis keeps the full entries of these channels, which take five times the memory",
+    ),
+    Check(
         "consent-restored",
         "consent-lost",
         "notifications that are not urgent wait, or go to people who have opted out",

@@ -1,0 +1,81 @@
+"""The archiver's jobs that compact the ledger, if ``redis.compact_after`` is set.
+
+They follow the archive's changes, so a record is committed before its entry is touched. Several
+archivers may do this at once: at worst, two of them look at the same page.
+"""
+
+import threading
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from itertools import takewhile
+from typing import Final
+
+from notify.archive import RecordFilter, RecordStore
+from notify.archiver.jobs import Job, repeating
+from notify.core.record import NotificationRecord
+from notify.core.status import CLOSED_STATES, SENT_STATES
+from notify.errors import InvalidInput
+from notify.ledger.compaction import Archived, Compaction
+from notify.ledger.sweeps import Sweeper
+from notify.stores import Stores
+
+_PAGE: Final = 1000
+_CHECK_EVERY: Final = 30.0
+_SWEEP_EVERY: Final = 3600.0
+_SWEEP_PAUSE: Final = 0.02
+
+
+def compact_page(
+    records: RecordStore, compaction: Compaction, *, after: float, kept: float, now: datetime
+) -> bool:
+    """Compacts the next entries whose records have not changed for ``after`` seconds.
+
+    The archive keeps a record for ``kept`` seconds. Returns whether more may be due, and raises
+    ``Unavailable``.
+    """
+
+    def is_due(record: NotificationRecord) -> bool:
+        # One from the future would otherwise hold up all that follow it.
+        age = now - max(record.changed_at, record.sent_at or record.changed_at)
+        return abs(age.total_seconds()) >= after
+
+    wanted = RecordFilter(changed_after=compaction.cursor() or "0", limit=_PAGE)
+    try:
+        page = records.find(wanted)
+    except InvalidInput:  # the archive was replaced, or restored from a backup
+        compaction.note_cursor("0")
+        return True
+    if 0 < (due := len([*takewhile(is_due, page.records)])) < len(page.records):
+        page = records.find(replace(wanted, limit=due))
+    if not page.records or not page.next or not all(map(is_due, page.records)):
+        return False
+    compaction.compact(
+        [
+            Archived(id=e.id, generation=e.generation, until=e.changed_at + timedelta(seconds=kept))
+            for e in page.records
+            if e.state in (*SENT_STATES, *CLOSED_STATES) and e.changed_at < now
+        ]
+    )
+    compaction.note_cursor(page.next)
+    return len(page.records) == _PAGE
+
+
+def compaction_jobs(stores: Stores, stop: threading.Event) -> dict[str, Job]:
+    """Return the jobs. Tombstones are also swept after compaction has been switched off."""
+    compaction, after = stores.ledger.compaction, stores.settings.redis.compact_after
+    sweeper = Sweeper(compaction.sweep, _SWEEP_EVERY)
+
+    def sweep() -> bool:
+        return sweeper.step() and not stop.wait(_SWEEP_PAUSE)
+
+    jobs = {"expired tombstones": repeating(sweep, _CHECK_EVERY, stop)}
+    if after is not None:
+        kept = stores.settings.archive.keep_sent
+        jobs["compaction"] = repeating(
+            lambda: compact_page(
+                stores.records, compaction, after=after, kept=kept, now=datetime.now(UTC)
+            ),
+            _CHECK_EVERY,
+            stop,
+        )
+    return jobs

@@ -1,0 +1,61 @@
+"""Tombstones: what is left of a finished record after ``compaction``, in a fifth of the space.
+
+A key costs more than a sent record's content, so dozens of tombstones share a small hash, which
+Redis stores as one packed list. The hash ``PREFIX:compacted`` says how many of these ``buckets``
+there are. Their number grows by linear hashing, one bucket at a time, and a lookup reads one field.
+
+    key     PREFIX:compacted:NUMBER
+    field   the first 12 bytes of the id's SHA-1. Bytes 1 to 4 choose the bucket, so the last byte
+            can place a tombstone in a partition independently of that.
+    value   expiry in seconds (4 bytes), time in milliseconds (6), generation (2), attempt (2),
+            state (1), the content's hash (16), and the request hash (8) if there is one
+
+Numbers are big-endian. A tombstone says nothing about the recipient, the provider or the labels.
+"""
+
+from typing import Final
+
+COMPACTED: Final = "compacted"
+"""The key, without the prefix, of the hash that has the number of buckets."""
+
+TOMBSTONE_FUNCTIONS: Final = f"""
+local HEAD, HEAD_SIZE, ENDINGS = '>I4I6I2I2B', 15, {{'', '=skipped', '=routed'}}
+local function to_bytes(hex)
+  return (string.gsub(hex, '........', function(word)
+    return struct.pack('>I4', tonumber(word, 16))
+  end))
+end
+local function to_hex(bytes)
+  return (string.gsub(bytes, '....', function(word)
+    return string.format('%08x', (struct.unpack('>I4', word)))
+  end))
+end
+local function field_of(id) return to_bytes(string.sub(redis.sha1hex(id), 1, 24)) end
+local function bucket_of(field, buckets)
+  local span = 1
+  while span < buckets do span = span * 2 end
+  local number = struct.unpack('>I4', field) % span
+  return number < buckets and number or number - span / 2
+end
+-- A script reads the number of buckets once. All its records have the same prefix.
+local directory, buckets
+local function open_directory(prefix)
+  directory = prefix .. ':{COMPACTED}'
+  buckets = tonumber(redis.call('HGET', directory, 'buckets')) or 0
+end
+-- Returns the string of a sent record, as far as the record's tombstone has it, or false.
+local function read_tombstone(record)
+  if not directory then open_directory(string.match(record, '^(.-):n:')) end
+  if buckets == 0 then return false end
+  local field = field_of(string.match(record, ':n:(.*)'))
+  local value = redis.call('HGET', directory .. ':' .. bucket_of(field, buckets), field)
+  if not value then return false end
+  local expiry, time, generation, attempt, ending = struct.unpack(HEAD, value)
+  if expiry <= tonumber(redis.call('TIME')[1]) then return false end
+  local hashes = to_hex(string.sub(value, HEAD_SIZE + 1))
+  local request_hash = string.sub(hashes, 33)
+  return string.format('v1|%d|%d|%s|%.0f|%s||%s', generation, attempt, string.sub(hashes, 1, 32),
+    time, ENDINGS[ending], request_hash ~= '' and request_hash .. ',' or '')
+end
+"""
+"""Lua functions for every script that reads a record."""

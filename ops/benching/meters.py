@@ -44,6 +44,12 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(int(stat[_USER]) + int(stat[_SYSTEM]) for stat in stats if stat) / _TICKS
 
 
+def precise_cpu_seconds(pids: Iterable[int]) -> float:
+    """Like ``cpu_seconds``, in nanoseconds instead of ticks, for processes that are running."""
+    # This is how Linux numbers the clocks that clock_getcpuclockid(3) returns.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
 def memory_mb(pids: Iterable[int]) -> float:
     """Megabytes that are resident."""
     stats = (_stat(pid) for pid in pids)

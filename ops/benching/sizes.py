@@ -40,6 +40,8 @@ class Sizes:
     """Where those archives are kept for the next run."""
     inbox_items: int
     """In the larger of the two tables of inbox items."""
+    stored: int
+    """Of each kind of item, in the larger of the two deployments that get the same requests."""
     schedules: int
     due: int
     ahead: int
@@ -67,6 +69,7 @@ SHORT: Final = Sizes(
     imported=1_000,
     records=2_000,
     inbox_items=20_000,
+    stored=500,
     schedules=100,
     due=20,
     ahead=8,
@@ -92,6 +95,7 @@ USUAL: Final = Sizes(
     imported=1_000_000,
     records=200_000,
     inbox_items=10_000_000,
+    stored=20_000,
     schedules=10_000,
     due=2_000,
     ahead=20,
@@ -102,6 +106,7 @@ FULL: Final = replace(
     queued=1_000_000,
     urgent_seconds=60.0,
     records=10_000_000,
+    stored=100_000,
     schedules=1_000_000,
     due=10_000,
 )

@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -34,6 +35,23 @@ def run(stage: Stage) -> Findings:
         runs = alternate([contestant], stage.sizes.rounds)
     limits = ("Limit of a queue's leader", "Limit of the Redis primary")
     return Findings(runs=runs, aims=tuple(Aim(of=f"{NAME}: {e}", least=TARGET) for e in limits))
+
+
+def own(stage: Stage) -> list[Contestant]:
+    def measure(_number: int) -> Run:
+        count, ours = stage.sizes.delivered, stage.ours(concurrency=stage.sizes.concurrencies[0])
+        stage.redis.flushall()
+        ours.declare()  # Without the ledger's marker, every claim would count as one at risk.
+        refill(ours, stage.url, count)
+        with stage.replica():
+            before = _redis_seconds(stage)
+            start = partial(ours.worker, prefix="notify")
+            found = deliver(stage, count, Place(url=stage.url), lambda: [start()], ready=READY)
+            spent = (_redis_seconds(stage) - before) / count * 1e6
+        redis = Figure(name="CPU of Redis", unit="µs each", value=spent)
+        return replace(found, figures=(*found.figures, redis))
+
+    return [Contestant(name="Worker with a replica", run=measure)]
 
 
 def _measure(stage: Stage, number: int) -> Run:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import closing
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -13,7 +13,7 @@ from benching.children import ending
 from benching.deliveries import SECONDS
 from benching.recording import Recording
 from benching.stage import Stage
-from benching.values import Figure, Findings, Run
+from benching.values import Aim, Figure, Findings, Run, Unlike
 from benching.waiting import until
 from benching.work import publish_all, text
 from notify import People, load_settings
@@ -21,11 +21,15 @@ from notify.archive import Store
 from notify.core.deadletter import from_envelope
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason
+from notify.ledger import SharedRedis
+from notify.ledger.compaction import Archived, Compaction
 from notify.ledger.consent.changes import log_key
 from notify.ledger.scripts import STREAM
 from tests.postgres import PostgresServer
 
 _KEYS: Final = "storage"
+_FULL: Final = "Ledger entry of a sent SMS, Redis"
+_COMPACTED: Final = "The same, compacted"
 _LETTERS_PER_WRITE: Final = 500
 _SIZE_QUERIES: Final = {
     "sqlite": "SELECT page_count * page_size FROM pragma_page_count(), pragma_page_size()",
@@ -52,7 +56,8 @@ def run(shared: Stage) -> Findings:
         runs={
             name: (Run(figures=(Figure(name="Size", unit="bytes", value=size),)),)
             for name, size in sizes.items()
-        }
+        },
+        aims=(Aim(of=_COMPACTED, to=_FULL, most=0.3),),
     )
 
 
@@ -63,8 +68,9 @@ def _sms(stage: Stage) -> dict[str, float]:
     ours.declare()
     data = stage.folder / "servers" / "rabbitmq"
     empty_disk, empty_redis = _disk(data), _memory(stage)
+    ids = [str(uuid4()) for _ in range(count)]
     with ours.client() as client:
-        publish_all(client, (text(str(uuid4())) for _ in range(count)))
+        publish_all(client, map(text, ids))
     queued = _disk(data) - empty_disk
     stage.gateway.begin()
     with ending([ours.worker(prefix=_KEYS)]):
@@ -72,9 +78,15 @@ def _sms(stage: Stage) -> dict[str, float]:
     with_stream = _memory(stage)
     stage.redis.delete(stream)
     without_stream = _memory(stage)
+    with closing(SharedRedis(stage.servers.redis_url, 30)) as shared:
+        kept = datetime.now(UTC) + timedelta(days=365)
+        archived = [Archived(id=id, generation=1, until=kept) for id in ids]
+        if Compaction(shared, prefix=_KEYS).compact(archived) != count:
+            raise Unlike("not every entry was compacted")
     return {
         "Queued SMS, RabbitMQ": queued / count,
-        "Ledger entry of a sent SMS, Redis": (without_stream - empty_redis) / count,
+        _FULL: (without_stream - empty_redis) / count,
+        _COMPACTED: (_memory(stage) - empty_redis) / count,
         "Record that waits for the archiver, Redis": (with_stream - without_stream) / count,
     }
 

@@ -70,7 +70,7 @@ def test_a_compacted_notification_has_its_status_and_is_not_sent_again(deploymen
     assert call("POST", **TEXT, labels={"order": "7"}).json()["id"] == "shop:code"
     assert call("POST", **TEXT | {"body": "5678"}).json()["type"].endswith("id-reused")
     assert "compacted" in deployment.cli("cancel", "--label", "order=7").stdout
-    assert deployment.cli("privacy", "erase", "sms", TEXT["recipient"], "--yes").returncode == 0
+    assert deployment.cli("privacy", "erase", TEXT["recipient"], "--yes").returncode == 0
     assert json.loads(deployment.cli("status", "shop:code", "--json").stdout)["state"] == "sent"
     last = sms(id="last", recipient="+491700000002")
     deployment.send(sms("1234", id="shop:code"), last)

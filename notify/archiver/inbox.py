@@ -51,6 +51,7 @@ class InboxArchive:
         self._inbox = stores.inbox
         self._people = stores.people
         self._deletions = stores.inbox_deletions
+        self._changes = stores.inbox_changes
         self._consent = stores.ledger.consent
         self._metrics = metrics
 
@@ -72,6 +73,7 @@ class InboxArchive:
         overtaken = [readable[index] for index in dropped]
         if overtaken := overtaken + [kept[index] for index in self._to_drop(kept)]:
             self._inbox.remove(overtaken)
+        self._changes.announce(each.person_key for each in readable)
         for outcome, count in (
             ("stored", new),
             ("duplicate", len(kept) - new),

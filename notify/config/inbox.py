@@ -43,6 +43,12 @@ class InboxSettings(Strict):
     ["https://app.example.com"]. A page with the same origin as links.url needs no entry."""
     token_lifetime: Annotated[Duration, AfterValidator(_check_lifetime)] = 3600.0
     """How long an inbox URL is valid. A single URL cannot be revoked before that."""
+    streams_per_person: int = Field(default=5, ge=0)
+    """The event streams that one person may have open on each API process. A browser needs one
+    for all its tabs. Further browsers poll."""
+    streams_per_process: int = Field(default=10_000, ge=0)
+    """The event streams that each API process serves, but at most three quarters of its limit on
+    open files. Further browsers poll; with 0, all do."""
 
 
 class InboxChannel(ChannelSettings):

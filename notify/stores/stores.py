@@ -15,6 +15,7 @@ from notify.ledger.consent.people import PersonStore
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.consent.sync import ConsentSync
 from notify.ledger.digests import DigestStore
+from notify.ledger.inbox_changes import InboxChanges
 from notify.ledger.inbox_deletions import InboxDeletions
 from notify.ledger.runs import Runs
 from notify.ledger.sessions import Sessions
@@ -160,6 +161,10 @@ class Stores:
     def inbox_deletions(self) -> InboxDeletions:
         redis = self.settings.redis
         return InboxDeletions(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def inbox_changes(self) -> InboxChanges:
+        return InboxChanges(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def admissions(self) -> Admissions:

@@ -240,6 +240,9 @@ class WebMetrics(ProcessMetrics):
             "provider",
             "state",
         )
+        self.inbox_streams = self._gauge(
+            "notify_inbox_streams", "Event streams that browsers hold open for their inboxes"
+        )
         self.key_expiry = self._gauge(
             "notify_api_key_expiry_timestamp_seconds",
             "The earliest expiry time among an application's API keys",

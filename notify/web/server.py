@@ -96,6 +96,7 @@ def run_api(settings: Settings) -> None:
                         update_keys()
                     update_categories()
                 tell_stopping("answering the last requests")
+                services.inbox_streams.close()
                 for server in servers.values():
                     server.should_exit = True
                 for future in running:

@@ -4,7 +4,7 @@ import asyncio
 import logging
 import threading
 from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from typing import Annotated, Final
 
@@ -22,6 +22,7 @@ from notify.stores import Stores
 from notify.telemetry.logs import recurring
 from notify.telemetry.metrics import WebMetrics
 from notify.templates import Templates
+from notify.web.inbox_streams import InboxStreams
 
 log = logging.getLogger(__name__)
 
@@ -45,6 +46,7 @@ class Services:
     schedules: Schedules
     """Has a Redis client of its own, which can write back a damaged entry's invalid UTF-8."""
     key_uses: KeyUses
+    inbox_streams: InboxStreams
     archive_slots: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(_ARCHIVE_SLOTS)
     )
@@ -87,6 +89,7 @@ def open_services(settings: Settings) -> Iterator[Services]:
             templates=Templates(settings.templates),
             schedules=stack.enter_context(Schedules(settings)),
             key_uses=KeyUses(stores.redis, prefix=settings.redis.prefix),
+            inbox_streams=stack.enter_context(closing(InboxStreams(stores.inbox_changes, metrics))),
         )
 
 

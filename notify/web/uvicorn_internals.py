@@ -46,7 +46,8 @@ class WebServer(uvicorn.Server):
 
     async def on_tick(self, counter: int) -> bool:
         self.last_tick = now = time.monotonic()
-        for connection in self.server_state.connections:
+        # Once a second: there may be thousands of event streams.
+        for connection in self.server_state.connections if counter % 10 == 0 else ():
             assert isinstance(connection, BoundedProtocol)
             if connection.reading_since and now - connection.reading_since > REQUEST_TIMEOUT:
                 connection.transport.abort()

@@ -27,9 +27,10 @@ def documented_proxy(folder, api_url):
         .replace("127.0.0.1:8460", api_url.removeprefix("http://"))
         .replace("10.0.0.0/8", "127.0.0.1")
     )
+    main = re.search(r"```nginx /etc/nginx/nginx.conf\n(.*?)```", guide, re.DOTALL)[1]
     paths = "".join(f"{each}_temp_path {folder};" for each in TEMPORARY)
     (folder / "nginx.conf").write_text(
-        f"daemon off; master_process off; pid {folder}/pid; events {{}}"
+        f"daemon off; master_process off; pid {folder}/pid; {main}"
         f" http {{ access_log off; {paths}\n{site} }}"
     )
     program = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")

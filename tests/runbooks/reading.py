@@ -14,7 +14,10 @@ ALL = sorted(RUNBOOKS.glob("*.md"))
 MANUAL = ROOT / "ops" / "guides" / "README.md"
 GUIDES = [ROOT / "README.md", *sorted(MANUAL.parent.glob("*.md"))]
 # The index and the pages that only explain.
-WITHOUT_COMMANDS = [MANUAL, *map(MANUAL.with_name, ("choosing.md", "glossary.md", "tracing.md"))]
+WITHOUT_COMMANDS = [
+    MANUAL,
+    *map(MANUAL.with_name, ("choosing.md", "glossary.md", "inbox-element.md", "tracing.md")),
+]
 PAGES = [*ALL, *GUIDES]
 
 _CODE = re.compile(r" {4,}\S")

@@ -49,7 +49,7 @@ class PersonInbox:
         self._stores.inbox_deletions.add(
             self._key, wanted, keep=deletion_kept(self._stores.settings)
         )
-        return self._stores.inbox.delete(self._key, wanted) if wanted else 0
+        return self._announced(self._stores.inbox.delete(self._key, wanted)) if wanted else 0
 
     def mark_all_read(self) -> int:
         total = 0
@@ -66,7 +66,13 @@ class PersonInbox:
             self._stores.runs.mark_read(runs)
         if not runs_by_id:
             return 0
-        return self._stores.inbox.mark(self._key, runs_by_id, datetime.now(UTC), archive=archive)
+        now = datetime.now(UTC)
+        return self._announced(self._stores.inbox.mark(self._key, runs_by_id, now, archive=archive))
+
+    def _announced(self, changed: int) -> int:
+        if changed:
+            self._stores.inbox_changes.announce([self._key])
+        return changed
 
 
 class Inbox:

@@ -173,12 +173,14 @@ class PeopleData:
         stores.erasures.mark(addresses, people=keys)
         for person in report.sharing:
             stores.people.update(_without_address(person, subject), by=actor)
+        items = sum(map(stores.inbox.erase, keys))
+        stores.inbox_changes.announce(keys if items else ())
         return subject, {
             "people": report.facts["people"],
             "addresses of others": len(report.sharing),
             "steps": stores.runs.erase(report.steps),
             "digests": sum(map(stores.digests.erase, keys)),
-            "inbox": sum(map(stores.inbox.erase, keys)),
+            "inbox": items,
         }
 
     def finish_erasure(self, subject: DataSubject, actor: str) -> None:

@@ -7,9 +7,11 @@ from fastapi import FastAPI
 from notify.telemetry.tracing import span_source
 from notify.web.api import (
     alertmanager,
+    browser_scripts,
     callback_schema,
     docs,
     inbox,
+    inbox_events,
     links,
     people,
     receipts,
@@ -64,9 +66,11 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())
+    app.include_router(browser_scripts.router)  # before the page whose path is any token
     app.include_router(preferences.router)
     app.include_router(inbox.browser_router)
     app.include_router(inbox.preflight_router)
+    app.include_router(inbox_events.router)
     app.include_router(docs.router)
     app.webhooks.include_router(callback_schema.router)
     app.add_middleware(RawPathRouting)

@@ -171,7 +171,7 @@ def _cors_headers(request: Request) -> dict[str, str]:
     return headers
 
 
-class _LinkRoute(GuardedRoute):
+class LinkRoute(GuardedRoute):
     """A route for whoever has a valid inbox token. Pages of the configured origins can read all
     its responses, so that they can tell an expired token from a network error."""
 
@@ -207,7 +207,7 @@ _BROWSER_PATH: Final = f"{LINKS_PATH}/{{token}}/inbox"
 browser_router = APIRouter(
     prefix=_BROWSER_PATH,
     include_in_schema=False,
-    route_class=_LinkRoute,
+    route_class=LinkRoute,
     dependencies=[ArchiveSlot],
 )
 # A preflight needs no valid token: the request that follows it gets the error.

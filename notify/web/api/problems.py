@@ -105,6 +105,11 @@ PROBLEM_TYPES: Final = {
         "The API key's rate limit is exceeded",
         "Nothing was done. Retry after the number of seconds in the Retry-After header.",
     ),
+    "too-many-streams": ProblemType(
+        429,
+        "Too many event streams are open",
+        "Poll the inbox instead, and retry after the number of seconds in the Retry-After header.",
+    ),
     "internal": ProblemType(
         500, "Notify had an internal error", f"An operator can find the cause in the log. {_SAFE}"
     ),

@@ -1,14 +1,20 @@
-"""The open event streams of a process, and the one subscription to Redis that wakes them."""
+"""The open event streams of a process, and the one subscription to Redis that wakes them.
+
+An event carries no item and no count, so a lost or repeated one cannot make a page wrong.
+"""
 
 import asyncio
 import logging
 import resource
 import threading
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Final
 
+from starlette.types import Send
+
 from notify.config.inbox import InboxSettings
+from notify.config.links import Link
 from notify.errors import LedgerUnavailable, NotifyError
 from notify.ledger.inbox_changes import InboxChanges
 from notify.telemetry.logs import event, recurring
@@ -16,6 +22,14 @@ from notify.telemetry.metrics import WebMetrics
 
 log = logging.getLogger(__name__)
 
+# Proxies usually close a connection that has been silent for a minute.
+HEARTBEAT_SECONDS: Final = 30.0
+_CHANGED: Final = b"data: changed\n\n"
+_EXPIRED: Final = b"data: expired\n\n"
+_HEARTBEAT: Final = b":\n\n"
+# The changes within this many seconds after an event become one further event.
+_LEAST_GAP: Final = 0.25
+_RECONNECT_AFTER: Final = 0.5
 # When all browsers have to fetch again, this many seconds lie between two of them.
 _SPACING: Final = 0.01
 _RESUBSCRIBE_AFTER: Final = 0.5
@@ -28,23 +42,93 @@ class TooManyStreams(NotifyError):
 
 
 class InboxStream:
-    """What one response waits for. Its two methods may be called from any thread."""
+    """Writes the events of one response. ``wake`` and ``end`` may be called from any thread.
 
-    __slots__ = ("_loop", "changed", "ended")
+    While it is idle it has one timer and no task, because thousands must cost little.
+    """
 
-    def __init__(self) -> None:
+    __slots__ = (
+        "_changed",
+        "_ended",
+        "_expires_at",
+        "_loop",
+        "_quiet_until",
+        "_send",
+        "_streams",
+        "_timer",
+        "_writing",
+        "person_key",
+    )
+
+    def __init__(self, streams: "InboxStreams", link: Link) -> None:
+        assert link.expires_at is not None
+        self.person_key = link.person
+        self._streams = streams
         self._loop = asyncio.get_running_loop()
-        self.changed = asyncio.Event()
-        self.ended: asyncio.Future[float] = self._loop.create_future()
-        """Its result is the seconds for which the browser should wait before it reconnects."""
+        self._expires_at = link.expires_at
+        # The first event covers what happened between the browser's last fetch and now.
+        self._changed = True
+        self._ended: bytes | None = None
+        self._quiet_until = 0.0
+        self._send: Send | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._writing: asyncio.Future[None] | None = None
+
+    def start(self, send: Send) -> None:
+        """Call it once the response's headers are sent."""
+        self._send = send
+        self._write()
+
+    def close(self) -> None:
+        """Call it when the response is over."""
+        self._send = None
+        if self._timer:
+            self._timer.cancel()
+        self._streams.forget(self)
 
     def wake(self, after: float = 0.0) -> None:
-        self._loop.call_soon_threadsafe(self._loop.call_later, after, self.changed.set)
+        self._loop.call_soon_threadsafe(self._note_change, after)
 
     def end(self, reconnect_after: float = 0.0) -> None:
-        self._loop.call_soon_threadsafe(
-            lambda: self.ended.done() or self.ended.set_result(reconnect_after)
-        )
+        self._ended = b"retry: %d\n\n" % ((_RECONNECT_AFTER + reconnect_after) * 1000)
+        self._loop.call_soon_threadsafe(self._write)
+
+    def _note_change(self, after: float) -> None:
+        self._changed = True
+        due = max(self._loop.time() + after, self._quiet_until)
+        if self._send and self._timer and due < self._timer.when():
+            self._timer.cancel()
+            self._timer = self._loop.call_at(due, self._write)
+
+    def _write(self) -> None:
+        send, left = self._send, self._expires_at - time.time()
+        if send is None:
+            return
+        if self._timer:
+            self._timer.cancel()
+        if last := self._ended or (_EXPIRED if left <= 0 else None):
+            self._send = None
+            self._put(send, last, more=False)
+            return
+        self._timer = self._loop.call_later(min(HEARTBEAT_SECONDS, left), self._write)
+        if self._writing:  # The client has stopped reading.
+            return
+        # Without the subscription, each heartbeat makes the browser poll.
+        if self._changed or not self._streams.subscribed:
+            self._changed, self._quiet_until = False, self._loop.time() + _LEAST_GAP
+            self._put(send, _CHANGED, more=True)
+        else:
+            self._put(send, _HEARTBEAT, more=True)
+
+    def _put(self, send: Send, body: bytes, *, more: bool) -> None:
+        message = {"type": "http.response.body", "body": body, "more_body": more}
+        self._writing = asyncio.ensure_future(send(message))
+        self._writing.add_done_callback(self._written)
+
+    def _written(self, _: object) -> None:
+        self._writing = None
+        if self._changed:
+            self._note_change(0.0)
 
 
 class InboxStreams:
@@ -61,31 +145,30 @@ class InboxStreams:
         self.subscribed = False
         """While it is false, changes go unnoticed."""
 
-    @contextmanager
-    def open(self, person_key: str, limits: InboxSettings) -> Iterator[InboxStream]:
+    def open(self, link: Link, limits: InboxSettings) -> InboxStream:
         """Call it on the event loop that serves the stream. Raises ``TooManyStreams``."""
-        stream = InboxStream()
+        stream = InboxStream(self, link)
         with self._lock:
-            if len(self._by_person.get(person_key, ())) >= limits.streams_per_person:
+            if len(self._by_person.get(link.person, ())) >= limits.streams_per_person:
                 raise TooManyStreams(f"The person may have {limits.streams_per_person} streams")
             if self._count >= _within_file_limit(limits.streams_per_process):
                 raise TooManyStreams("The server takes no more streams")
-            self._by_person.setdefault(person_key, []).append(stream)
+            self._by_person.setdefault(link.person, []).append(stream)
             self._count += 1
             self._gauge.set(self._count)
             if self._closed.is_set():
                 stream.end()
             elif self._follower.ident is None:
                 self._follower.start()
-        try:
-            yield stream
-        finally:
-            with self._lock:
-                self._by_person[person_key].remove(stream)
-                if not self._by_person[person_key]:
-                    del self._by_person[person_key]
-                self._count -= 1
-                self._gauge.set(self._count)
+        return stream
+
+    def forget(self, stream: InboxStream) -> None:
+        with self._lock:
+            self._by_person[stream.person_key].remove(stream)
+            if not self._by_person[stream.person_key]:
+                del self._by_person[stream.person_key]
+            self._count -= 1
+            self._gauge.set(self._count)
 
     def close(self) -> None:
         """Ends all streams, also those that open later."""

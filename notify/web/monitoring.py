@@ -41,12 +41,9 @@ class RequestMonitor:
             await self._app(scope, receive, send)
             return
         began, status, failure = time.perf_counter(), 500, None
-        # The time ends with the response's headers, because an event stream lasts for an hour.
-        answered: float | None = None
 
         async def note_status(message: Message) -> None:
-            nonlocal status, answered
-            answered = answered or time.perf_counter()
+            nonlocal status
             status = message.get("status", status)
             await send(message)
 
@@ -58,7 +55,7 @@ class RequestMonitor:
             # Starlette has answered already, and raises the error again for the log.
             status, failure = 500, error
 
-        seconds = (answered or time.perf_counter()) - began
+        seconds = time.perf_counter() - began
         method = bounded_label(scope["method"], _METHODS)
         route = getattr(scope.get("route"), "path_format", OTHER)
         self._metrics.requests.labels(self._name, method, route, status).inc()

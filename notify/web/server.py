@@ -9,9 +9,11 @@ import logging
 import signal
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from typing import Final
+
+from fastapi import FastAPI
 
 from notify.config import Settings
 from notify.config.platform import require_shared_archive
@@ -21,6 +23,7 @@ from notify.telemetry.memory import release_large_buffers, tune_garbage_collecto
 from notify.telemetry.reloading import Reloader, adopt_log
 from notify.telemetry.systemd import Reporter, tell_stopping
 from notify.web.api.app import build_api
+from notify.web.api.inbox_events import HeldStreams
 from notify.web.console.app import build_console
 from notify.web.key_file import KeyFile, with_current_keys
 from notify.web.monitoring import RequestMonitor
@@ -36,10 +39,11 @@ _APPLICATIONS: Final = {"api": build_api, "console": build_console}
 _NEED_RESTART: Final = ("broker", "redis", "archive", "metrics", "links")
 
 
-def run_api(settings: Settings) -> None:
+def run_api(settings: Settings, extend_console: Callable[[FastAPI], None] | None = None) -> None:
     """Serves until SIGTERM or SIGINT, and then answers the requests that have begun.
 
-    It starts while RabbitMQ, Redis or the archive is away. Raises ``ConfigError``.
+    It starts while RabbitMQ, Redis or the archive is away. ``extend_console`` may add pages.
+    Raises ``ConfigError``.
     """
     set_up_logging(settings.log.level, settings.log.format)
     stop = threading.Event()
@@ -77,10 +81,12 @@ def run_api(settings: Settings) -> None:
 
             sections = list(Settings.model_fields)
             Reloader(settings, adopt=adopt, sections=sections, then=reporter.resumed).watch()
+            apps = {name: _APPLICATIONS[name](services) for name in sockets}
+            if extend_console and "console" in apps:
+                extend_console(apps["console"])
             servers = {
-                name: WebServer(RequestMonitor(build(services), name, services.metrics))
-                for name, build in _APPLICATIONS.items()
-                if name in sockets
+                name: WebServer(HeldStreams(RequestMonitor(app, name, services.metrics)))
+                for name, app in apps.items()
             }
             services.metrics.serve(settings, "api")
             tune_garbage_collector()

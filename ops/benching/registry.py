@@ -19,6 +19,7 @@ from benching.scenarios import (
     publishing,
     schedules,
     storage,
+    streams,
     urgent,
 )
 from benching.stage import Stage
@@ -50,4 +51,5 @@ SCENARIOS: Final = (
     Scenario("schedules", "Schedules", schedules.run, by_default=False),
     Scenario("console", "Searches and the console", console.run, by_default=False),
     Scenario("inbox", "Listing an inbox", inbox.run, by_default=False),
+    Scenario("streams", "Idle event streams", streams.run, by_default=False),
 )

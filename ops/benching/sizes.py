@@ -42,6 +42,9 @@ class Sizes:
     """In the larger of the two tables of inbox items."""
     stored: int
     """Of each kind of item, in the larger of the two deployments that get the same requests."""
+    streams: int
+    idle_seconds: float
+    """For how long the streams are watched while nothing happens."""
     schedules: int
     due: int
     ahead: int
@@ -70,6 +73,8 @@ SHORT: Final = Sizes(
     records=2_000,
     inbox_items=20_000,
     stored=500,
+    streams=100,
+    idle_seconds=1.0,
     schedules=100,
     due=20,
     ahead=8,
@@ -96,6 +101,8 @@ USUAL: Final = Sizes(
     records=200_000,
     inbox_items=10_000_000,
     stored=20_000,
+    streams=5_000,
+    idle_seconds=30.0,
     schedules=10_000,
     due=2_000,
     ahead=20,

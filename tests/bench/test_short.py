@@ -16,7 +16,7 @@ GROUPS = {
     "publishing": ("publish", "api", "email"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "storing": ("schedules", "console", "inbox", "people"),
-    "sizes": ("memory", "storage", "growth"),
+    "sizes": ("memory", "storage", "growth", "streams"),
 }
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import requests
 
+from notify.web.api.browser_scripts import SCRIPTS
 from tests.containers.stage import ROOT, only_in, run
 from tests.runbooks.reading import commands
 from tests.waiting import eventually
@@ -175,6 +176,13 @@ def test_email_webhooks_and_the_console_work(stack):
     for line in guide("API keys and console users"):
         assert stack.follow(line).stdout
     assert requests.get(CONSOLE, timeout=30).url.startswith(f"{CONSOLE}/login")
+    assert requests.get(f"{CONSOLE}/sandbox", timeout=30).status_code == 404
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_the_image_serves_the_inbox_element(stack, name):
+    served = requests.get(f"{API}/p/{name}", timeout=30)
+    assert served.content == (ROOT / "ops/client-js/browser" / name).read_bytes()
 
 
 def test_the_backup_copies_the_schedules(stack):

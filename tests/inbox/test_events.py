@@ -1,6 +1,5 @@
 """The inbox's server-sent events, as any HTTP client sees them."""
 
-import math
 import re
 import signal
 import socket
@@ -8,7 +7,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from unittest.mock import Mock
 from urllib.parse import urlsplit
 
 import pytest
@@ -18,9 +16,9 @@ import requests
 from notify import Inbox, Notification, load_settings
 from notify.core.person import person_key
 from notify.testing.local.ports import choose
-from notify.web import monitoring
-from notify.web.api import inbox_events
+from notify.web import inbox_streams
 from notify.web.api.app import build_api
+from notify.web.api.inbox_events import HeldStreams
 from notify.web.monitoring import RequestMonitor
 from notify.web.services import open_services
 from notify.web.uvicorn_internals import WebServer
@@ -176,7 +174,7 @@ def test_streams_outlast_a_restart_of_redis(own_site, restartable_redis):
 def test_without_the_subscription_each_heartbeat_asks_for_a_fetch(
     own_site, restartable_redis, monkeypatch
 ):
-    monkeypatch.setattr(inbox_events, "HEARTBEAT_SECONDS", 0.05)
+    monkeypatch.setattr(inbox_streams, "HEARTBEAT_SECONDS", 0.05)
     with (
         open_services(own_site.settings) as services,
         socket.create_server(("127.0.0.1", urlsplit(own_site.api_url).port)) as listener,
@@ -184,7 +182,9 @@ def test_without_the_subscription_each_heartbeat_asks_for_a_fetch(
         Inbox(own_site.settings) as inbox,
         redis.Redis.from_url(own_site.settings.redis.url) as raw,
     ):
-        server = WebServer(RequestMonitor(build_api(services), "api", services.metrics))
+        server = WebServer(
+            HeldStreams(RequestMonitor(build_api(services), "api", services.metrics))
+        )
         pool.submit(server.run, [listener])
         sample = services.metrics.registry.get_sample_value
         try:
@@ -197,14 +197,10 @@ def test_without_the_subscription_each_heartbeat_asks_for_a_fetch(
                 eventually(lambda: not services.inbox_streams.subscribed, "the loss is noticed")
                 assert CHANGED.encode() in lines
                 assert [next(lines).decode() for _ in range(4)] == [CHANGED] * 4
-                # A stream's length must not count as a slow response, which would raise an alert.
-                monkeypatch.setattr(monitoring, "time", Mock(perf_counter=lambda: math.inf))
-            route = {"app": "api", "route": "/p/{token}/inbox/events"}
-            seconds = eventually(
-                lambda: sample("notify_http_request_seconds_sum", route), "its end"
-            )
-            assert seconds < math.inf
-            assert sample("notify_inbox_streams") == 0
+                # It is timed while it is open: its length would raise the alert for a slow API.
+                route = {"app": "api", "route": "/p/{token}/inbox/events"}
+                assert sample("notify_http_request_seconds_count", route) == 1
+            eventually(lambda: sample("notify_inbox_streams") == 0, "the stream's end")
         finally:
             raw.execute_command("ACL SETUSER default +subscribe")
             services.inbox_streams.close()

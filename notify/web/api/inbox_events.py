@@ -1,30 +1,24 @@
-"""``GET /p/TOKEN/inbox/events``: server-sent events that tell a browser to fetch its inbox again.
+"""``GET /p/TOKEN/inbox/events``: server-sent events that tell a browser to fetch again.
 
-An event carries no item and no count, so a lost or repeated one cannot make a page wrong.
+The route only checks the request and sends the headers. ``HeldStreams`` then keeps the response
+open from outside the application, whose suspended middleware would triple a stream's memory.
 """
 
-import asyncio
-import time
-from contextlib import suppress
 from typing import Final
 
 from fastapi import APIRouter, Request, Response
-from starlette.types import Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from notify.config.links import LINKS_PATH, Link
+from notify.config.links import LINKS_PATH
 from notify.web.api.inbox import LinkRoute
 from notify.web.api.problems import ProblemError
-from notify.web.inbox_streams import InboxStream, TooManyStreams
-from notify.web.services import Services
+from notify.web.inbox_streams import HEARTBEAT_SECONDS, InboxStream, TooManyStreams
 
-# Proxies usually close a connection that has been silent for a minute.
-HEARTBEAT_SECONDS: Final = 30.0
-# The changes within this many seconds after an event become one further event.
-_LEAST_GAP: Final = 0.25
-_RECONNECT_AFTER: Final = 0.5
-_CHANGED: Final = b"data: changed\n\n"
-_EXPIRED: Final = b"data: expired\n\n"
-_HEARTBEAT: Final = b":\n\n"
+router = APIRouter(include_in_schema=False, route_class=LinkRoute)
+
+_PATH: Final = "/inbox/events"
+# The key in a request's scope of the list to which the route adds its stream.
+_OPENED: Final = "notify.streams"
 _HEADERS: Final = {
     "Content-Type": "text/event-stream",
     # A proxy must neither compress the events nor hold them back.
@@ -33,66 +27,47 @@ _HEADERS: Final = {
 }
 
 
-class _EventStream(Response):
-    """Starlette's ``StreamingResponse`` would need more memory for each idle stream."""
+@router.get(f"{LINKS_PATH}/{{token}}{_PATH}")
+async def follow_own_inbox(request: Request) -> Response:
+    services, opened = request.app.state.services, request.scope[_OPENED]
+    try:
+        opened.append(services.inbox_streams.open(request.auth, services.settings.inbox))
+    except TooManyStreams as error:
+        raise ProblemError("too-many-streams", str(error), retry_after=HEARTBEAT_SECONDS) from None
+    # LinkRoute adds these to the response.
+    request.state.problem_headers |= _HEADERS
+    response = Response()
+    del response.headers["Content-Length"]
+    return response
 
-    def __init__(self, services: Services, link: Link, headers: dict[str, str]) -> None:
-        self.status_code = 200
-        self.background = None
-        self.init_headers(headers)
-        self._services = services
-        self._link = link
+
+class HeldStreams:
+    """The outermost ASGI middleware. To those within, a stream is a quick response without a body,
+    so its length does not count as a slow request either."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        services, link = self._services, self._link
-        assert link.expires_at is not None
+        if not scope.get("path", "").endswith(_PATH):
+            await self._app(scope, receive, send)
+            return
+        opened: list[InboxStream] = []
         try:
-            with services.inbox_streams.open(link.person, services.settings.inbox) as stream:
-                start = {"type": "http.response.start", "status": 200, "headers": self.raw_headers}
-                await send(start)
-                writing = asyncio.create_task(self._write(stream, send))
-                watching = asyncio.create_task(_end_on_disconnect(stream, receive))
-                try:
-                    async with asyncio.timeout(link.expires_at - time.time()):
-                        last = b"retry: %d\n\n" % ((_RECONNECT_AFTER + await stream.ended) * 1000)
-                except TimeoutError:
-                    last = _EXPIRED
-                finally:
-                    writing.cancel()
-                    watching.cancel()
-        except TooManyStreams as error:
-            raise ProblemError(
-                "too-many-streams", str(error), retry_after=HEARTBEAT_SECONDS
-            ) from None
-        await send({"type": "http.response.body", "body": last})
-
-    async def _write(self, stream: InboxStream, send: Send) -> None:
-        # The first event covers what happened between the browser's last fetch and now.
-        body = _CHANGED
-        while True:
-            await send({"type": "http.response.body", "body": body, "more_body": True})
-            if body is _CHANGED:
-                await asyncio.sleep(_LEAST_GAP)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(HEARTBEAT_SECONDS):
-                    await stream.changed.wait()
-            # Without the subscription, each heartbeat makes the browser poll.
-            is_current = self._services.inbox_streams.subscribed and not stream.changed.is_set()
-            body = _HEARTBEAT if is_current else _CHANGED
-            stream.changed.clear()
+            await self._app({**scope, _OPENED: opened}, receive, _headers_only(send, opened))
+            for stream in opened:
+                stream.start(send)
+                # This also comes when the stream has ended the response.
+                while (await receive())["type"] != "http.disconnect":
+                    pass
+        finally:
+            for stream in opened:
+                stream.close()
 
 
-async def _end_on_disconnect(stream: InboxStream, receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass
-    stream.end()
+def _headers_only(send: Send, opened: list[InboxStream]) -> Send:
+    async def pass_on(message: Message) -> None:
+        if not opened or message["type"] == "http.response.start":
+            await send(message)
 
-
-router = APIRouter(include_in_schema=False, route_class=LinkRoute)
-
-
-@router.get(f"{LINKS_PATH}/{{token}}/inbox/events")
-async def follow_own_inbox(request: Request) -> Response:
-    # The route adds these to every response.
-    request.state.problem_headers["Cache-Control"] = _HEADERS["Cache-Control"]
-    return _EventStream(request.app.state.services, request.auth, _HEADERS)
+    return pass_on

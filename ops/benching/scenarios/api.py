@@ -20,12 +20,12 @@ from notify.testing.local.ports import choose
 
 OURS: Final = "`notify api`"
 BARE: Final = "FastAPI handler that only validates"
-_PATH: Final = "/v1/notifications"
+PATH: Final = "/v1/notifications"
 
 
 def run(stage: Stage) -> Findings:
     ports = choose(["ours", "bare"])
-    notify, key = _with_key(stage, ports["ours"])
+    notify, key = with_key(stage, ports["ours"])
     handler = python(
         "uvicorn", "benching.peers.handler:app", f"--port={ports['bare']}", "--no-access-log"
     )
@@ -36,11 +36,11 @@ def run(stage: Stage) -> Findings:
         ours.until_said(READY)
         bare.until_said("Uvicorn running")
         targets = {
-            OURS: (ours, ports["ours"], _PATH),
+            OURS: (ours, ports["ours"], PATH),
             BARE: (bare, ports["bare"], "/validate"),
         }
         contestants = [
-            Contestant(name=name, run=partial(_measure, stage, key, *target))
+            Contestant(name=name, run=partial(measure_sending, stage, key, *target))
             for name, target in targets.items()
         ]
         runs = alternate(contestants, stage.sizes.rounds)
@@ -49,17 +49,17 @@ def run(stage: Stage) -> Findings:
 
 def own(stage: Stage) -> list[Contestant]:
     port = choose(["ours"])["ours"]
-    notify, key = _with_key(stage, port)
+    notify, key = with_key(stage, port)
 
     def measure(number: int) -> Run:
         with ending([notify.start("api")]) as (server,):
             server.until_said(READY)
-            return _measure(stage, key, server, port, _PATH, number)
+            return measure_sending(stage, key, server, port, PATH, number)
 
     return [Contestant(name=OURS, run=measure)]
 
 
-def _with_key(stage: Stage, port: int) -> tuple[Ours, str]:
+def with_key(stage: Stage, port: int) -> tuple[Ours, str]:
     """Returns a configuration whose API listens on the port, and a key that may send."""
     ours = stage.ours(concurrency=1)
     ours.environ |= {"NOTIFY_API_LISTEN": f"127.0.0.1:{port}", "NOTIFY_REDIS_PREFIX": "api"}
@@ -67,7 +67,9 @@ def _with_key(stage: Stage, port: int) -> tuple[Ours, str]:
     return ours, key
 
 
-def _measure(stage: Stage, key: str, server: Child, port: int, path: str, number: int) -> Run:
+def measure_sending(
+    stage: Stage, key: str, server: Child, port: int, path: str, number: int
+) -> Run:
     count = stage.sizes.posted
     own = list(ids(count, first=number * count))
     bodies = [sms_body(id) for id in own]

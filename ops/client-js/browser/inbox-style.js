@@ -42,14 +42,14 @@ svg {
   background: var(--background); color: var(--text); outline: 0;
   font-size: var(--notify-font-size, 14px); font-weight: 400; font-style: normal; line-height: 1.45;
   text-align: start; text-transform: none; letter-spacing: normal; white-space: normal;
-  max-height: var(--notify-height, 36em);
+  max-height: var(--notify-height, 38em);
 }
 .system { color-scheme: light dark; }
 .panel:not([popover]), .panel:popover-open { display: flex; }
 .panel[popover] {
   inset: var(--top, auto) auto var(--bottom, auto) var(--left, 0);
   width: min(var(--notify-width, 28em), 100% - 16px);
-  max-height: min(var(--notify-height, 36em), var(--room, 100vh));
+  max-height: min(var(--notify-height, 38em), var(--room, 100vh));
   box-shadow: 0 12px 32px #0000002b, 0 2px 6px #00000014;
 }
 .header {

@@ -206,7 +206,7 @@ class Deployment:
         }
 
     def start(self, *arguments: str) -> Process:
-        log = self.directory / f"{'-'.join(arguments)}-{len(self.processes)}.log"
+        log = self.directory / f"{'-'.join(arguments).replace('/', '')}-{len(self.processes)}.log"
         process = Process(arguments, self.environ, log, fork=self.fork)
         self.processes.append(process)
         return process

@@ -92,13 +92,20 @@ def exporter(command: click.Context, context: Context) -> None:
 
 
 @click.command()
+# For "notify up" and the demo. No setting or variable adds the viewer, which masks nothing.
+@click.option("--sandbox-viewer", metavar="URL", hidden=True)
 @pass_context
 @_service()
-def api(context: Context) -> None:
+def api(context: Context, sandbox_viewer: str | None) -> None:
     """Serve the HTTP API and the console, and receive providers' receipts."""
     from notify.web.server import run_api
 
-    run_api(context.settings)
+    if sandbox_viewer is None:
+        run_api(context.settings)
+    else:
+        from notify.testing.viewer.pages import add_viewer
+
+        run_api(context.settings, lambda console: add_viewer(console, sandbox_viewer))
 
 
 @click.command()

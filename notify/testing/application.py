@@ -11,11 +11,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from notify.client import Sent
+from notify.config import Settings
 from notify.config.api_keys import KEYS_FILE, token_hash
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.editing import set_table
 from notify.config.folders import private_file
 from notify.config.links import LINKS_PATH
+from notify.config.receipts import ReceiptScope
 from notify.core.notification import PRIORITIES, Notification
 from notify.errors import NotifyError, Unavailable
 from notify.operations.api_keys import new_key
@@ -125,6 +127,14 @@ class SampleApplication:
 def free_address() -> str:
     """Return HOST:PORT on loopback, with a port that is free."""
     return f"{LOOPBACK}:{choose(['port'])['port']}"
+
+
+def replies_url(settings: Settings) -> str:
+    """Returns the receipt URL of the first SMS provider, which takes its replies too."""
+    address = settings.receipts.address(
+        ReceiptScope("sms", settings.channel("sms").providers[0].name)
+    )
+    return (address and address.url) or ""
 
 
 def callback_events(received: Iterable[Received]) -> list[dict[str, Any]]:

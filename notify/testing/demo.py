@@ -47,12 +47,14 @@ from notify.testing.application import (
     SampleApplication,
     callback_events,
     free_address,
+    replies_url,
 )
 from notify.testing.demo_people import PeopleStory, is_for_a_person, write_people_config
 from notify.testing.linked_config import LINKED_CONFIG, link_config
 from notify.testing.local import PrivateServers, servers_from_environment
 from notify.testing.processes import (
     Supervisor,
+    api_with_viewer,
     commands,
     environment,
     find_config,
@@ -135,9 +137,10 @@ def run_demo(directory: Path, *, as_json: bool = False, stay: bool = False) -> b
             **shop.environ,
         }
         settings = load_settings(environ=environ)
+        sandbox.post_replies_to(replies_url(settings))
         stack.enter_context(own_virtual_host(settings))
         announce(f"RabbitMQ: {len(provision.wanted(settings).queues)} quorum queues declared")
-        logs, wanted = directory / "log", commands() | {"api": notify("api")}
+        logs, wanted = directory / "log", commands() | {"api": api_with_viewer(sandbox)}
         if stay:
             wanted["exporter"] = notify("exporter")
         stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, announce=announce))

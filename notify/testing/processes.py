@@ -151,6 +151,11 @@ def notify(*arguments: str) -> list[str]:
     return [sys.executable, "-m", "notify", *arguments]
 
 
+def api_with_viewer(sandbox: Sandbox) -> list[str]:
+    """``notify api``, with a page in its console that shows what this sandbox receives."""
+    return notify("api", "--sandbox-viewer", sandbox.http_url)
+
+
 def environment(servers: Servers, sandbox: Sandbox, data: Path, name: str) -> dict[str, str]:
     """Our own environment, with ``servers``, ``sandbox``, and an archive below ``data``.
 

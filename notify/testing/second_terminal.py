@@ -27,6 +27,7 @@ def write_instructions(
     lines.append(f'export PATH={shlex.quote(str(Path(sys.executable).parent))}:"$PATH"\n')
     with private_file(directory / "env") as file:
         file.write("".join(lines).encode())
+    console = f"http://{environ['NOTIFY_CONSOLE_LISTEN']}/"
     text = {"channel": "sms", "recipient": "+491701234567", "body": "Your code is 5521"}
     return (
         "\nNotify runs until you press Ctrl-C. In another terminal, send an SMS and look it up:\n\n"
@@ -35,7 +36,7 @@ def write_instructions(
         f"    --json '{json.dumps(text)}'\n"
         f"  . {shlex.quote(str(directory.absolute() / 'env'))}\n"
         f"  notify find {text['recipient']}\n\n"
-        f"The console: http://{environ['NOTIFY_CONSOLE_LISTEN']}/"
+        f"The console: {console}\nWhat the sandbox receives: {console}sandbox"
     )
 
 

@@ -18,18 +18,18 @@ from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.folders import private_file
 from notify.config.load import WEBHOOK_SANDBOX
 from notify.config.providers import ProfileProvider
-from notify.config.receipts import ReceiptScope
 from notify.config.shipped import DEFAULT_DIRECTORY, MAIN_FILE, shipped_config
 from notify.errors import ConfigError
 from notify.stores import provision
 from notify.templates import check_templates
-from notify.testing.application import SampleApplication
+from notify.testing.application import SampleApplication, replies_url
 from notify.testing.linked_config import LINKED_CONFIG, link_config, sync_api_keys
 from notify.testing.local import PrivateServers, Servers, servers_from_environment
 from notify.testing.local.ports import LOOPBACK, reserve
 from notify.testing.local.servers import lock_directory
 from notify.testing.processes import (
     Supervisor,
+    api_with_viewer,
     commands,
     count_consumers,
     environment,
@@ -97,12 +97,12 @@ def run_up(
         for problem in check_workflows(load_settings(config, environ)):
             announce(f"warning: {problem}")
         if "NOTIFY_RECEIPTS_URL" in application.environ:
-            sandbox.post_replies_to(_replies_url(load_settings(config, environ)))
+            sandbox.post_replies_to(replies_url(load_settings(config, environ)))
         console = settings.console.listen or _CONSOLE
         environ["NOTIFY_CONSOLE_LISTEN"] = _reserve_address(console, stack)
         if first_port := settings.metrics.first_port:
             environ["NOTIFY_METRICS_FIRST_PORT"] = str(reserve(first_port, len(PROCESSES), stack))
-        wanted = commands() | {"exporter": notify("exporter"), "api": notify("api")}
+        wanted = commands() | {"exporter": notify("exporter"), "api": api_with_viewer(sandbox)}
         logs = directory / "log"
         stack.enter_context(Supervisor(wanted, logs=logs, environ=environ, announce=announce))
 
@@ -170,14 +170,6 @@ def _needs_local_receipts(settings: Settings, sandbox: Sandbox) -> bool:
         isinstance(each, ProfileProvider) and sandbox.http_url in str(each.values.get("url"))
         for each in settings.channel("sms").providers
     )
-
-
-def _replies_url(settings: Settings) -> str:
-    """Returns the receipt URL of the first SMS provider, which takes its replies too."""
-    address = settings.receipts.address(
-        ReceiptScope("sms", settings.channel("sms").providers[0].name)
-    )
-    return (address and address.url) or ""
 
 
 def _follow_logs(logs: Path, names: Iterable[str]) -> Iterator[None]:

@@ -19,6 +19,7 @@ SCREENS = {
     "/schedules": "weekly-report",
     "/suppressions": "sandbox-sms",
     "/actions": "demo",
+    "/sandbox?kind=email": "News from the shop",
 }
 
 

@@ -23,6 +23,7 @@ from hatchling.builders.wheel import WheelBuilder
 from notify.config.settings import MetricsSettings
 from notify.testing.local.process import GuardedProcess
 from notify.testing.sandbox import read_record
+from notify.web.api.browser_scripts import SCRIPTS
 from tests.deployment import ROOT
 from tests.waiting import eventually
 
@@ -163,6 +164,9 @@ def test_the_printed_curl_delivers_an_sms_in_each_of_two_runs(both):
         found = terminal.run(find)
         assert re.search(rf"receipt says\s+.*{id}.* delivered .*:\d\d +delivered", found), found
         assert id in requests.get(f"{console}notifications/{id}", timeout=30).text
+        assert id in requests.get(f"{console}sandbox", timeout=30).text
+        for name in SCRIPTS:  # They are in the wheel.
+            assert requests.get(f"{console}sandbox/api/p/{name}", timeout=30).status_code == 200
         assert [each.id for each in terminal.received() if each.channel == "sms"] == [id]
     assert not (both[0].directory / "config").exists()
 

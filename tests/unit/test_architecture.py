@@ -56,7 +56,7 @@ OWNERS = {
     "cronsim": {"config", "schedules"},
     "cryptography": {"config", "providers", "testing", "web"},
     "css_inline": {"templates"},
-    "fastapi": {"web"},
+    "fastapi": {"testing", "web"},
     "greenlet": {"loop"},
     "idna": {"recipients", "providers"},
     "jinja2": {"templates", "web"},

@@ -42,7 +42,7 @@ class SandboxClient:
         position, following = -1, 0
         while following != position:
             position = following
-            items, following = self._page(position, recipient, 0.0)
+            items, following = self.page(position, recipient, 0.0)
             found += items
         return found
 
@@ -59,13 +59,14 @@ class SandboxClient:
         self, count: int, timeout: float, recipient: str | None = None, accepted_only: bool = True
     ) -> list[Received]:
         """Return what matches once there is enough of it, or raise TimeoutError."""
-        return wait_for_items(self._page, count, timeout, recipient, accepted_only)
+        return wait_for_items(self.page, count, timeout, recipient, accepted_only)
 
     def clear(self) -> None:
         """Forget what was received. Scripts stay, and so does the record file."""
         self._call("DELETE", "received")
 
-    def _page(self, since: int, recipient: str | None, wait: float) -> tuple[list[Received], int]:
+    def page(self, since: int, recipient: str | None, wait: float) -> tuple[list[Received], int]:
+        """Return some items from position ``since`` on, and the next position."""
         query = {"since": str(since), "wait": f"{min(wait, _LONGEST_WAIT):.3f}"}
         if recipient is not None:
             query["recipient"] = recipient

@@ -19,7 +19,7 @@ from notify.web.services import Services, ServicesDep
 router = APIRouter(prefix="/templates")
 
 # The sandbox holds even if the frame's URL is opened by itself. Emails need their inline styles.
-_PREVIEW_HEADERS: Final = {
+PREVIEW_HEADERS: Final = {
     "Content-Security-Policy": (
         "sandbox; default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:;"
         " form-action 'none'; base-uri 'none'; frame-ancestors 'self'"
@@ -68,7 +68,7 @@ def html_preview(services: ServicesDep, user: Viewer, name: str, language: str =
     html = _sample(template, "email", language).html if "email" in template.channels else None
     if html is None:
         raise NotFound("this template has no HTML part")
-    return HTMLResponse(html, headers=_PREVIEW_HEADERS)
+    return HTMLResponse(html, headers=PREVIEW_HEADERS)
 
 
 @router.post("/{name}/test")

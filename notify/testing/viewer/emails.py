@@ -1,0 +1,98 @@
+"""Takes a received email apart, as a mail client would."""
+
+import re
+from base64 import b64decode, b64encode
+from contextlib import suppress
+from dataclasses import dataclass
+from email import message_from_bytes, policy
+from email.message import EmailMessage, MIMEPart
+from html.parser import HTMLParser
+from typing import Final
+from urllib.parse import unquote
+
+from notify.testing.sandbox import Received
+
+# A browser connects to the hosts that these name even if the policy forbids loading from them.
+_CONNECTING: Final = re.compile(r"<(?:link|i?frame|object|embed)(?=[\s/>])", re.IGNORECASE)
+_CONTENT_ID: Final = re.compile(r"""cid:([^"'\s)>]+)""", re.IGNORECASE)
+_WEB_URL: Final = re.compile(r"https?://[^\s<>\"]*[^\s<>\".,;:!?)]", re.IGNORECASE)
+
+
+@dataclass(frozen=True, kw_only=True)
+class EmailFile:
+    name: str
+    type: str
+    content: bytes
+    content_id: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class OpenedEmail:
+    headers: list[tuple[str, str]]
+    text: str | None
+    html: str | None
+    files: list[EmailFile]
+
+    @property
+    def links(self) -> list[str]:
+        """The web addresses in it, which cannot be opened from within the frame."""
+        found = _Anchors()
+        with suppress(AssertionError):  # for a malformed declaration
+            found.feed(self.html or "")
+        return [*dict.fromkeys([*found.urls, *_WEB_URL.findall(self.text or "")])]
+
+    def framed_html(self) -> str:
+        """The HTML with its inline images. It still needs a policy that forbids all else."""
+        inline = {each.content_id: each for each in self.files}
+
+        def embed(found: re.Match[str]) -> str:
+            file = inline.get(unquote(found[1]))
+            return f"data:{file.type};base64,{b64encode(file.content).decode()}" if file else ""
+
+        return _CONTENT_ID.sub(embed, _CONNECTING.sub("<wbr", self.html or ""))
+
+
+class _Anchors(HTMLParser):
+    def __init__(self) -> None:
+        super().__init__()
+        self.urls: list[str] = []
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        url = (dict(attrs).get("href") or "").strip()
+        if tag == "a" and _WEB_URL.match(url):
+            self.urls.append(url)
+
+
+def open_email(received: Received) -> OpenedEmail:
+    message = message_from_bytes(b64decode(received.raw), EmailMessage, policy=policy.default)
+    text, html = (message.get_body([kind]) for kind in ("plain", "html"))
+    files = [
+        EmailFile(
+            name=part.get_filename() or "unnamed",
+            type=part.get_content_type(),
+            content=_content(part),
+            content_id=str(part.get("content-id", "")).strip("<> "),
+        )
+        for part in message.walk()
+        if not part.is_multipart() and part is not text and part is not html
+    ]
+    return OpenedEmail(
+        headers=[(name, str(value)) for name, value in message.items()],
+        text=_text(text),
+        html=_text(html),
+        files=files,
+    )
+
+
+def _content(part: MIMEPart) -> bytes:
+    content = part.get_payload(decode=True)
+    return content if isinstance(content, bytes) else b""
+
+
+def _text(part: MIMEPart | None) -> str | None:
+    if part is None:
+        return None
+    try:
+        return _content(part).decode(part.get_content_charset("utf-8"), "replace")
+    except LookupError:
+        return _content(part).decode(errors="replace")

@@ -1,0 +1,91 @@
+"""The newest requests that a running sandbox has received, each with a number for its URL."""
+
+import json
+import threading
+from collections import deque
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import cached_property
+from typing import Any, Final
+
+from notify.errors import NotFound
+from notify.testing.sandbox import Received, SandboxClient
+
+KEPT: Final = 1000
+
+
+@dataclass(frozen=True)
+class Arrival:
+    number: int
+    received: Received
+
+    @property
+    def at(self) -> datetime:
+        return datetime.fromtimestamp(self.received.at, UTC)
+
+    @cached_property
+    def json(self) -> Any:
+        """The body as JSON, or None if it is something else."""
+        return parse_json(self.received.body)
+
+    @cached_property
+    def reported(self) -> dict[str, Any] | None:
+        """The status that it reports, if it is one of Notify's own callbacks."""
+        match self.received.channel, self.json:
+            case "webhook", {"type": str(kind), "data": {"id": str(), "state": str()} as data}:
+                return dict(data) if kind.startswith("notification.") else None
+        return None
+
+    @property
+    def kind(self) -> str:
+        return "callback" if self.reported else self.received.channel
+
+    @property
+    def status_id(self) -> str:
+        """The id of its notification, or "" if the request does not have it."""
+        return str(self.reported["id"]) if self.reported else self.received.id
+
+    @property
+    def recipient(self) -> str:
+        """The sandbox knows a webhook for HOST/PATH by its own path, /hook/HOST/PATH."""
+        recipient = self.received.recipient
+        return recipient.removeprefix("/hook/") if self.kind == "webhook" else recipient
+
+    @property
+    def summary(self) -> str:
+        if self.reported:
+            return f"{self.reported['id']} is {self.reported['state']}"
+        return self.received.subject or self.received.body[:200]
+
+
+def parse_json(text: str | bytes) -> Any:
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError):
+        return None
+
+
+class ArrivalFeed:
+    """Thread-safe. Methods raise ``Unavailable``."""
+
+    def __init__(self, sandbox: SandboxClient) -> None:
+        self.sandbox = sandbox
+        self._kept: deque[Arrival] = deque(maxlen=KEPT)
+        self._position = 0
+        self._lock = threading.Lock()
+
+    def newest_first(self) -> list[Arrival]:
+        with self._lock:
+            while True:
+                items, self._position = self.sandbox.page(self._position, None, 0.0)
+                if not items:
+                    return [*reversed(self._kept)]
+                first = self._position - len(items) + 1
+                self._kept.extend(Arrival(*each) for each in enumerate(items, first))
+
+    def get(self, number: int) -> Arrival:
+        """Raises ``NotFound``."""
+        for each in self.newest_first():
+            if each.number == number:
+                return each
+        raise NotFound(f"there is no such message among the newest {KEPT:,} of this run")

@@ -1,0 +1,183 @@
+// The client.
+
+import { type Notifications, type Result, sendAll } from "./batches.js";
+import { encode, personPath, recipientText, segment } from "./encoding.js";
+import { NotFound } from "./errors.js";
+import { Inbox } from "./inbox.js";
+import { type ClientOptions, Transport, paged } from "./transport.js";
+import type {
+  Accepted,
+  Channel,
+  Fields,
+  Id,
+  Person,
+  Schemas,
+  State,
+  Status,
+  StatusSummary,
+  Suppression,
+} from "./types.js";
+
+const PAGE_SIZE = 250;
+
+export interface Paging {
+  pageSize?: number;
+}
+
+export interface NotificationFilter extends Paging {
+  state?: State | readonly State[];
+  channel?: Channel;
+  template?: string;
+  labels?: Record<string, string>;
+  since?: Date | string;
+  until?: Date | string;
+}
+
+/**
+ * Talks to Notify's HTTP API from a server. Create one for each process.
+ *
+ * After a timeout, an outage or a rate limit, a request is retried. Methods reject with subclasses
+ * of `NotifyError`.
+ */
+export class Client {
+  readonly #transport: Transport;
+  /** Lists, marks and deletes the items in people's inboxes. */
+  readonly inbox: Inbox;
+
+  constructor(options: ClientOptions = {}) {
+    if (typeof options !== "object") throw new TypeError("The argument must be an object, such as { url, key }");
+    this.#transport = new Transport(options);
+    this.inbox = new Inbox(this.#transport);
+  }
+
+  /** Resolves once Notify has stored the notification. An error has the notification's `id`. */
+  async send(channel: Channel, recipient: Id, fields: Fields = {}): Promise<Accepted> {
+    return this.#transport.submit("/notifications", encode({ ...fields, channel, recipient }));
+  }
+
+  /** Sends a workflow, with these values for its variables, to the person with this id. */
+  async sendTo(person: Id, workflow: string, values?: Fields["variables"], fields: Fields = {}): Promise<Accepted> {
+    return this.send("person", person, { ...fields, template: workflow, variables: values ?? fields.variables });
+  }
+
+  /** Sends any number of notifications. Resolves to a result or an error for each, in order. */
+  async sendMany(notifications: Notifications): Promise<Result[]> {
+    return sendAll(this.#transport, notifications);
+  }
+
+  /** Returns a notification's status, attempts and receipt. Rejects with `NotFound`. */
+  async status(id: Id): Promise<Status> {
+    return this.#transport.call("GET", `/notifications/${segment(id)}`);
+  }
+
+  /**
+   * Resolves if the notification will not be sent. Rejects with `TooLate` or `NotFound`.
+   * `withdraw` also deletes its inbox item, for which it is never too late.
+   */
+  async cancel(id: Id, { withdraw }: { withdraw?: boolean } = {}): Promise<void> {
+    await this.#transport.call("DELETE", `/notifications/${segment(id)}`, { query: { withdraw } });
+  }
+
+  /** Iterates over the matching notifications, newest first, and fetches pages as needed. */
+  notifications({ labels = {}, pageSize = PAGE_SIZE, ...filter }: NotificationFilter = {}): AsyncGenerator<StatusSummary, void> {
+    const query = { ...filter, label: Object.entries(labels).map((pair) => pair.join("=")), limit: pageSize };
+    return paged(
+      (cursor) => this.#notificationPage("GET", "/notifications", { query: { ...query, cursor } }),
+      (page) => page.notifications,
+    );
+  }
+
+  /** Iterates over the notifications to one recipient, newest first. */
+  search(channel: Channel, recipient: Id, { pageSize = PAGE_SIZE }: Paging = {}): AsyncGenerator<StatusSummary, void> {
+    const wanted = { channel, recipient: recipientText(channel, recipient), limit: pageSize };
+    return paged(
+      (cursor) => this.#notificationPage("POST", "/notifications/search", { body: { ...wanted, cursor } }),
+      (page) => page.notifications,
+    );
+  }
+
+  /** Returns the next changed notifications, and the `after` for the following call. */
+  async changes(after = "0"): Promise<{ notifications: StatusSummary[]; after: string }> {
+    const query = { changed_after: after, limit: PAGE_SIZE };
+    const { notifications, next } = await this.#notificationPage("GET", "/notifications", { query });
+    return { notifications, after: next ?? after };
+  }
+
+  /**
+   * Stops all applications from sending to a recipient. With the `scope` "optional", urgent email
+   * and that of required categories is still sent.
+   */
+  async suppress(
+    channel: Channel,
+    recipient: Id,
+    options: Pick<Schemas["NewSuppression"], "reason" | "scope"> = {},
+  ): Promise<void> {
+    const body = { reason: "requested", ...options, channel, recipient: recipientText(channel, recipient) };
+    await this.#transport.call("POST", "/suppressions", { body });
+  }
+
+  /** Returns a recipient's suppression, or null. The key needs the scope `suppressions`. */
+  async suppression(channel: Channel, recipient: Id): Promise<Suppression | null> {
+    const body = { channel, recipient: recipientText(channel, recipient) };
+    const page = await this.#transport.call<Schemas["SuppressionPage"]>("POST", "/suppressions/search", { body });
+    return page.suppressions[0] ?? null;
+  }
+
+  /** Iterates over the suppressions, newest first, and fetches pages as needed. */
+  suppressions(channel?: Channel, { pageSize = PAGE_SIZE }: Paging = {}): AsyncGenerator<Suppression, void> {
+    const query = { channel, limit: pageSize };
+    return paged(
+      (cursor) => this.#transport.call<Schemas["SuppressionPage"]>("GET", "/suppressions", { query: { ...query, cursor } }),
+      (page) => page.suppressions,
+    );
+  }
+
+  /** Resolves to false if there was no suppression. Rejects with `NotAllowed` for a STOP or a complaint. */
+  async unsuppress(channel: Channel, recipient: Id): Promise<boolean> {
+    for (let existed = false; ; existed = true) {
+      const found = await this.suppression(channel, recipient);
+      if (!found) return existed;
+      try {
+        await this.#transport.call("DELETE", `/suppressions/${segment(found.id)}`);
+        return true;
+      } catch (error) {
+        // It was replaced, or a retry has found it removed: look again.
+        if (!(error instanceof NotFound)) throw error;
+      }
+    }
+  }
+
+  /** Stores a person. Fields that are left out are removed; preferences and devices stay. */
+  async putPerson(id: Id, fields: Schemas["PersonFields"] = {}): Promise<Person> {
+    return this.#transport.call("PUT", personPath(id), { body: fields });
+  }
+
+  /** Returns a stored person, with masked addresses unless `reveal`. Rejects with `NotFound`. */
+  async person(id: Id, { reveal }: { reveal?: boolean } = {}): Promise<Person> {
+    return this.#transport.call("GET", personPath(id), { query: { reveal } });
+  }
+
+  /** Permanently erases a person, with everything that was sent to them. Opt-outs stay. */
+  async erasePerson(id: Id): Promise<void> {
+    await this.#transport.call("DELETE", personPath(id));
+  }
+
+  /** Changes preferences such as `{ news: { email: false } }`; null removes one. */
+  async setPreferences(id: Id, preferences: Schemas["PreferenceChanges"]): Promise<Person> {
+    return this.#transport.call("PATCH", `${personPath(id)}/preferences`, { body: preferences });
+  }
+
+  /** Registers or renews a device, such as `android:TOKEN`. */
+  async addDevice(id: Id, address: string): Promise<Person> {
+    return this.#transport.call("POST", `${personPath(id)}/devices`, { body: { address } });
+  }
+
+  /** Removes a device, given by its address or its key, if the person has it. */
+  async removeDevice(id: Id, address: string): Promise<void> {
+    await this.#transport.call("DELETE", `${personPath(id)}/devices`, { body: { address } });
+  }
+
+  #notificationPage(...request: Parameters<Transport["call"]>) {
+    return this.#transport.call<Schemas["NotificationPage"]>(...request);
+  }
+}

@@ -1,0 +1,84 @@
+// People's in-app inboxes.
+
+import { inParts, personPath } from "./encoding.js";
+import { NotFound } from "./errors.js";
+import type { Content, Transport } from "./transport.js";
+import type { Id, InboxPage, Schemas } from "./types.js";
+
+const IDS_PER_REQUEST = 100;
+
+export interface InboxQuery {
+  /** The `next` of the previous page. */
+  cursor?: string | null;
+  limit?: number;
+  unread?: boolean;
+  archived?: boolean;
+}
+
+/** `client.inbox`. The key needs the scope `people`. */
+export class Inbox {
+  readonly #transport: Transport;
+
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  /** Returns the newest items that are not archived, or only unread or archived ones. */
+  async list(person: Id, query: InboxQuery = {}): Promise<InboxPage> {
+    return (await this.#page(person, { query: { ...query } })) as InboxPage;
+  }
+
+  /** Returns the first page, or null if it still has this `etag`. */
+  async poll(person: Id, etag: string, query: Pick<InboxQuery, "limit"> = {}): Promise<InboxPage | null> {
+    return this.#page(person, { query, etag });
+  }
+
+  async unreadCount(person: Id): Promise<number> {
+    return (await this.list(person, { limit: 0 })).unread;
+  }
+
+  /** Returns how many were unread. A workflow that waits for one of them to be read ends. */
+  async markRead(person: Id, ids: Iterable<string>): Promise<number> {
+    return this.#changeEach(person, "read", ids);
+  }
+
+  async markAllRead(person: Id): Promise<number> {
+    return this.#change(person, "read", { all: true });
+  }
+
+  /** Marks items as read, and moves them to the archived list. Returns how many were moved. */
+  async archive(person: Id, ids: Iterable<string>): Promise<number> {
+    return this.#changeEach(person, "archive", ids);
+  }
+
+  /** Deletes items that this application has sent, and returns how many the inbox had. */
+  async delete(person: Id, ids: Iterable<string>): Promise<number> {
+    return this.#changeEach(person, "delete", ids);
+  }
+
+  /** Returns the URL at which the person's browser can use the inbox for a limited time. */
+  async url(person: Id): Promise<string> {
+    const links = await this.#transport.call<Schemas["PersonLinks"]>("POST", `${personPath(person)}/links`);
+    if (!links.inbox_url) throw new NotFound("The channel inbox is not configured");
+    return links.inbox_url;
+  }
+
+  async #page(person: Id, content: Content): Promise<InboxPage | null> {
+    const path = `${personPath(person)}/inbox`;
+    const { json, etag } = await this.#transport.retrying(() =>
+      this.#transport.request<Schemas["InboxListing"] | null>("GET", path, content),
+    );
+    return json && { ...json, etag };
+  }
+
+  async #changeEach(person: Id, action: string, ids: Iterable<string>): Promise<number> {
+    let changed = 0;
+    for (const part of inParts(ids, IDS_PER_REQUEST)) changed += await this.#change(person, action, { ids: part });
+    return changed;
+  }
+
+  async #change(person: Id, action: string, body: Schemas["ItemsToRead"]): Promise<number> {
+    const path = `${personPath(person)}/inbox/${action}`;
+    return (await this.#transport.call<Schemas["InboxChange"]>("POST", path, { body })).changed;
+  }
+}

@@ -1,0 +1,37 @@
+// What the client takes and returns. Fields have the API's names, and results have times as ISO 8601 text.
+
+import type { components } from "./schema.js";
+
+/** Every type of the OpenAPI document. */
+export type Schemas = components["schemas"];
+
+/** An integer stands for its digits. */
+export type Id = string | number | bigint;
+export type Channel = Schemas["Channel"];
+export type State = Schemas["State"];
+
+export interface Attachment extends Omit<Schemas["NewAttachment"], "content"> {
+  content: Uint8Array;
+}
+
+/** The fields that the client converts. */
+export interface Converted {
+  /** The idempotency key. By default it is random, and all retries use it. */
+  id?: Id | null;
+  attachments?: readonly Attachment[];
+  expires_at?: Date | string | null;
+  send_at?: Date | string | null;
+}
+
+/** The optional fields of a notification. */
+export type Fields = Omit<Schemas["NewNotification"], "channel" | "recipient" | keyof Converted> & Converted;
+export type Notification = Fields & { channel: Channel; recipient: Id };
+
+export type Accepted = Schemas["AcceptedNotification"];
+export type Status = Schemas["NotificationStatus"];
+export type StatusSummary = Schemas["NotificationSummary"];
+export type CallbackEvent = Schemas["NotificationChange"] | Schemas["OptOut"];
+export type Suppression = Schemas["SuppressionEntry"];
+export type Person = Schemas["StoredPerson"];
+export type InboxItem = Schemas["ListedItem"];
+export type InboxPage = Schemas["InboxListing"] & { etag: string };

@@ -1,0 +1,282 @@
+// What an application does with the installed package. test_package.py runs each case by its name.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { type RequestListener, createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
+
+import {
+  Client,
+  type ClientOptions,
+  IdReused,
+  type InboxItem,
+  InvalidCallback,
+  InvalidRequest,
+  NotAllowed,
+  NotFound,
+  type Notification,
+  NotifyError,
+  RateLimited,
+  TooLate,
+  Unavailable,
+  verifyCallback,
+} from "notify-client";
+import type { InboxItem as BrowserItem } from "notify-client/browser";
+
+import { POST } from "./callbacks.js";
+
+const KEYS = JSON.parse(process.env.KEYS!);
+const NUMBER = "+491701234567";
+const client = new Client();
+const unique = () => crypto.randomUUID();
+const tomorrow = () => new Date(Date.now() + 86_400_000);
+
+// The browser's type is written by hand, and must agree with the generated one.
+const toBrowser = (item: InboxItem): BrowserItem => item;
+const fromBrowser = (item: BrowserItem): InboxItem => item;
+
+async function eventually<T>(probe: () => Promise<T>): Promise<NonNullable<T>> {
+  for (const deadline = Date.now() + 120_000; Date.now() < deadline; await sleep(100)) {
+    const found = await probe();
+    if (found) return found;
+  }
+  assert.fail(`never happened: ${probe}`);
+}
+
+async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const found = [];
+  for await (const each of items) found.push(each);
+  return found;
+}
+
+async function failure<T>(kind: new (message: string) => T, call: Promise<unknown>): Promise<T> {
+  const error = await call.then(
+    (result) => assert.fail(`it returned ${inspect(result)}`),
+    (error) => error,
+  );
+  assert.equal(error.constructor, kind, inspect(error));
+  return error;
+}
+
+async function received(recipient: string) {
+  const response = await fetch(`${process.env.SANDBOX}/_sandbox/received?${new URLSearchParams({ recipient })}`);
+  return (await response.json()).items as { id: string; body: string; raw: string; headers: Record<string, string> }[];
+}
+
+/** A client whose requests reach Notify, unless `instead` has a response for them. */
+function observed(instead: (number: number, real: () => Promise<Response>) => Promise<Response>, options: ClientOptions = {}) {
+  const bodies: any[] = [];
+  const observe = (url: string, init: RequestInit) => {
+    bodies.push(JSON.parse(`${init.body ?? null}`));
+    return instead(bodies.length, () => fetch(url, init));
+  };
+  return { bodies, client: new Client({ retryFor: 120, ...options, fetch: observe }) };
+}
+
+async function serving(listener: RequestListener): Promise<string> {
+  const server = createServer(listener).listen(0, "127.0.0.1").unref();
+  await once(server, "listening");
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+const cases: Record<string, () => Promise<void>> = {
+  async sendsOnceAndLooksUp() {
+    const fields = { id: unique(), body: "Grüße", labels: { order: "7" } };
+    const accepted = await client.send("sms", NUMBER, fields);
+    assert.deepEqual([accepted.id, accepted.duplicate], [`shop:${fields.id}`, false]);
+    await eventually(async () => (await client.status(fields.id)).state === "sent");
+    assert.equal((await client.send("sms", NUMBER, fields)).duplicate, true);
+    const arrived = (await received(NUMBER)).filter((each) => each.id === accepted.id);
+    assert.deepEqual(arrived.map((each) => each.body), ["Grüße"]);
+    assert.equal((await failure(IdReused, client.send("sms", NUMBER, { ...fields, body: "Other" }))).id, fields.id);
+    await failure(TooLate, client.cancel(fields.id));
+  },
+
+  async sendsBytesAndDates() {
+    const content = Buffer.from(Array.from({ length: 20_000 }, (_, n) => n % 256));
+    const recipient = `${unique()}@example.com`;
+    await client.send("email", recipient, { subject: "A", body: "B", attachments: [{ filename: "a.pdf", content }] });
+    const mail = await eventually(async () => (await received(recipient))[0]);
+    assert.ok(atob(mail.raw).replace(/\s/g, "").includes(content.toString("base64")));
+
+    const send_at = new Date(tomorrow().setMilliseconds(0));
+    const { id } = await client.send("sms", NUMBER, { body: "Later", send_at });
+    assert.equal(Date.parse((await client.status(id)).send_at!), send_at.getTime());
+    await client.cancel(id);
+  },
+
+  async errorsAreTyped() {
+    const invalid = await failure(InvalidRequest, client.send("sms", "nobody", { body: "Hi" }));
+    assert.deepEqual([Object.keys(invalid.fields), invalid.type, invalid.retryable], [["recipient"], "invalid", false]);
+    assert.match(invalid.id!, /^[0-9a-f]{32}$/);
+    await failure(NotFound, client.status(unique()));
+    await failure(NotAllowed, new Client({ key: "wrong" }).status("a"));
+    await failure(NotAllowed, new Client({ key: KEYS.billing }).person("a"));
+    // @ts-expect-error: a misspelt field
+    await failure(InvalidRequest, client.send("sms", NUMBER, { boddy: "Hi" }));
+    // @ts-expect-error: an unknown channel
+    await failure(InvalidRequest, client.send("fax", NUMBER, { body: "Hi" }));
+  },
+
+  async refusesWhatWouldChangeOnTheWay() {
+    const { client, bodies } = observed((_, real) => real());
+    for (const fields of [{ send_at: new Date("never") }, { data: NaN }, { data: new Map() }, { id: 2 ** 53 }]) {
+      await failure(InvalidRequest, client.send("sms", NUMBER, { body: "Hi", ...fields }));
+    }
+    for (const id of ["", ".", "..", " a", "a\n", "\ud800", 1.5, 2 ** 53, undefined as never]) {
+      await failure(InvalidRequest, client.erasePerson(id));
+    }
+    for (const id of ["", "..", undefined as never]) await failure(InvalidRequest, client.cancel(id));
+    assert.deepEqual(bodies, []);
+    assert.throws(() => new Client({ url: "notify.example.com" }), /must begin with http/);
+    assert.throws(() => new Client({ key: "se\ncret" }), (error) => !`${error}`.includes("cret"));
+    assert.ok(!inspect(client, { depth: null }).includes(KEYS.shop));
+  },
+
+  async aRetryAfterALostResponseSendsOnce() {
+    const { client, bodies } = observed(async (number, real) => {
+      const response = await real();
+      if (number === 1) throw new TypeError("fetch failed");
+      return number === 2 ? new Response("<h1>Bad Gateway</h1>", { status: 502 }) : response;
+    });
+    const accepted = await client.send("sms", NUMBER, { body: "Once" });
+    assert.deepEqual([accepted.duplicate, accepted.id], [true, `shop:${bodies[0].id}`]);
+    assert.deepEqual(bodies.slice(1, 3), [bodies[0], bodies[0]]);
+  },
+
+  async honoursRetryAfter() {
+    const hasty = new Client({ key: KEYS.slow, retryFor: 0 });
+    const send = (by: Client) => by.send("sms", NUMBER, { body: "Hi" });
+    const limited = await eventually(() => Promise.all([hasty, hasty, hasty].map(send)).then(() => null, (error) => error));
+    assert.ok(limited instanceof RateLimited && limited.retryable && limited.retryAfter >= 1);
+    await send(new Client({ key: KEYS.slow }));
+
+    const busy = (seconds: number) => new Response("", { status: 503, headers: { "Retry-After": `${seconds}` } });
+    const began = performance.now();
+    await send(observed(async (number, real) => (number === 1 ? busy(1) : real())).client);
+    assert.ok(performance.now() - began >= 990);
+    // A wait that would outlast retryFor does not begin.
+    const { client, bodies } = observed(async () => busy(3600));
+    assert.equal((await failure(Unavailable, send(client))).id, bodies[0].id);
+    assert.equal(bodies.length, 1);
+  },
+
+  async aSilentOrForeignServerIsAnError() {
+    const silent = new Client({ url: await serving(() => {}), timeout: 0.05, retryFor: 0 });
+    assert.match((await failure(Unavailable, silent.status("a"))).message, /TimeoutError/);
+    const url = await serving((_, response) => response.writeHead(302, { Location: "/login" }).end());
+    assert.match((await failure(NotifyError, new Client({ url }).status("a"))).message, /HTTP 302/);
+  },
+
+  async sendsManyInBatches() {
+    const { client, bodies } = observed((_, real) => real(), { timeout: 120 });
+    async function* notifications(): AsyncGenerator<Notification> {
+      yield { channel: "sms", recipient: NUMBER, data: NaN };
+      // Only the last is valid, which keeps the workers free for the other cases.
+      for (let n = 0; n <= 500; n++) yield { channel: "sms", recipient: n < 500 ? "x" : NUMBER, body: "Hi", id: `many-${n}` };
+    }
+    const results = await client.sendMany(notifications());
+    assert.deepEqual(bodies.map((each) => each.notifications.length), [500, 1]);
+    assert.equal(results.filter((each) => each instanceof InvalidRequest).length, 501);
+    assert.deepEqual([results[1].id, results[501].id], ["many-0", "shop:many-500"]);
+    assert.deepEqual(await client.sendMany([]), []);
+  },
+
+  async aBatchRetriesOnlyWhatWasPostponed() {
+    const problem = { type: "/problems/queue-full", status: 503, detail: "Full" };
+    const { client, bodies } = observed(async (number, real) => {
+      const response = await real();
+      if (number > 1) return response;
+      const { results } = await response.json();
+      return Response.json({ results: [results[0], { problem }] }, { status: 207 });
+    });
+    const text = { channel: "sms", recipient: NUMBER, body: "Hi" } as const;
+    const results = await client.sendMany([text, text]);
+    assert.deepEqual(bodies[1].notifications, [bodies[0].notifications[1]]);
+    assert.deepEqual(results.map((each) => "duplicate" in each && each.duplicate), [false, true]);
+
+    const down = observed(async () => Response.json(problem, { status: 503 }), { retryFor: 0 });
+    const failed = await down.client.sendMany(Array(501).fill(text));
+    assert.ok(failed.every((each) => each instanceof Unavailable));
+    assert.deepEqual([new Set(failed.map((each) => each.id)).size, down.bodies.length], [501, 1]);
+  },
+
+  async pagesThroughLists() {
+    const [recipient, labels, since] = [`${unique()}@example.com`, { run: unique() }, new Date(Date.now() - 60_000)];
+    const sent = await client.sendMany(Array(5).fill({ channel: "email", recipient, subject: "A", body: "B", labels }));
+    const ids = (items: { id?: string }[]) => items.map((each) => each.id).sort();
+    const listed = () => all(client.notifications({ labels, since, state: ["sent", "delivered"], pageSize: 2 }));
+    await eventually(async () => (await listed()).length === 5);
+    assert.deepEqual(ids(await listed()), ids(sent));
+    assert.deepEqual(ids(await all(client.search("email", recipient, { pageSize: 2 }))), ids(sent));
+    let after = "0";
+    await eventually(async () => {
+      const changes = await client.changes(after);
+      after = changes.after;
+      return ids(changes.notifications).includes(sent[0].id);
+    });
+  },
+
+  async managesSuppressions() {
+    const addresses = [1, 2, 3].map(() => `${unique()}@example.com`);
+    for (const each of addresses) await client.suppress("email", each, { scope: "optional" });
+    assert.equal((await client.suppression("email", addresses[0]))?.scope, "optional");
+    assert.equal((await all(client.suppressions("email", { pageSize: 2 }))).length, 3);
+    assert.deepEqual([await client.unsuppress("email", addresses[0]), await client.unsuppress("email", addresses[0])], [true, false]);
+  },
+
+  async managesPeople() {
+    const [id, email] = [`org/${unique()}?a#b ü%2F`, `${unique()}@example.com`];
+    assert.equal((await client.putPerson(id, { email, language: "en" })).id, id);
+    assert.equal((await client.person(id, { reveal: true })).email, email);
+    assert.notEqual((await client.person(id)).email, email);
+    const { devices } = await client.addDevice(id, "android:0123456789abcdef");
+    await client.removeDevice(id, devices[0].key);
+    const changed = await client.setPreferences(id, { orders: { sms: false } });
+    assert.deepEqual([changed.devices, changed.preferences.map((each) => each.enabled)], [[], [false]]);
+    await client.sendTo(id, "shipped", { order: "7" });
+    await eventually(async () => (await received(email)).length);
+    await client.erasePerson(id);
+    await failure(NotFound, client.person(id));
+    assert.equal((await client.putPerson(2n ** 64n)).id, "18446744073709551616");
+  },
+
+  async usesAnInbox() {
+    const [person, { inbox }] = [4711, client];
+    for (const id of ["a", "b", "c", "d"]) await client.send("inbox", person, { id: `item-${id}`, body: id });
+    await eventually(async () => (await inbox.unreadCount(person)) === 4);
+    const page = await inbox.list(person, { limit: 3 });
+    assert.equal((await inbox.list(person, { cursor: page.next })).items.map(toBrowser).map(fromBrowser).length, 1);
+    assert.equal(await inbox.poll(person, page.etag, { limit: 3 }), null);
+    assert.equal(await inbox.markRead(person, [...Array.from({ length: 150 }, unique), "item-a"]), 1);
+    assert.equal((await inbox.poll(person, page.etag, { limit: 3 }))?.unread, 3);
+    assert.deepEqual([await inbox.archive(person, "item-a"), await inbox.delete(person, ["item-b"])], [1, 1]);
+    await client.cancel("item-c", { withdraw: true });
+    assert.equal((await (await fetch(await inbox.url(person))).json()).unread, 1);
+    assert.equal(await inbox.markAllRead(person), 1);
+  },
+
+  async verifiesARealCallback() {
+    const secret = process.env.NOTIFY_CALLBACK_SECRET!;
+    const { id } = await new Client({ key: KEYS.billing }).send("sms", NUMBER, { body: "Hi" });
+    const { body, headers } = await eventually(async () => (await received("/hook/billing"))[0]);
+    for (const raw of [body, Buffer.from(body)]) {
+      const event = verifyCallback(raw, headers, `whsec_${secret.replace(/=/g, "")}\n`);
+      assert.deepEqual([event.id, event.state], [id, "sent"]);
+    }
+    const post = (body: string) => POST(new Request("http://shop.example/", { method: "POST", body, headers }));
+    assert.deepEqual([(await post(body)).status, (await post(`${body} `)).status], [204, 400]);
+    assert.throws(() => verifyCallback(body, {}, secret), InvalidCallback);
+    assert.throws(() => verifyCallback(body, headers, btoa("another secret")), InvalidCallback);
+    assert.throws(() => verifyCallback(body, headers, ""), TypeError);
+    assert.throws(() => verifyCallback(JSON.parse(body), headers, secret), /raw text/);
+    const now = Date.now();
+    Date.now = () => now + 3_600_000;
+    assert.throws(() => verifyCallback(body, headers, secret), /too old/);
+  },
+};
+
+await cases[process.argv[2]]();
+console.log("passed");

@@ -15,7 +15,7 @@ KEPT: Final = 1000
 
 
 @dataclass(frozen=True)
-class Arrival:
+class ViewedMessage:
     number: int
     received: Received
 
@@ -70,20 +70,20 @@ class ArrivalFeed:
 
     def __init__(self, sandbox: SandboxClient) -> None:
         self.sandbox = sandbox
-        self._kept: deque[Arrival] = deque(maxlen=KEPT)
+        self._kept: deque[ViewedMessage] = deque(maxlen=KEPT)
         self._position = 0
         self._lock = threading.Lock()
 
-    def newest_first(self) -> list[Arrival]:
+    def newest_first(self) -> list[ViewedMessage]:
         with self._lock:
             while True:
                 items, self._position = self.sandbox.page(self._position, None, 0.0)
                 if not items:
                     return [*reversed(self._kept)]
                 first = self._position - len(items) + 1
-                self._kept.extend(Arrival(*each) for each in enumerate(items, first))
+                self._kept.extend(ViewedMessage(*each) for each in enumerate(items, first))
 
-    def get(self, number: int) -> Arrival:
+    def get(self, number: int) -> ViewedMessage:
         """Raises ``NotFound``."""
         for each in self.newest_first():
             if each.number == number:

@@ -18,7 +18,7 @@ from notify.operations.people.inbox import inbox_key
 from notify.recipients import mask
 from notify.testing.sandbox import SandboxClient
 from notify.testing.viewer.emails import open_email
-from notify.testing.viewer.feed import Arrival, ArrivalFeed, parse_json
+from notify.testing.viewer.feed import ArrivalFeed, ViewedMessage, parse_json
 from notify.web.api import browser_scripts, inbox, inbox_events
 from notify.web.api.problems import answer_with_problems
 from notify.web.console.access import Requires
@@ -80,7 +80,7 @@ def list_arrivals(
     )
 
 
-def _details(arrival: Arrival) -> dict[str, Any]:
+def _details(arrival: ViewedMessage) -> dict[str, Any]:
     received = arrival.received
     match received.channel:
         case "email":
@@ -155,7 +155,7 @@ def reply(
     return redirect(url("/sandbox", show=number), f"{mask(sender)} has replied {text}.")
 
 
-def _of_channel(feed: ArrivalFeed, number: int, channel: str) -> Arrival:
+def _of_channel(feed: ArrivalFeed, number: int, channel: str) -> ViewedMessage:
     arrival = feed.get(number)
     if arrival.received.channel != channel:
         raise NotFound(f"this message is not an {channel}")

@@ -68,9 +68,9 @@ def with_key(stage: Stage, port: int) -> tuple[Ours, str]:
 
 
 def measure_sending(
-    stage: Stage, key: str, server: Child, port: int, path: str, number: int
+    stage: Stage, key: str, server: Child, port: int, path: str, number: int, count: int = 0
 ) -> Run:
-    count = stage.sizes.posted
+    count = count or stage.sizes.posted
     own = list(ids(count, first=number * count))
     bodies = [sms_body(id) for id in own]
     requests = [request(path, body, key) for body in bodies]

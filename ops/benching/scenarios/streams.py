@@ -7,8 +7,8 @@ import shutil
 import socket
 import time
 from contextlib import ExitStack, closing
-from functools import partial
-from statistics import median
+from dataclasses import replace
+from statistics import harmonic_mean, mean, median
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -17,7 +17,8 @@ import psycopg
 from benching.children import ROOT, Child, ending
 from benching.meters import cpu_seconds, memory_mb
 from benching.ours import READY, Ours
-from benching.rounds import Contestant, alternate
+from benching.rounds import shown
+from benching.saying import say
 from benching.scenarios.api import PATH, measure_sending, with_key
 from benching.stage import Stage
 from benching.values import Aim, Broken, Figure, Findings, Run
@@ -29,6 +30,7 @@ from tests.postgres import PostgresServer
 
 WITHOUT: Final = "No streams"
 _CHANGED: Final = b"data: changed"
+_TURNS: Final = 10
 _TIMED_ITEMS: Final = 20
 
 
@@ -56,14 +58,7 @@ def run(stage: Stage) -> Findings:
         streams = [stack.enter_context(_open(inbox.url(number))) for number in range(count)]
         connections = _database_connections(archive) - connections
 
-        def measure(server: Child, port: int, number: int) -> Run:
-            sending = measure_sending(stage, key, server, port, PATH, number)
-            added = memory_mb([server.pid]) - memory[server.pid]
-            figures = (*sending.figures, Figure(name="Memory added", unit="MB", value=added))
-            return Run(figures=figures, facts=sending.facts)
-
-        contestants = [Contestant(name=n, run=partial(measure, *to)) for n, to in targets.items()]
-        runs = alternate(contestants, stage.sizes.rounds)
+        rounds = [_round(stage, key, targets, memory, n + 1) for n in range(stage.sizes.rounds)]
         before = [cpu_seconds([server.pid]) for server in (idle, busy)]
         time.sleep(seconds := stage.sizes.idle_seconds)
         shares = [
@@ -72,8 +67,12 @@ def run(stage: Stage) -> Findings:
         ]
         delays = _delays(ours, streams)
     return Findings(
-        runs=runs,
-        aims=(Aim(of=holding, to=WITHOUT, least=0.9), Aim(of=f"{holding}: Memory added", most=150)),
+        runs={name: tuple(each[name] for each in rounds) for name in targets},
+        aims=(
+            Aim(of=holding, to=WITHOUT, least=0.9),
+            Aim(of=f"{holding}: CPU", to=f"{WITHOUT}: CPU", most=1.1),
+            Aim(of=f"{holding}: Memory added", most=150),
+        ),
         notes=(
             f"The streams added {connections} connections to PostgreSQL. With nothing else to do,"
             f" their process used {shares[1]:.1%} of a core, and the other one {shares[0]:.1%}.",
@@ -81,6 +80,36 @@ def run(stage: Stage) -> Findings:
             f" {len(delays)}), and at most {max(delays):.0f} ms.",
         ),
     )
+
+
+def _round(
+    stage: Stage,
+    key: str,
+    targets: dict[str, tuple[Child, int]],
+    memory: dict[int, float],
+    number: int,
+) -> dict[str, Run]:
+    """The turns are short, so other load on the machine affects both processes alike."""
+    turns: dict[str, list[tuple[Figure, ...]]] = {name: [] for name in targets}
+    for turn in range(number * _TURNS, (number + 1) * _TURNS):
+        for name in sorted(targets, reverse=turn % 2 == 1):
+            count = stage.sizes.posted // _TURNS
+            turns[name].append(
+                measure_sending(stage, key, *targets[name], PATH, turn, count).figures
+            )
+    runs = {}
+    for name, (server, _) in targets.items():
+        rates, times = zip(*turns[name], strict=True)
+        added = memory_mb([server.pid]) - memory[server.pid]
+        runs[name] = Run(
+            figures=(
+                replace(rates[0], value=harmonic_mean([each.value for each in rates])),
+                replace(times[0], value=mean(each.value for each in times)),
+                Figure(name="Memory added", unit="MB", value=added),
+            )
+        )
+        say(f"  {number}  {name:<34} {shown(runs[name])}")
+    return runs
 
 
 def _open(inbox_url: str) -> socket.socket:
@@ -117,6 +146,7 @@ def _delays(ours: Ours, streams: list[socket.socket]) -> list[float]:
 
 
 def _database_connections(url: str) -> int:
-    with psycopg.connect(url.replace("+psycopg", "")) as connection:
-        query = "SELECT pid FROM pg_stat_activity WHERE datname = current_database()"
+    query = """SELECT pid FROM pg_stat_activity WHERE datname = current_database()
+               AND backend_type = 'client backend' AND application_name != 'counting'"""
+    with psycopg.connect(url.replace("+psycopg", ""), application_name="counting") as connection:
         return len(connection.execute(query).fetchall())

@@ -81,7 +81,8 @@ def test_the_react_component_has_correct_types(project):
 
 
 def test_the_client_for_servers_cannot_be_bundled_into_a_page(project):
-    (project / "index.html").write_text('<script type="module">import "notify-client"</script>')
+    script = 'import { Client } from "notify-client"; new Client()'
+    (project / "index.html").write_text(f'<script type="module">{script}</script>')
     vite = [project / "node_modules/.bin/vite", "build"]
     done = subprocess.run(vite, cwd=project, capture_output=True, text=True)
     assert done.returncode != 0

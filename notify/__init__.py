@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from notify.core.inbox import InboxItem, InboxPage
     from notify.core.notification import Notification
     from notify.core.person import Person
+    from notify.core.tenant import Tenant
     from notify.errors import (
         BrokerBlocked,
         BrokerUnavailable,
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from notify.intake.attachments import attach
     from notify.operations.people.directory import People
     from notify.operations.people.inbox import Inbox
+    from notify.operations.people.tenants import Tenants
     from notify.schedules.store import Schedules
     from notify.templates import Templates
 
@@ -56,6 +58,8 @@ __all__ = [
     "Sent",
     "Settings",
     "Templates",
+    "Tenant",
+    "Tenants",
     "Unavailable",
     "Unconfirmed",
     "Unroutable",
@@ -80,6 +84,8 @@ _HOMES: Final = {
     "Sent": "notify.client",
     "Settings": "notify.config",
     "Templates": "notify.templates",
+    "Tenant": "notify.core.tenant",
+    "Tenants": "notify.operations.people.tenants",
     "load_settings": "notify.config",
     "run_batch": "notify.batches",
 }

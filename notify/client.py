@@ -86,8 +86,9 @@ class Client:
 
         Notify chooses the channel, the language and the time. ``fields`` are as for ``render``.
         ``to`` gives addresses, ``language``, ``zone`` or ``quiet`` hours for this run only, as in
-        ``to={"email": "bo@example.com"}``; the person then need not be stored. The variables are
-        checked here, and a worker renders them. Raises what ``send_template`` raises.
+        ``to={"email": "bo@example.com"}``; the person then need not be stored. ``tenant`` names a
+        stored tenant. The variables are checked here, and a worker renders them. Raises what
+        ``send_template`` raises.
         """
         given = {} if variables is None else variables
         return self.send_template(workflow, given, channel=PERSON, recipient=person, **fields)

@@ -59,6 +59,13 @@ def changes_after(connection: Connection, seq: int, limit: int) -> Sequence[Row[
     return connection.execute(query.order_by(_COLUMNS.seq).limit(limit)).all()
 
 
+def subjects_after(connection: Connection, family: str, after: str, limit: int) -> list[str]:
+    """Returns the next subjects that begin with ``family``, which ends with a colon."""
+    query = select(_COLUMNS.subject).distinct().order_by(_COLUMNS.subject).limit(limit)
+    within = _COLUMNS.subject > max(after, family), _COLUMNS.subject < f"{family[:-1]};"
+    return [*connection.scalars(query.where(*within))]
+
+
 def save_changes(connection: Connection, changes: Sequence[Change], last: int) -> int:
     """Adds the changes that are new, numbered after ``last``, and returns the last number.
 

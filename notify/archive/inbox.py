@@ -35,7 +35,8 @@ _PURGED_AT_ONCE: Final = 2000
 
 
 class InboxStore(Database):
-    """Stores inbox items. ``key`` is always the hash of a person's id."""
+    """Stores inbox items. ``key`` is always the hash of a person's id. With a ``tenant``, a method
+    sees only that tenant's items."""
 
     def add(self, items: Sequence[NewItem]) -> int:
         """Store the items that their inboxes do not have yet, and return their number."""
@@ -50,9 +51,17 @@ class InboxStore(Database):
                 for each in postgresql_inserts(INBOX_ITEMS, rows)
             )
 
-    def page(self, key: str, view: View, *, limit: int, cursor: str | None = None) -> InboxPage:
+    def page(
+        self,
+        key: str,
+        view: View,
+        *,
+        limit: int,
+        cursor: str | None = None,
+        tenant: str | None = None,
+    ) -> InboxPage:
         """Return up to ``limit`` items, newest first. Raises ``InvalidInput`` for a bad cursor."""
-        query = _newest_first(select(INBOX_ITEMS), key, view).limit(limit + 1)
+        query = _newest_first(select(INBOX_ITEMS), key, view, tenant).limit(limit + 1)
         if cursor is not None:
             position = _CURSOR.fullmatch(cursor) if isinstance(cursor, str) else None
             if position is None:
@@ -60,7 +69,7 @@ class InboxStore(Database):
             query = query.where(tuple_(_ITEMS.at, _ITEMS.id) < (int(position[1]), position[2]))
         with self.reading() as connection:
             rows = connection.execute(query).all() if limit else []
-            count = _in_view(select(func.count()).select_from(INBOX_ITEMS), key, "unread")
+            count = _in_view(select(func.count()).select_from(INBOX_ITEMS), key, "unread", tenant)
             unread = connection.execute(count).scalar_one()
         following = f"{rows[limit - 1].at}.{rows[limit - 1].id}" if len(rows) > limit else None
         return InboxPage(items=tuple(map(_from_row, rows[:limit])), unread=unread, next=following)
@@ -78,19 +87,21 @@ class InboxStore(Database):
             rows = connection.execute(query.order_by(_ITEMS.at.desc(), _ITEMS.id.desc()))
             return [*map(_from_row, rows)]
 
-    def unread(self, key: str, limit: int) -> dict[str, str | None]:
+    def unread(self, key: str, limit: int, tenant: str | None = None) -> dict[str, str | None]:
         """Return the ids of the newest unread items, each with its run."""
-        query = _newest_first(select(_ITEMS.id, _ITEMS.run), key, "unread").limit(limit)
+        query = _newest_first(select(_ITEMS.id, _ITEMS.run), key, "unread", tenant).limit(limit)
         with self.reading() as connection:
             return {row.id: row.run for row in connection.execute(query)}
 
-    def runs_of(self, key: str, ids: Collection[str]) -> dict[str, str | None]:
+    def runs_of(
+        self, key: str, ids: Collection[str], tenant: str | None = None
+    ) -> dict[str, str | None]:
         """Return those of the ids that the inbox has, each with its run if it is still unread."""
         with self.reading() as connection:
             query = select(_ITEMS.id, _ITEMS.run, _ITEMS.read_at).where(
                 _ITEMS.person_key == key, among(connection, _ITEMS.id, ids)
             )
-            rows = connection.execute(query)
+            rows = connection.execute(query.where(_ITEMS.tenant == tenant) if tenant else query)
             return {row.id: row.run if row.read_at is None else None for row in rows}
 
     def mark(self, key: str, ids: Collection[str], at: datetime, *, archive: bool = False) -> int:
@@ -145,19 +156,21 @@ class InboxStore(Database):
                 return total
 
 
-def _in_view(query: Select[Any], key: str, view: View) -> Select[Any]:
+def _in_view(query: Select[Any], key: str, view: View, tenant: str | None) -> Select[Any]:
     # Without statistics, SQLite may prefer the primary key, and read all of the person's items.
-    hinted = query.with_hint(INBOX_ITEMS, f"INDEXED BY inbox_items_{view}", "sqlite")
-    return hinted.where(_ITEMS.person_key == key, _VIEWS[view])
+    index = f"inbox_items_{view}_tenant" if tenant else f"inbox_items_{view}"
+    query = query.with_hint(INBOX_ITEMS, f"INDEXED BY {index}", "sqlite")
+    query = query.where(_ITEMS.person_key == key, _VIEWS[view])
+    return query.where(_ITEMS.tenant == tenant) if tenant else query
 
 
-def _newest_first(query: Select[Any], key: str, view: View) -> Select[Any]:
-    return _in_view(query, key, view).order_by(_ITEMS.at.desc(), _ITEMS.id.desc())
+def _newest_first(query: Select[Any], key: str, view: View, tenant: str | None) -> Select[Any]:
+    return _in_view(query, key, view, tenant).order_by(_ITEMS.at.desc(), _ITEMS.id.desc())
 
 
 def _to_row(new: NewItem) -> dict[str, Any]:
     item = new.item
-    texts = ("id", "title", "body", "link", "category", "run")
+    texts = ("id", "title", "body", "link", "category", "run", "tenant")
     return {
         "person_key": new.person_key,
         "at": micros(item.at),
@@ -176,6 +189,7 @@ def _from_row(row: Row[Any]) -> InboxItem:
         data=None if row.data is None else json.loads(row.data),
         category=row.category,
         run=row.run,
+        tenant=row.tenant,
         read_at=instant(row.read_at),
         archived_at=instant(row.archived_at),
     )

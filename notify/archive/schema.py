@@ -3,6 +3,7 @@
 Times are microseconds since 1970 in UTC; structured values are JSON in ASCII.
 """
 
+from collections.abc import Iterator
 from typing import Final
 
 from sqlalchemy import (
@@ -284,10 +285,19 @@ CALLBACKS: Final = Table(
 )
 
 
-def _inbox_index(name: str, where: ColumnElement[bool]) -> Index:
-    """Return an index that holds one list of each person's items, in the order of the list."""
-    columns = ("person_key", "at", "id")
-    return Index(f"inbox_items_{name}", *columns, sqlite_where=where, postgresql_where=where)
+def _inbox_indexes(name: str, where: ColumnElement[bool]) -> Iterator[Index]:
+    """Yield the indexes that hold one list of each person's items, in the order of the list: one
+    with all items, and one by tenant."""
+    for suffix, columns, condition in (
+        ("", ("person_key", "at", "id"), where),
+        ("_tenant", ("person_key", "tenant", "at", "id"), where & column("tenant").is_not(None)),
+    ):
+        yield Index(
+            f"inbox_items_{name}{suffix}",
+            *columns,
+            sqlite_where=condition,
+            postgresql_where=condition,
+        )
 
 
 # The in-app inbox. ``person_key`` is the hash of the person's id, ``id`` is the notification's,
@@ -307,11 +317,12 @@ INBOX_ITEMS: Final = Table(
     Column("category", Text),
     # The id of the workflow run that sent the item.
     Column("run", Text),
+    Column("tenant", Text),
     Index("inbox_items_at", "at"),
     Index("inbox_items_id", "id"),
-    _inbox_index("current", column("archived_at").is_(None)),
-    _inbox_index("unread", column("read_at").is_(None)),
-    _inbox_index("archived", column("archived_at").is_not(None)),
+    *_inbox_indexes("current", column("archived_at").is_(None)),
+    *_inbox_indexes("unread", column("read_at").is_(None)),
+    *_inbox_indexes("archived", column("archived_at").is_not(None)),
 )
 
 # Every change to a person, a preference or a suppression; ``core.consent`` explains the columns.

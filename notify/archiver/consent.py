@@ -18,11 +18,12 @@ from notify.archive.consent import (
     has_others,
     last_change,
     save_changes,
+    subjects_after,
 )
 from notify.archive.database import Database
 from notify.archiver.jobs import Job, repeating
 from notify.core.channels import CHANNELS
-from notify.ledger.consent.sync import PAGE, ConsentSync
+from notify.ledger.consent.sync import INDEXED, PAGE, ConsentSync
 from notify.telemetry.logs import event
 
 log = logging.getLogger(__name__)
@@ -32,6 +33,7 @@ _INTERVAL: Final = 0.25
 _BACKLOG_PAUSE: Final = {"sqlite": 0.1, "postgresql": 0.0}
 _COPY_RECENT_EVERY: Final = 10.0
 _COPY_ALL_EVERY: Final = 86400.0
+_REINDEXED_AT_ONCE: Final = 200
 # Suppressions are dated by Redis's clock, which may be behind ours.
 _CLOCK_MARGIN: Final = timedelta(seconds=30)
 
@@ -90,7 +92,8 @@ class ConsentKeeper:
 class Copier:
     """Compares Redis with the archive, a page at a time, and logs what differs as a change.
 
-    It reads all suppressions at its start and once a day, and the recent ones in between.
+    It reads all suppressions at its start and once a day, and the recent ones in between. At the
+    same times it repairs the lists of tenants and subscriptions.
     """
 
     def __init__(
@@ -136,9 +139,21 @@ class Copier:
             yield from self._redis.people()
             self._redis.request_recopy(False)
         if everything:
+            yield from self._reindex()
             self._next_all = now + _COPY_ALL_EVERY
         self._next_recent = self._clock() + _COPY_RECENT_EVERY
         self._compared_until = began - _CLOCK_MARGIN
+
+    def _reindex(self) -> Iterator[list[str]]:
+        """Yields an empty page after each step, because these need no comparison."""
+        for family in INDEXED:
+            subjects = [""]
+            while subjects:
+                with self._archive.reading() as connection:
+                    subjects = subjects_after(connection, family, subjects[-1], _REINDEXED_AT_ONCE)
+                if subjects:
+                    self._redis.reindex(subjects)
+                    yield []
 
 
 def consent_jobs(redis: ConsentSync, archive: Database, stop: threading.Event) -> dict[str, Job]:

@@ -45,6 +45,7 @@ _SECTIONS: Final = {
         "dead": ("dead", "Find and replay notifications that were not delivered."),
         "batch": ("batch", "Follow, pause and resume batches."),
         "person": ("person", "Manage stored people, their preferences and devices."),
+        "tenant": ("tenant", "Manage tenants: their branding, sender and defaults."),
         "suppression": ("suppression", "Manage the recipients to whom nothing is sent."),
         "consent": ("consent", "Restore people and suppressions after Redis has lost them."),
         "privacy": ("privacy", "Show or erase what is stored about one person."),

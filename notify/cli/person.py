@@ -11,6 +11,7 @@ from notify.cli.context import (
     by_option,
     echo,
     json_option,
+    pairs,
     pass_context,
     print_json,
 )
@@ -67,6 +68,14 @@ def _address_options(command: Callable[..., None]) -> Callable[..., None]:
 
 @person.command("set")
 @_id_argument
+@click.option("--name", help="Set the name, which templates use as person.name.")
+@click.option(
+    "--property",
+    "properties",
+    metavar="NAME=VALUE",
+    multiple=True,
+    help="Set a property; an empty VALUE removes it. Repeatable.",
+)
 @_address_options
 @click.option("--language", metavar="TAG", help="Set the language, such as de or pt-BR.")
 @click.option("--zone", metavar="NAME", help="Set the time zone, such as Europe/Berlin.")
@@ -78,7 +87,7 @@ def _address_options(command: Callable[..., None]) -> Callable[..., None]:
 )
 @click.option(
     "--unset",
-    type=click.Choice(PERSON_FIELDS),
+    type=click.Choice(("name", "properties", *PERSON_FIELDS)),
     multiple=True,
     help="Remove this field. Repeatable.",
 )
@@ -98,12 +107,14 @@ def set_(
             raise UsageError(f"--{name}: cannot be combined with --unset {name}")
         if not "".join(value).strip():
             raise UsageError(f"--{name}: is empty; to remove the field, use --unset {name}")
+    if "properties" in given:
+        given["properties"] = pairs(given["properties"], "--property")
     _show(_people(context).update(person_id, **dict.fromkeys(unset), **given), as_json=as_json)
 
 
 @person.command("show")
 @_id_argument
-@click.option("--reveal", is_flag=True, help="Show addresses in full, and record who did so.")
+@click.option("--reveal", is_flag=True, help="Show personal data in full, and record who did so.")
 @json_option
 @by_option
 @pass_context
@@ -126,6 +137,7 @@ def show_(context: Context, person_id: str, reveal: bool, as_json: bool) -> None
     multiple=True,
     help="Change only this channel (default: the whole category). Repeatable.",
 )
+@click.option("--tenant", metavar="ID", help="Change it only for this tenant.")
 @json_option
 @by_option
 @pass_context
@@ -135,6 +147,7 @@ def preference(
     category: str,
     choice: str,
     channels: tuple[str, ...],
+    tenant: str | None,
     as_json: bool,
 ) -> None:
     """Switch a person's category on, off or to its default.
@@ -144,7 +157,27 @@ def preference(
     notify person preference u42 orders off --channel sms
     """
     chosen = dict.fromkeys(channels or (ALL_CHANNELS,), _CHOICES[choice])
-    _show(_people(context).set_preferences(person_id, {category: chosen}), as_json=as_json)
+    changed = _people(context).set_preferences(person_id, {category: chosen}, tenant=tenant)
+    _show(changed, as_json=as_json)
+
+
+@person.command()
+@_id_argument
+@click.option("--tenant", metavar="ID", help="Show what applies to this tenant's runs.")
+@json_option
+@pass_context
+def effective(context: Context, person_id: str, tenant: str | None, as_json: bool) -> None:
+    """Show which categories are on for a person, and why."""
+    categories = _people(context).preferences(person_id, tenant=tenant)
+    if as_json:
+        print_json({"categories": categories})
+        return
+    rows = [
+        (category["name"], channel, "on" if each["enabled"] else "off", each["source"])
+        for category in categories
+        for channel, each in category["channels"].items()
+    ]
+    print_table(("category", "channel", "choice", "source"), rows)
 
 
 @person.command()
@@ -174,18 +207,23 @@ def _show(found: Person, *, as_json: bool, reveal: bool = False) -> None:
     if as_json:
         print_json(facts)
         return
-    show_fields({name: facts[name] for name in ("id", *PERSON_FIELDS)}, as_json=False)
+    fields = {name: facts[name] for name in ("id", "name", *PERSON_FIELDS)}
+    fields |= {f"property.{name}": value for name, value in facts["properties"].items()}
+    show_fields(fields, as_json=False)
     if found.devices:
         echo("")
         devices = zip(facts["devices"], found.devices, strict=True)
         rows = [(shown["address"], shown["key"], each.renewed_at) for shown, each in devices]
         print_table(("device", "key", "renewed (UTC)"), rows)
-    if found.preferences:
+    if found.all_preferences:
         echo("")
         print_table(
             ("category", "channel", "choice", "since (UTC)", "by"),
             [
-                (each.category, each.channel, "on" if each.enabled else "off", each.at, each.by)
-                for each in found.preferences
+                (
+                    f"{each.category} for {each.tenant}" if each.tenant else each.category,
+                    *(each.channel, "on" if each.enabled else "off", each.at, each.by),
+                )
+                for each in found.all_preferences
             ],
         )

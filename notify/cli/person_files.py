@@ -60,9 +60,10 @@ def import_(
 
     FILE is CSV, a workbook or JSON, or - for standard input. It needs a column "id", and may have
     an address under each channel's name (such as email or sms), language, zone, quiet, devices,
-    and preference.CATEGORY or preference.CATEGORY.CHANNEL with on or off. An empty cell changes
-    nothing, and an import can be repeated. An opt-out that the recipient made stays, and the rows
-    that contradict one are counted. --column maps the headings of another product's export.
+    name, property.NAME, and preference.CATEGORY or preference.CATEGORY.CHANNEL with on or off. An
+    empty cell changes nothing, and an import can be repeated. An opt-out that the recipient made
+    stays, and the rows that contradict one are counted. --column maps the headings of another
+    product's export.
     """
     with open_table(context, path, people_columns(), reading) as table:
         read = partial(read_people, table, context.settings)

@@ -36,6 +36,7 @@ from notify.cli.send_options import (
     file_options,
     language_option,
     read_to_option,
+    tenant_option,
     time_options,
     to_option,
 )
@@ -95,6 +96,7 @@ _READING: Final = (
 @content_options
 @language_option
 @to_option
+@tenant_option
 @click.option(
     "--preview",
     type=NamedFile(write=True),
@@ -209,10 +211,10 @@ def _send_later(
     context: Context, request: SendRequest, time: TimeOptions, *, as_json: bool
 ) -> None:
     """Stores the notification as a one-off schedule."""
-    from notify.schedules.once import read_send_at
+    from notify.schedules.once import read_timing
     from notify.schedules.store import Schedules
 
-    request = replace(request, send_at=read_send_at(time.at, time.zone, "at"), zone=time.zone)
+    request = replace(request, **read_timing(time.at, time.zone, "at"))
     notification, id, now = _build(context, request), request.id, datetime.now(UTC)
     with Schedules(context.settings) as schedules:
         schedule = schedules.plan_once(request, notification, now)
@@ -222,7 +224,7 @@ def _send_later(
         except LedgerUnavailable as error:
             hint = f"to ask again, add --id {id}: it is sent once"
             raise LedgerUnavailable(f"{error}; {hint}") from error
-    at = schedule.at
+        at = schedules.planned_time(schedule)
     show({"id": id, "at": at, "state": "scheduled"}, id, as_json=as_json)
     if at and not as_json:
         echo(f"to be sent {utc(at)} UTC", err=True)
@@ -250,7 +252,17 @@ def _send_file(
     if preview not in (None, _STDOUT):
         raise UsageError("--preview: a file's preview is printed, and takes no FILE")
     # Options that do not apply to a file are refused, not ignored.
-    allowed = {"template", "variables", "language", "to", "callback", "preview", "as_json", "by"}
+    allowed = {
+        "template",
+        "variables",
+        "language",
+        "to",
+        "tenant",
+        "callback",
+        "preview",
+        "as_json",
+        "by",
+    }
     allowed |= {*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *(each.name for each in fields(file))}
     for parameter in given_parameters(command):
         if parameter.name not in allowed:
@@ -258,8 +270,7 @@ def _send_file(
                 f"--file: the file's columns define the rows; remove {parameter.opts[0]}"
             )
     cells = {"template": content.template} if content.template else {}
-    if callback := command.params["callback"]:
-        cells["callback"] = callback
+    cells |= {name: command.params[name] for name in ("callback", "tenant") if command.params[name]}
     if language := command.params["language"]:
         # One spelling, because it is part of the fingerprint: pt_br must not send pt-BR again.
         try:

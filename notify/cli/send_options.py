@@ -67,6 +67,7 @@ to_option = click.option(
     help=f"Use this {', '.join(ADDRESS_CHANNELS)}, push, language, zone or quiet for a person,"
     " instead of what is stored.",
 )
+tenant_option = click.option("--tenant", metavar="ID", help="Send a workflow for this tenant.")
 
 
 def read_to_option(given: Sequence[str]) -> dict[str, Any]:
@@ -93,7 +94,9 @@ time_options = option_group(
     "time",
     TimeOptions,
     click.option("--at", help="Send at this time, such as 2027-03-01T09:00:00+01:00."),
-    click.option("--zone", help="Read --at in this time zone, such as Europe/Berlin."),
+    click.option(
+        "--zone", help='Read --at in this time zone, such as Europe/Berlin, or "person" for theirs.'
+    ),
 )
 
 

@@ -24,7 +24,7 @@ from notify.core.channels import ChannelName
 
 KEYS_FILE: Final = "api-keys.toml"
 KEY_ID: Final = re.compile(r"[0-9A-Za-z]{8}")
-Scope = Literal["send", "read", "reveal", "suppress", "suppressions", "people"]
+Scope = Literal["send", "read", "reveal", "suppress", "suppressions", "people", "tenants"]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
 _TOKEN: Final = re.compile(rf"notify_(?:live|test)_({KEY_ID.pattern})_[0-9A-Za-z]{{36}}")
@@ -57,7 +57,8 @@ class ApiKey(Strict):
     scopes: tuple[Scope, ...] = Field(min_length=1)
     """The key's permissions: send (and cancel), read, reveal (a dead letter's recipient),
     suppress (add a suppression), suppressions (read and remove them),
-    people (read, change and erase stored people, and send with "to")."""
+    people (read, change and erase stored people, and send with "to"),
+    tenants (read, change and delete tenants)."""
     channels: tuple[ChannelName, ...] | None = None
     """The channels on which the key may send and suppress. The default is all."""
     priorities: tuple[Literal["urgent", "normal", "bulk"], ...] = Field(("normal",), min_length=1)
@@ -66,8 +67,8 @@ class ApiKey(Strict):
     """If set, the key may send only these templates, without content, attachments or copies of its
     own."""
     senders: SenderPatterns = ()
-    """The senders that the key's emails may name, written like senders.allowed in
-    channels/email.toml, which must allow them too. The default is none."""
+    """The senders that the key's emails and their tenants may name, written like senders.allowed
+    in channels/email.toml, which must allow them too. The default is none."""
     rate: Annotated[str, AfterValidator(_check_rate)] | None = None
     """The key's rate limit for notifications. "600/m" allows a burst of 600, then ten per
     second."""

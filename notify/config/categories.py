@@ -1,12 +1,16 @@
 """``categories.toml``: the kinds of notification that people can switch on and off."""
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final, Self
+from datetime import datetime
+from enum import StrEnum
+from typing import Annotated, Any, Final, NamedTuple, Self
 
 from pydantic import BeforeValidator, Field, StrictBool, StringConstraints, model_validator
 
 from notify.config.types import LanguageKey, Strict
 from notify.core.channels import PREFERENCE_CHANNELS, PreferenceChannel
+from notify.core.person import Person
+from notify.core.tenant import Tenant
 from notify.errors import InvalidNotification
 
 CATEGORIES_FILE: Final = "categories.toml"
@@ -64,16 +68,53 @@ class Category(Strict):
         return all(on for name, on in self.default.items() if name == channel)
 
 
-def allows(
-    category: Category | None, channel: str, choice: bool | None, *, optional: bool = False
-) -> bool:
-    """Like ``Category.allows``. A category that was removed needs the person's own "on".
+class ChoiceSource(StrEnum):
+    """What decides whether a category is on."""
 
-    With ``optional``, the person's "off" counts in a required category too.
+    REQUIRED = "required"
+    PERSON = "person"
+    PERSON_FOR_TENANT = "person_for_tenant"
+    TENANT = "tenant"
+    DEFAULT = "default"
+
+
+class EffectiveChoice(NamedTuple):
+    """``at`` is the time of the person's choice. ``tenant`` is set if it applies only there."""
+
+    enabled: bool
+    source: ChoiceSource
+    at: datetime | None = None
+    tenant: str | None = None
+
+
+def effective_choice(
+    category: Category | None,
+    name: str,
+    channel: str,
+    person: Person,
+    tenant: Tenant | None = None,
+    *,
+    optional: bool = False,
+) -> EffectiveChoice:
+    """Whether to send on a channel. The person's "off" at either level wins, then their "on", then
+    the tenant's "off", and then the category's default.
+
+    A category that was removed is None, and needs the person's own "on". With ``optional``, a
+    required category can be switched off too.
     """
-    if category is None:
-        return choice is True
-    return category.allows(channel, choice) and not (optional and choice is False)
+    if category is not None and category.required and not optional:
+        return EffectiveChoice(True, ChoiceSource.REQUIRED)
+    chosen = person.preference(name, channel)
+    own = person.preference(name, channel, tenant.id) if tenant else None
+    if own and (chosen is None or chosen.enabled):
+        return EffectiveChoice(own.enabled, ChoiceSource.PERSON_FOR_TENANT, own.at, own.tenant)
+    if chosen:
+        return EffectiveChoice(chosen.enabled, ChoiceSource.PERSON, chosen.at)
+    if category is None or not category.allows(channel, None):
+        return EffectiveChoice(False, ChoiceSource.DEFAULT)
+    if tenant and tenant.switches_off(name, channel):
+        return EffectiveChoice(False, ChoiceSource.TENANT, tenant=tenant.id)
+    return EffectiveChoice(True, ChoiceSource.DEFAULT)
 
 
 def unknown_category_text(name: str) -> str:

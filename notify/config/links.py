@@ -1,10 +1,10 @@
 """``[links]`` in ``notify.toml``: the URLs that people open without a login, and their tokens.
 
 A token is ``PERSON.SUBJECT.SIGNATURE``. PERSON is the hash of the person's id. SUBJECT is the
-category of an unsubscribe link, "-" for a link without one, or the expiry of an inbox link. The
-signature is an HMAC of both and of the purpose, so a token is checked without a lookup. A
-preference token contains no time: rendering a message again gives the same content, and the links
-in old emails keep working.
+category of an unsubscribe link, "-" for a link without one, or the expiry of an inbox link; if the
+link is bound to a tenant, a full stop and the tenant's id follow. The signature is an HMAC of both
+and of the purpose, so a token is checked without a lookup. A preference token contains no time:
+rendering a message again gives the same content, and the links in old emails keep working.
 """
 
 import hmac
@@ -18,6 +18,7 @@ from notify.config.preference_page import PageTexts
 from notify.config.types import BaseUrl, LanguageKey, RandomSecret, Strict
 from notify.core.person import person_key
 from notify.core.recipient_syntax import unsubscribe_problem
+from notify.core.tenant import TENANT_ID, check_color, check_logo_url
 
 LINKS_PATH: Final = "/p"
 """Where ``notify api`` serves the links."""
@@ -28,8 +29,10 @@ TEST_PERSON: Final = person_key("")
 Purpose = Literal["preferences", "inbox"]
 
 _NO_CATEGORY: Final = "-"
-_TOKEN: Final = re.compile(r"([0-9a-f]{32})\.([a-z0-9_-]{1,40})\.[0-9a-f]{32}")
-_LONGEST_TOKEN: Final = 106
+_TOKEN: Final = re.compile(
+    rf"([0-9a-f]{{32}})\.([a-z0-9_-]{{1,40}})(?:\.({TENANT_ID.pattern}))?\.[0-9a-f]{{32}}"
+)
+_LONGEST_TOKEN: Final = 171
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -39,6 +42,7 @@ class Link:
     person: str
     category: str | None = None
     expires_at: float | None = None
+    tenant: str | None = None
 
 
 def _fits_header(url: str) -> str:
@@ -47,7 +51,10 @@ def _fits_header(url: str) -> str:
     return url
 
 
-def _token(secret: SecretStr, purpose: Purpose, person: str, subject: str) -> str:
+def _token(
+    secret: SecretStr, purpose: Purpose, person: str, subject: str, tenant: str | None
+) -> str:
+    subject = f"{subject}.{tenant}" if tenant else subject
     signed = f"link\n{purpose}\n{person}\n{subject}".encode()
     signature = hmac.digest(secret.get_secret_value().encode(), signed, "sha256")[:16]
     return f"{person}.{subject}.{signature.hex()}"
@@ -64,6 +71,12 @@ class LinkSettings(Strict):
     """Earlier secrets. The links that they signed keep working for as long as they are listed."""
     page: dict[LanguageKey, PageTexts] = Field(default_factory=dict)
     """A table [links.page.LANGUAGE] translates the preference page, or changes its texts."""
+    name: str | None = Field(default=None, min_length=1, max_length=128)
+    """The name at the top of the preference page. A tenant's page shows the tenant's instead."""
+    logo_url: Annotated[str, AfterValidator(check_logo_url)] | None = None
+    """The https URL of the logo beside that name."""
+    color: Annotated[str, AfterValidator(check_color)] | None = None
+    """The colour of that page's buttons, such as "#3049bd"."""
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -73,16 +86,21 @@ class LinkSettings(Strict):
             raise ValueError("url: is required, such as https://notify.example.com/p")
         return self
 
-    def preferences_url(self, person: str, category: str | None = None) -> str | None:
+    def preferences_url(
+        self, person: str, category: str | None = None, tenant: str | None = None
+    ) -> str | None:
         """The URL of a person's preference page, or None if the site has no links.
 
         With a category, it is also the one-click unsubscribe URL of that category.
         """
-        return self._url("preferences", person, category or _NO_CATEGORY)
+        return self._url("preferences", person, category or _NO_CATEGORY, tenant)
 
-    def inbox_url(self, person: str, expires_at: float) -> str | None:
-        """The URL from which a browser reads a person's inbox, or None without links."""
-        url = self._url("inbox", person, str(int(expires_at)))
+    def inbox_url(self, person: str, expires_at: float, tenant: str | None = None) -> str | None:
+        """The URL from which a browser reads a person's inbox, or None without links.
+
+        With a tenant, it shows and counts only that tenant's items.
+        """
+        url = self._url("inbox", person, str(int(expires_at)), tenant)
         return url and f"{url}/inbox"
 
     def read(self, token: str, purpose: Purpose, *, now: float) -> Link | None:
@@ -90,18 +108,20 @@ class LinkSettings(Strict):
         found = _TOKEN.fullmatch(token)
         if found is None:
             return None
-        person, subject = found.groups()
+        person, subject, tenant = found.groups()
         secrets = filter(None, (self.secret_file, *self.previous_secret_files))
         if not any(
-            hmac.compare_digest(_token(secret, purpose, person, subject), token)
+            hmac.compare_digest(_token(secret, purpose, person, subject, tenant), token)
             for secret in secrets
         ):
             return None
         if purpose == "inbox":
-            return Link(person=person, expires_at=float(subject)) if now < float(subject) else None
-        return Link(person=person, category=None if subject == _NO_CATEGORY else subject)
+            link = Link(person=person, expires_at=float(subject), tenant=tenant)
+            return link if now < float(subject) else None
+        category = None if subject == _NO_CATEGORY else subject
+        return Link(person=person, category=category, tenant=tenant)
 
-    def _url(self, purpose: Purpose, person: str, subject: str) -> str | None:
+    def _url(self, purpose: Purpose, person: str, subject: str, tenant: str | None) -> str | None:
         if self.secret_file is None:
             return None
-        return f"{self.url}/{_token(self.secret_file, purpose, person, subject)}"
+        return f"{self.url}/{_token(self.secret_file, purpose, person, subject, tenant)}"

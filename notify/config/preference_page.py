@@ -17,6 +17,12 @@ class _Wording(Strict):
     """The sentence above the categories."""
     unsubscribe: _Text = None
     """The button that switches off the link's category. {category} stands for its title."""
+    unsubscribe_all: _Text = None
+    """On a tenant's page, the button that does so for all tenants. It can use {category} too."""
+    off_for_all: _Text = None
+    """On a tenant's page, shown for a category that the person has switched off for all tenants."""
+    for_all: _Text = None
+    """On a tenant's page, the link to the preferences that apply to all tenants."""
     unsubscribed: _Text = None
     """Shown instead of that button while the category is off. {category} stands for its title."""
     required: _Text = None

@@ -161,7 +161,7 @@ def check_path(folder: Any, file: Any) -> None:
         raise _invalid("file must be a path below the folder, without hidden names")
 
 
-def check_attachments(channel: str, attachments: Any, html: str | None) -> None:
+def check_attachments(channel: str, attachments: Any, has_html: bool) -> None:
     """Raises ``InvalidNotification`` unless a notification can have these attachments."""
     if not isinstance(attachments, tuple) or not all(
         isinstance(each, Attachment) for each in attachments
@@ -172,7 +172,7 @@ def check_attachments(channel: str, attachments: Any, html: str | None) -> None:
     if len(attachments) > MAX_ATTACHMENTS:
         raise _invalid(f"must be at most {MAX_ATTACHMENTS}")
     inline = [each.file for each in attachments if each.inline]
-    if inline and not html:
+    if inline and not has_html:
         raise _invalid("inline needs html that shows it")
     if len(set(inline)) < len(inline):
         raise _invalid("two inline images have the same file")

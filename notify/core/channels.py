@@ -25,6 +25,7 @@ from notify.core.recipient_syntax import (
     trim,
     url_problem,
 )
+from notify.core.runs import PASSED_FIELDS
 
 CHANNEL_NAME: Final = re.compile(r"[a-z]+")
 """RabbitMQ's policies and permissions cover the work queues of every such name."""
@@ -149,7 +150,7 @@ CHANNEL_SPECS: Final[Mapping[str, ChannelSpec]] = {
         required=(),
         metrics_port=12,
         provider_types=("built-in",),
-        extras=("data", "to"),
+        extras=("data", "to", "local_time", *PASSED_FIELDS),
     ),
     "push": ChannelSpec(
         recipient=DEVICE,

@@ -27,10 +27,13 @@ class Conditions:
     """The zone from the run's ``to``, which replaces the person's."""
     optional: bool = False
     """Whether the category counts as optional, whatever ``categories.toml`` says."""
+    of_tenant: tuple[str, ...] = ()
+    """The fields that an email takes from its tenant at each attempt, such as ``sender``."""
 
     def to_label(self) -> str:
         """Such as "stored=sms|waits|quiet=22:00-07:00". Spans that do not fit are left out."""
         values = {"stored": ",".join(self.stored), "zone": self.zone, "quiet": ";".join(self.quiet)}
+        values["of_tenant"] = ",".join(self.of_tenant)
         flags = [name for name in ("waits", "own_quiet", "optional") if getattr(self, name)]
         text = "|".join([*flags, *(f"{name}={value}" for name, value in values.items() if value)])
         if len(text) > _MAX_LABEL_VALUE and self.quiet:
@@ -49,6 +52,7 @@ class Conditions:
             own_quiet="own_quiet" in found,
             zone=found.get("zone", ""),
             optional="optional" in found,
+            of_tenant=tuple(filter(None, found.get("of_tenant", "").split(","))),
         )
 
 

@@ -1,4 +1,4 @@
-"""Changes to people, preferences and suppressions, and the state that they add up to. Pure.
+"""Changes to people, tenants, subscriptions and suppressions, and the state they add up to. Pure.
 
 A *subject* is one hash in Redis, named by its key without the prefix. The archive keeps each
 subject's changes, and ``fold`` replays them to restore the hash.
@@ -14,6 +14,7 @@ from typing import Final, Literal
 PEOPLE: Final = "person:"
 DEVICES: Final = "device:"
 SUPPRESSIONS: Final = "b:"
+TENANTS: Final = "tenant:"
 ERASED: Final = "erased"
 """The action of an erasure, and the recipient of a suppression that has only its hash."""
 BY_RECIPIENT: Final = "recipient ("

@@ -14,7 +14,9 @@ FEATURES: Final = (*EMAIL_FIELDS, "unsubscribe", "attachments", "attachment_cont
 
 
 def features_of(notification: Notification) -> tuple[str, ...]:
-    """Returns the ``FEATURES`` that a notification uses."""
+    """Returns the ``FEATURES`` that a notification uses. A run only passes them on."""
+    if notification.channel != "email":
+        return ()
     used = notification.email_fields
     if notification.unsubscribe is not None:
         used += ("unsubscribe",)

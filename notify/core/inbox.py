@@ -23,7 +23,7 @@ class InboxItem:
     """One notification in a person's inbox. ``title`` and ``body`` are plain text, never HTML.
 
     ``id`` is the notification's id, and ``at`` is when it was sent. ``category`` and ``run`` are
-    set if a workflow sent it.
+    set if a workflow sent it, and ``tenant`` if that run had one.
     """
 
     id: str
@@ -34,6 +34,7 @@ class InboxItem:
     data: Any = None
     category: str | None = None
     run: str | None = None
+    tenant: str | None = None
     read_at: datetime | None = None
     archived_at: datetime | None = None
 

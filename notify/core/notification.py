@@ -12,17 +12,20 @@ from collections.abc import Collection, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
+from itertools import compress
 from operator import attrgetter
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
+from notify.core.local_time import read_local_time
 from notify.core.person import check_to
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
-from notify.core.push import PUSH_FIELDS, PushContent, link_problem
+from notify.core.push import PUSH_FIELDS, PushContent, check_collapse_key, link_problem
 from notify.core.recipient_syntax import person_id_text, unsubscribe_problem
-from notify.core.runs import CONDITIONS_LABEL, MESSAGE_LABELS, PERSON
+from notify.core.runs import CONDITIONS_LABEL, MESSAGE_LABELS, PERSON, TENANT_LABEL
+from notify.core.tenant import SENDER_FIELDS, read_tenant_id
 from notify.core.traces import read_traceparent
 from notify.errors import InvalidNotification
 
@@ -50,7 +53,7 @@ DELIVERY_FIELDS: Final = frozenset(
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 MAX_LABELS: Final = 20
-_UNCOUNTED_LABELS: Final = (*MESSAGE_LABELS, CONDITIONS_LABEL)
+_UNCOUNTED_LABELS: Final = (*MESSAGE_LABELS, CONDITIONS_LABEL, TENANT_LABEL)
 _MAX_LABEL_VALUE: Final = 256
 # Less than ``MAX_JSON_DEPTH``, because the enclosing message adds a few levels.
 _MAX_DATA_DEPTH: Final = 300
@@ -90,7 +93,10 @@ class Notification:
 
     On the channel ``person``, ``recipient`` is a person's id, ``template`` names a workflow, and
     ``data`` has its variables. ``to`` may give addresses, language, zone and quiet hours, which
-    replace the person's stored ones for this notification only.
+    replace the person's stored ones for this notification only. Its email gets ``attachments``,
+    ``recipient_name``, ``sender``, ``reply_to`` and ``headers``, and its push ``collapse_key``.
+    ``tenant`` is the id of a stored tenant. ``local_time`` is set by a ``send_at`` in the person's
+    zone.
     """
 
     channel: str
@@ -115,6 +121,8 @@ class Notification:
     provider_variables: Mapping[str, str] = field(default_factory=dict)
     provider_language: str | None = None
     to: Mapping[str, Any] = field(default_factory=dict)
+    tenant: str | None = None
+    local_time: str | None = None
     template: str | None = None
     template_version: str | None = None
     expires_at: datetime | None = None
@@ -127,6 +135,8 @@ class Notification:
     _trace: str | None = field(default=None, init=False, repr=False, compare=False)
     _data_size: int = field(default=0, init=False, repr=False, compare=False)
     _email_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
+    # The names of those ``_OPTIONAL_FIELDS`` that have a value.
+    _set_fields: tuple[str, ...] = field(default=(), init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         # An error names the field and never quotes its value, which may be personal data.
@@ -155,18 +165,28 @@ class Notification:
         if self.channel == "push":
             self.push_content.check()
         elif self.collapse_key is not None:
-            raise InvalidNotification("collapse_key", f"is not used by channel {self.channel}")
+            if "collapse_key" not in spec.extras:
+                raise InvalidNotification("collapse_key", f"is not used by channel {self.channel}")
+            check_collapse_key(self.collapse_key)
         if self.unsubscribe is not None:
             if "unsubscribe" not in spec.extras:
                 raise InvalidNotification("unsubscribe", f"is not used by channel {self.channel}")
             if problem := unsubscribe_problem(self.unsubscribe):
                 raise InvalidNotification("unsubscribe", problem)
         if self.attachments != ():
-            check_attachments(self.channel, self.attachments, self.html)
+            check_attachments(
+                self.channel, self.attachments, bool(self.html) or self.channel == PERSON
+            )
         if _email_values(self) != _NO_EMAIL_VALUES:
             self._read_email_fields()
         if self.to != {}:
             self._set_extras({"to": check_to(self.to)})
+        if self.tenant is not None:
+            object.__setattr__(self, "tenant", read_tenant_id(self.tenant))
+        if self.local_time is not None:
+            self._set_extras({"local_time": read_local_time(self.local_time)})
+        if any(optional := _optional_values(self)):
+            object.__setattr__(self, "_set_fields", tuple(compress(_OPTIONAL_FIELDS, optional)))
         if self.labels != {}:
             _check_labels(self.labels)
         if self.callback is not None and not CALLBACK_NAME.fullmatch(self.callback):
@@ -178,6 +198,12 @@ class Notification:
     def _read_email_fields(self) -> None:
         """Checks the ``EMAIL_FIELDS``, and replaces each with its stored form."""
         values = read_email_fields(dict(zip(EMAIL_FIELDS, _email_values(self), strict=True)))
+        if self.channel == PERSON and (values["cc"] or values["bcc"]):
+            raise InvalidNotification(
+                "cc" if values["cc"] else "bcc",
+                "cannot be used with a workflow: a copy's reader would get the person's"
+                " unsubscribe link",
+            )
         self._set_extras(values)
         object.__setattr__(self, "_email_fields", tuple(filter(values.get, values)))
         if self.unsubscribe is not None and self.has_copies:
@@ -193,18 +219,6 @@ class Notification:
             if value and name not in CHANNEL_SPECS[self.channel].extras:
                 raise InvalidNotification(name, f"is not used by channel {self.channel}")
             object.__setattr__(self, name, value)
-
-    @property
-    def _set_fields(self) -> tuple[str, ...]:
-        """The names of those ``_OPTIONAL_FIELDS`` that have a value."""
-        if self.to:
-            return ("to",)
-        if self.link or self.collapse_key:
-            return tuple(name for name in PUSH_FIELDS if getattr(self, name))
-        if self.provider_template is None:
-            return self._email_fields
-        named = (name for name in PROVIDER_TEMPLATE_FIELDS if getattr(self, name))
-        return (*self._email_fields, *named)
 
     @property
     def email_fields(self) -> tuple[str, ...]:
@@ -236,8 +250,12 @@ class Notification:
         # Newer fields are hashed only when set, so hashes stored by earlier releases still match.
         files = [each.summary() for each in self.attachments]
         if files or self.unsubscribe or self._set_fields:
+            # A message gets its tenant's sender anew for each attempt.
+            unhashed = SENDER_FIELDS if self.tenant and self.channel != PERSON else ()
             newer: dict[str, Any] = {"attachments": files, "unsubscribe": self.unsubscribe}
-            newer |= {name: getattr(self, name) for name in self._set_fields}
+            newer |= {
+                name: getattr(self, name) for name in self._set_fields if name not in unhashed
+            }
             content.append({name: value for name, value in newer.items() if value})
         hashed = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
         object.__setattr__(self, "_content_hash", hashed)
@@ -355,7 +373,11 @@ class Notification:
 
 _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 # These are hashed and encoded only if they have a value.
-_OPTIONAL_FIELDS: Final = (*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *PUSH_FIELDS, "to")
+_OPTIONAL_FIELDS: Final = (
+    *(*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *PUSH_FIELDS),
+    *("to", "tenant", "local_time"),
+)
+_optional_values: Final = attrgetter(*_OPTIONAL_FIELDS)
 _COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in _OPTIONAL_FIELDS)
 _JSON_KEYS: Final = frozenset((*_FIELDS, "v"))
 # One comparison tells that a notification has none of the email fields.

@@ -62,6 +62,7 @@ class Reason(StrEnum):
     # Why a notification to a person was skipped.
     OPTED_OUT = "opted_out"
     ERASED = "erased"
+    TENANT_DELETED = "tenant_deleted"
 
 
 # After these failures another provider may succeed, and many of them open the breaker. All other

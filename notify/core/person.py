@@ -14,10 +14,11 @@ from notify.core.channels import (
     RECIPIENT_CHECKS,
     recipient_kind,
 )
+from notify.core.properties import PropertyValue
 from notify.errors import InvalidNotification
 
 PERSON_FIELDS: Final = (*ADDRESS_CHANNELS, "language", "zone", "quiet")
-"""What is stored about a person, apart from devices and preferences."""
+"""How and when a person is reached, apart from devices and preferences."""
 TO_FIELDS: Final = (*PERSON_FIELDS, "push")
 """What a run's ``to`` may give in place of the stored fields."""
 ALL_CHANNELS: Final = "*"
@@ -49,13 +50,17 @@ class RegisteredDevice:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Preference:
-    """A person's choice for a category and a channel, with when and by whom it was set."""
+    """A person's choice for a category and a channel, with when and by whom it was set.
+
+    With a ``tenant``, it applies only to that tenant's runs.
+    """
 
     category: str
     channel: str
     enabled: bool
     at: datetime
     by: str
+    tenant: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -68,12 +73,15 @@ class Person:
 
     key: str
     id: str | None = None
+    name: str | None = field(default=None, repr=False)
+    properties: Mapping[str, PropertyValue] = field(default_factory=dict, repr=False)
     addresses: Mapping[str, str] = field(default_factory=dict, repr=False)
     devices: tuple[RegisteredDevice, ...] = ()
     language: str | None = None
     zone: str | None = None
     quiet: tuple[str, ...] = ()
     preferences: tuple[Preference, ...] = ()
+    tenant_preferences: tuple[Preference, ...] = ()
     erased_at: datetime | None = None
     stored: bool = False
     """Whether the id itself is stored. A preference that was set through a link stores no id."""
@@ -81,15 +89,25 @@ class Person:
     @property
     def exists(self) -> bool:
         """False if nothing is stored, or only what an erasure leaves."""
-        return self.stored or any(not self.erased_since(each.at) for each in self.preferences)
+        return self.stored or any(not self.erased_since(each.at) for each in self.all_preferences)
+
+    @property
+    def all_preferences(self) -> tuple[Preference, ...]:
+        return (*self.preferences, *self.tenant_preferences)
 
     def erased_since(self, created_at: datetime) -> bool:
         """Whether an erasure covers something that was created at this time."""
         return self.erased_at is not None and created_at <= self.erased_at
 
-    def preference(self, category: str, channel: str) -> Preference | None:
-        """The preference for the channel, or else for the whole category, if there is one."""
-        found = {each.channel: each for each in self.preferences if each.category == category}
+    def preference(
+        self, category: str, channel: str, tenant: str | None = None
+    ) -> Preference | None:
+        """The preference for the channel, or else for the whole category, if there is one.
+
+        With a ``tenant``, only the choices for that tenant count.
+        """
+        chosen = self.tenant_preferences if tenant else self.preferences
+        found = {e.channel: e for e in chosen if e.category == category and e.tenant == tenant}
         return found.get(channel) or found.get(ALL_CHANNELS)
 
     def recipients(self, channel: str) -> tuple[str, ...]:

@@ -11,9 +11,13 @@ CATEGORY_NAME_RULE: Final = (
 ERASED_TEXT: Final = "the person was erased"
 
 
-def opted_out_text(category: str, at: datetime | None) -> str:
-    """Explains a skip. ``at`` is the time of the choice, or None if the default is off."""
+def opted_out_text(category: str, at: datetime | None, tenant: str | None = None) -> str:
+    """Explains a skip. ``at`` is the time of the choice, or None if the default is off.
+
+    ``tenant`` is the one to which that choice or default belongs.
+    """
+    what = f"{category} for {tenant}" if tenant else category
     if at is None:
-        return f"has not opted in to {category}"
+        return f"has not opted in to {what}"
     day = at.astimezone(UTC)
-    return f"opted out of {category} on {day.day} {day:%B %Y}"
+    return f"opted out of {what} on {day.day} {day:%B %Y}"

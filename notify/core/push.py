@@ -52,9 +52,7 @@ class PushContent:
 
     def check(self) -> None:
         """Raises ``InvalidNotification`` for content that a push service would refuse."""
-        if self.collapse_key is not None and not COLLAPSE_KEY.fullmatch(self.collapse_key):
-            problem = f"must be 1 to {MAX_COLLAPSE_KEY} printable ASCII characters"
-            raise InvalidNotification("collapse_key", problem)
+        check_collapse_key(self.collapse_key)
         if self.data is not None and not isinstance(self.data, dict):
             raise InvalidNotification("data", "must be a JSON object for push")
         if any(not key or _RESERVED_KEY.fullmatch(key) for key in self.data or ()):
@@ -91,6 +89,13 @@ class PushContent:
     def for_browser(self) -> dict[str, Any]:
         """What the site's service worker reads. The names follow ``showNotification``."""
         return self.alert() | _present(link=self.link, data=self.data, tag=self.collapse_key)
+
+
+def check_collapse_key(key: str | None) -> None:
+    """Raises ``InvalidNotification``."""
+    if key is not None and not COLLAPSE_KEY.fullmatch(key):
+        problem = f"must be 1 to {MAX_COLLAPSE_KEY} printable ASCII characters"
+        raise InvalidNotification("collapse_key", problem)
 
 
 def _present(**values: Any) -> dict[str, Any]:

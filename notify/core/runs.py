@@ -22,11 +22,18 @@ UNTIL_LABEL: Final = "notify.until"
 MESSAGE_LABELS: Final = (RUN_LABEL, PERSON_LABEL, CATEGORY_LABEL, UNTIL_LABEL)
 CONDITIONS_LABEL: Final = "notify.conditions"
 """What a message's worker checks with its claim; see ``conditions``."""
+TENANT_LABEL: Final = "notify.tenant"
+"""The ``tenant`` of a run or a message, by which its record is listed."""
 DIGEST_LABEL: Final = "notify.digest"
 """Marks a run that is a digest of other runs."""
 APPLICATION_LABEL: Final = "notify.application"
 """The API key's name, on a run that may be digested. The prefix of its id would not do, because a
 Python program may begin an id with anything."""
+
+RUN_EMAIL_FIELDS: Final = ("recipient_name", "sender", "reply_to", "headers", "attachments")
+PASSED_TO_MESSAGES: Final = {"email": RUN_EMAIL_FIELDS, "push": ("collapse_key",)}
+"""The fields that a run passes on to its message on each channel."""
+PASSED_FIELDS: Final = tuple(name for each in PASSED_TO_MESSAGES.values() for name in each)
 
 # A message's id and labels extend those of its run, within the limits of any notification.
 MAX_RUN_ID: Final = 110
@@ -44,7 +51,7 @@ class EventKind(StrEnum):
     MESSAGE = "message"
     """A message was published. ``code`` is its id, and ``detail`` its channel."""
     HELD = "held"
-    """The run, or a message, waits for the end of quiet hours, which is in ``code``."""
+    """The run, or a message, waits for the time in ``code``, such as the end of quiet hours."""
     PASSED = "passed"
     """The channel in ``code`` could not be used."""
     FALLBACK = "fallback"

@@ -89,7 +89,7 @@ class PipelineFactory:
             ledger=self.ledger,
             providers=providers,
             suppressions=self._suppression_list,
-            preferences=PreferenceCheck(self._stores.people, self._stores.categories),
+            preferences=PreferenceCheck(self._stores),
             publisher=self.publisher,
             retry_delays=settings.broker.retry_delays,
             pause=self._pause,

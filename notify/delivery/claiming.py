@@ -210,7 +210,8 @@ class BasePipeline(ABC):
             check_size(notification, self.settings.send.max_bytes)
         except InvalidNotification as error:
             return str(error)
-        if notification.sender and (problem := self._senders.problem(notification.sender)):
+        sender = notification.sender if self.name == "email" else None  # a run only passes it on
+        if sender and (problem := self._senders.problem(sender)):
             return f"sender: {problem}"
         return self.providers.problem(notification)
 

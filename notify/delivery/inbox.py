@@ -35,6 +35,7 @@ class InboxProvider:
             data=notification.data,
             category=notification.labels.get(CATEGORY_LABEL),
             run=notification.labels.get(RUN_LABEL),
+            tenant=notification.tenant,
         )
         new = NewItem(person_key(notification.recipient), notification.created_at, item)
         try:

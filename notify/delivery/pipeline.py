@@ -38,8 +38,9 @@ from notify.core.outcomes import (
 from notify.core.person import Person
 from notify.core.record import State
 from notify.core.runs import EVENT, UNTIL_LABEL, EventKind
+from notify.core.tenant import Tenant, tenant_failure
 from notify.delivery.caps import Capped
-from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, Requeue, Turn
+from notify.delivery.claiming import CONSENT_HOLD, EXPIRED, BasePipeline, PauseQueue, Requeue, Turn
 from notify.delivery.copies import Copies
 from notify.delivery.preferences import failure_after_leaving, has_left, quiet_hold
 from notify.delivery.reservation import Reservation
@@ -69,15 +70,19 @@ class Pipeline(BasePipeline):
     def deliver(
         self, envelope: Envelope, *, redelivered: bool = False, on_trial: bool = False
     ) -> str:
+        # A provider that may have an earlier attempt recognises only the same email.
+        if envelope.notification.tenant and not envelope.provider:
+            envelope = self._with_tenants_sender(envelope)
         notification = envelope.notification
         copies = Copies(notification, self.suppressions) if notification.has_copies else None
         self._hold_for_consent(notification)
-        lookups = copies.lookups if copies else ()
+        tenant = self._preferences.tenant_lookup(notification)
+        lookups = [*(copies.lookups if copies else ()), *filter(None, [tenant])]
         turn = self.take_turn(envelope, lookups, redelivered=redelivered, on_trial=on_trial)
         if not isinstance(turn, Turn):  # invalid, postponed, duplicate, conflict, unpublished
             return turn
         if turn.person and isinstance(turn.reserved, Reservation):
-            turn = self._check_person(turn, turn.person)
+            turn = self._check_person(turn, turn.person, tenant.reply if tenant else None)
             if not isinstance(turn, Turn):  # it waits for the end of quiet hours
                 return turn
         envelope, claim, reserved, _ = turn
@@ -103,16 +108,28 @@ class Pipeline(BasePipeline):
                 if self.pause(_CONSENT_POLL) or not self.ledger.consent.waiting:
                     return
 
-    # A run's message may have lost its address, or met quiet hours, while it waited.
+    # A run's message may have lost its address or its tenant, or met quiet hours, while it waited.
 
-    def _check_person(self, turn: Turn, person: Person) -> Turn | str:
+    def _with_tenants_sender(self, envelope: Envelope) -> Envelope:
+        try:
+            message = self._preferences.with_tenants_sender(envelope.notification)
+        except LedgerUnavailable as error:
+            raise PauseQueue(str(error)) from error
+        return envelope.evolve(notification=message)
+
+    def _check_person(self, turn: Turn, person: Person, tenant: Tenant | None) -> Turn | str:
         """Returns the turn with which to go on, or the kind of outcome if the message waits."""
         message, now = turn.envelope.notification, self.now()
-        if has_left(message, person):
-            if self.ledger.consent.waiting:  # Redis may have lost the address, for now
+        failure = None
+        if tenant:
+            failure = tenant_failure(tenant, message.created_at)
+            failure = failure or self._preferences.objection(message, person, tenant)
+        if failure or has_left(message, person):
+            if self.ledger.consent.waiting:  # Redis may have lost what is missing, for now
                 return self._wait(turn, CONSENT_HOLD, ())
             self.release(turn.reserved)
-            failure = self.until_durable(partial(failure_after_leaving, message, self.ledger))
+            if failure is None:
+                failure = self.until_durable(partial(failure_after_leaving, message, self.ledger))
             return turn._replace(reserved=failure)
         hold = quiet_hold(message, person, now)
         if hold is None:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
-from notify.config.categories import allows, unknown_category_text
+from notify.config.categories import effective_choice, unknown_category_text
 from notify.config.zonenames import zone
 from notify.core.conditions import Conditions
 from notify.core.notification import Notification
@@ -17,10 +17,10 @@ from notify.core.person import Person
 from notify.core.preferences import ERASED_TEXT, opted_out_text
 from notify.core.quiet_hours import held_text, quiet_period
 from notify.core.runs import CATEGORY_LABEL, PERSON_LABEL, RUN_LABEL, UNTIL_LABEL, message_channel
+from notify.core.tenant import SENDER_FIELDS, Tenant
 from notify.ledger import Command, Ledger
-from notify.ledger.consent.people import PersonStore
 from notify.recipients import hash_recipient
-from notify.stores.categories import Categories
+from notify.stores import Stores
 
 _GONE: Final = "the address no longer belongs to the person"
 
@@ -33,30 +33,56 @@ class QuietHold(NamedTuple):
 
 
 class PreferenceCheck:
-    def __init__(self, people: PersonStore, categories: Categories) -> None:
-        self._people = people
-        self._categories = categories
+    def __init__(self, stores: Stores) -> None:
+        self._stores = stores
 
     def lookup(self, message: Notification) -> Command[Person] | None:
         """Returns the command for the claim's round trip, or None if no run made the message."""
         key = message.labels.get(PERSON_LABEL)
         if not key:
             return None
-        self._categories.refresh(message.labels.get(CATEGORY_LABEL))
-        return self._people.get_by_key_command(key)
+        self._stores.categories.refresh(message.labels.get(CATEGORY_LABEL))
+        return self._stores.people.get_by_key_command(key)
 
-    def objection(self, message: Notification, person: Person) -> PermanentFailure | None:
-        """Returns why the message must not be sent, or None."""
+    def tenant_lookup(self, message: Notification) -> Command[Tenant] | None:
+        """Like ``lookup``, for the message's tenant."""
+        return self._stores.tenants.get_command(message.tenant) if message.tenant else None
+
+    def with_tenants_sender(self, message: Notification) -> Notification:
+        """Gives an email the sender that its tenant has now. The choice of its provider depends on
+        that, so this cannot wait for the claim. Raises ``LedgerUnavailable``."""
+        names = [each for each in Conditions.of(message.labels).of_tenant if each in SENDER_FIELDS]
+        if not names or not (tenant := self._stores.tenants.get(message.tenant or "")).stored:
+            return message
+        current = {name: getattr(tenant, name) for name in names}
+        if all(getattr(message, name) == value for name, value in current.items()):
+            return message
+        return message.evolve(**current).for_request(message.request_hash)
+
+    def objection(
+        self, message: Notification, person: Person, tenant: Tenant | None = None
+    ) -> PermanentFailure | None:
+        """Returns why the message must not be sent, or None.
+
+        Without ``tenant``, the defaults of the message's tenant are left out.
+        """
         if person.erased_since(message.created_at):
             return Skipped(Reason.ERASED, ERASED_TEXT)
-        name = message.labels.get(CATEGORY_LABEL, "")
-        chosen, category = person.preference(name, message.channel), self._categories.get(name)
-        optional = Conditions.of(message.labels).optional
-        if allows(category, message.channel, chosen.enabled if chosen else None, optional=optional):
+        if tenant is None and message.tenant:
+            tenant = Tenant(id=message.tenant)
+        name, optional = (
+            message.labels.get(CATEGORY_LABEL, ""),
+            Conditions.of(message.labels).optional,
+        )
+        category = self._stores.categories.get(name)
+        choice = effective_choice(
+            category, name, message.channel, person, tenant, optional=optional
+        )
+        if choice.enabled:
             return None
-        if category is None and chosen is None:
+        if category is None and choice.at is None:
             return PermanentFailure(Reason.INVALID, unknown_category_text(name))
-        return Skipped(Reason.OPTED_OUT, opted_out_text(name, chosen.at if chosen else None))
+        return Skipped(Reason.OPTED_OUT, opted_out_text(name, choice.at, choice.tenant))
 
 
 def has_left(message: Notification, person: Person) -> bool:

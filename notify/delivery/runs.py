@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from notify.config import ChannelSettings
+from notify.core.local_time import ALL_ZONES
 from notify.core.message import Envelope
 from notify.core.outcomes import (
     DeliveryFailure,
@@ -107,6 +108,8 @@ class RunPipeline(BasePipeline):
 
     def _is_overdue(self, envelope: Envelope, now: datetime) -> bool:
         horizon = self.policies[envelope.notification.priority].give_up_after
+        if envelope.notification.local_time:
+            horizon += ALL_ZONES.total_seconds()
         return (now - envelope.first_queued).total_seconds() > horizon
 
     def _next(self, envelope: Envelope, outcome: Waiting | PermanentFailure) -> NextStep:

@@ -13,7 +13,7 @@ from notify.config.api_keys import ApiKey
 from notify.config.limits import parse_rate
 from notify.core.notification import Notification
 from notify.core.record import State
-from notify.core.runs import PERSON
+from notify.core.runs import APPLICATION_LABEL, PERSON
 from notify.errors import (
     ConfigError,
     IdReused,
@@ -25,7 +25,7 @@ from notify.errors import (
 )
 from notify.intake.building import build, prepare
 from notify.intake.permissions import authorize
-from notify.intake.request import JUST_PASSED, SendRequest
+from notify.intake.request import SendRequest
 from notify.intake.runs import mark_application
 from notify.ledger.admissions import Admission, Admissions, Allowance, IdUse
 from notify.recipients import mask
@@ -130,12 +130,15 @@ def submit(
     seconds = settings.channel(notification.channel).send.retention
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
     admission = replace(
-        admission, content_hash=notification.digest, kept=_TEST_RETENTION if key.test else seconds
+        admission,
+        content_hash=notification.digest,
+        labels={k: v for k, v in notification.labels.items() if k != APPLICATION_LABEL},
+        kept=_TEST_RETENTION if key.test else seconds,
     )
     submission = Submission(admission=admission, notification=notification)
     if notification.expired(now):
         submission.error = InvalidNotification("expires_at", _IN_THE_PAST)
-    elif request.send_at is not None and request.send_at < now - JUST_PASSED:
+    elif request.send_at is not None and request.has_passed(now):
         submission.error = InvalidNotification("send_at", _IN_THE_PAST)
     elif request.send_at is not None and request.send_at > now:
         try:

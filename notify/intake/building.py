@@ -10,8 +10,9 @@ from notify.config import EmailSettings, Settings
 from notify.config.channels import MAX_MESSAGE_BYTES
 from notify.config.senders import SenderList
 from notify.config.zonenames import zone
+from notify.core.local_time import FIRST_ZONE, PERSONS_ZONE
 from notify.core.notification import Notification, check_size
-from notify.core.runs import PERSON
+from notify.core.runs import PERSON, RUN_LABEL
 from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
 from notify.intake.push import check_device
@@ -42,6 +43,10 @@ def build(
     language = requested_language(request.language)
     if channel == PERSON:
         values |= run_fields(request, language, settings)
+    elif request.local_time is not None:
+        raise InvalidNotification("zone", f"{PERSONS_ZONE} needs the channel person")
+    elif request.tenant is not None:
+        raise InvalidNotification("tenant", f"is not used by channel {channel}")
     if not request.needs_rendering:
         if request.variables and request.template is None:
             raise InvalidNotification("variables", "need a template")
@@ -69,7 +74,7 @@ def _render(
     if request.variables_as_text:
         variables |= template.read({k: v for k, v in variables.items() if isinstance(v, str)})
     if request.send_at is not None:
-        tz = zone(request.zone) if request.zone else UTC
+        tz = zone(request.zone) if request.zone else FIRST_ZONE if request.local_time else UTC
         variables = template.read(occurrence_variables(template, request.send_at, tz)) | variables
     if request.channel == PERSON:
         return run_content(request, template, template.numbers_as_text(variables))
@@ -118,6 +123,8 @@ def prepare(notification: Notification, settings: Settings, now: datetime) -> No
         check_device(notification.recipient, settings)
     if notification.channel == PERSON:
         check_run(notification)
+    elif notification.tenant is not None and RUN_LABEL not in notification.labels:
+        raise InvalidNotification("tenant", f"is not used by channel {notification.channel}")
     return prepare_sms(notification, settings)
 
 

@@ -11,8 +11,9 @@ from notify.core.callbacks import callback_host
 from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, read_mailbox
 from notify.core.message import check_id
-from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, check_encodable
-from notify.core.runs import APPLICATION_LABEL, CATEGORY_LABEL, MESSAGE_LABELS
+from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, Notification, check_encodable
+from notify.core.runs import APPLICATION_LABEL, CATEGORY_LABEL, MESSAGE_LABELS, TENANT_LABEL
+from notify.core.tenant import Tenant, unknown_tenant_text
 from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.request import SendRequest
 from notify.ledger.cancellations import BATCH, IN_BATCH, REPLAY, SCHEDULE
@@ -43,7 +44,7 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
-    for name in (*_RESERVED_LABELS, *_RUN_LABELS, APPLICATION_LABEL):
+    for name in (*_RESERVED_LABELS, *_RUN_LABELS, APPLICATION_LABEL, TENANT_LABEL):
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     if key.templates is not None:
@@ -64,10 +65,23 @@ def _authorize_email_fields(request: SendRequest, key: ApiKey) -> None:
         for name in ("attachments", *COPY_FIELDS):
             if getattr(request, name):
                 raise NotAllowed(f"{name}: a key that is limited to templates may not add any")
-    sender = read_mailbox("sender", request.sender)
+    authorize_sender(request.sender, key)
+
+
+def authorize_sender(sender: str | None, key: ApiKey, what: str = "sender") -> None:
+    """Raises ``NotAllowed`` unless the key's list has the sender, and ``InvalidNotification``."""
+    sender = read_mailbox("sender", sender)
     if sender is not None and not allows_sender(key.senders, sender):
         names = f"only {', '.join(key.senders)}" if key.senders else "none"
-        raise NotAllowed(f"sender: the key may use {names}")
+        raise NotAllowed(f"{what}: the key may use {names}")
+
+
+def authorize_tenant(run: Notification, tenant: Tenant, key: ApiKey) -> None:
+    """Raises ``InvalidNotification`` for an unknown tenant, and ``NotAllowed`` for its sender."""
+    if not tenant.stored:
+        raise InvalidNotification("tenant", unknown_tenant_text(tenant.id))
+    if run.sender is None:
+        authorize_sender(tenant.sender, key, "the tenant's sender")
 
 
 def _with_harmless_name(request: SendRequest) -> SendRequest:

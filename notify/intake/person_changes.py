@@ -4,15 +4,18 @@ Functions raise ``InvalidNotification``, which names the field.
 """
 
 from collections.abc import Mapping
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from notify.config import Settings
 from notify.config.categories import check_preferences
 from notify.core.person import PERSON_FIELDS
+from notify.core.properties import PropertyValue, read_name, read_properties
 from notify.core.recipient_syntax import person_id_problem, person_id_text
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.push import check_device
+
+_T = TypeVar("_T")
 
 
 def read_person_id(id: Any) -> str:
@@ -23,10 +26,28 @@ def read_person_id(id: Any) -> str:
 
 
 def read_fields(fields: Mapping[str, Any], settings: Settings) -> dict[str, Any]:
-    """Normalises addresses, language, zone and quiet hours. An empty field becomes None."""
-    for name in fields.keys() - PERSON_FIELDS:
-        raise InvalidNotification(name, f"is unknown; the fields are {', '.join(PERSON_FIELDS)}")
-    return dict.fromkeys(fields) | read_to(fields, settings.texts.default_region, "")
+    """Normalises name, addresses, language, zone and quiet hours. An empty field becomes None."""
+    for name in fields.keys() - {"name", *PERSON_FIELDS}:
+        known = ", ".join(("name", "properties", *PERSON_FIELDS))
+        raise InvalidNotification(name, f"is unknown; the fields are {known}")
+    others = {name: value for name, value in fields.items() if name != "name"}
+    read = dict.fromkeys(fields) | read_to(others, settings.texts.default_region, "")
+    if "name" in fields:
+        read["name"] = _unmasked("name", read_name(fields["name"]))
+    return read
+
+
+def read_own_properties(properties: Any) -> dict[str, PropertyValue | None]:
+    """Checks a person's properties. An empty one becomes None."""
+    read = read_properties(properties)
+    return {name: _unmasked(f"properties.{name}", value) for name, value in read.items()}
+
+
+def _unmasked(field: str, value: _T) -> _T:
+    """A program that stores what it has read must not replace a value by its mask."""
+    if isinstance(value, str) and "***" in (value, value[1:]):
+        raise InvalidNotification(field, "is masked; give it in full")
+    return value
 
 
 def read_choices(choices: Any, settings: Settings) -> dict[str, dict[str, bool | None]]:

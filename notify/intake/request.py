@@ -9,6 +9,7 @@ from decimal import Decimal
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, read_attachments
+from notify.core.local_time import ALL_ZONES
 from notify.core.notification import DELIVERY_FIELDS, VERSION, check_keys, new_id, parse_instant
 from notify.errors import InvalidNotification
 
@@ -52,6 +53,8 @@ class SendRequest:
     provider_language: str | None = None
     to: Mapping[str, Any] = field(default_factory=dict)
     """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
+    tenant: str | None = None
+    """For the channel ``person``: the id of a stored tenant."""
     template: str | None = None
     template_version: str | None = None
     variables: Mapping[str, Any] = field(default_factory=dict)
@@ -65,6 +68,8 @@ class SendRequest:
     """The planned time, with an offset."""
     zone: str | None = None
     """The time zone in which a template shows ``send_at``; by default UTC."""
+    local_time: str | None = None
+    """The planned time on the person's own clock. ``send_at`` is then its earliest instant."""
 
     variables_as_text: bool = False
     """The source has only text, so variables are parsed as the template declares them."""
@@ -92,6 +97,11 @@ class SendRequest:
     def needs_rendering(self) -> bool:
         return self.template is not None and not self.prerendered
 
+    def has_passed(self, now: datetime) -> bool:
+        """Whether ``send_at`` is too long ago; a time on the person's clock, in every zone."""
+        grace = JUST_PASSED + ALL_ZONES if self.local_time else JUST_PASSED
+        return self.send_at is not None and self.send_at < now - grace
+
     def hash(self, recipient: str) -> str:
         """Identifies a templated request to the normalised ``recipient``, whatever the template
         renders today. Empty for other requests, which the notification's hash identifies.
@@ -113,7 +123,7 @@ class SendRequest:
 _OPTIONS: Final = ("variables_as_text", "prerendered")
 FIELDS: Final = tuple(each.name for each in fields(SendRequest) if each.name not in _OPTIONS)
 """What a caller can ask for."""
-TIMING: Final = ("send_at", "zone")
+TIMING: Final = ("send_at", "zone", "local_time")
 """These need a scheduler, so front ends that only publish do not offer them."""
 _JSON_KEYS: Final = frozenset(FIELDS) - frozenset(TIMING)
 # Like the content's hash, it covers what the recipient gets, and not how or when it is delivered.

@@ -1,11 +1,12 @@
 """Checks a request to the channel ``person``. The worker renders it, in the person's language."""
 
 import json
-from collections.abc import Mapping
-from datetime import datetime
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from notify.config import Settings
+from notify.core.attachments import Attachment, check_attachments
+from notify.core.local_time import PERSONS_ZONE
 from notify.core.notification import Notification
 from notify.core.runs import (
     APPLICATION_LABEL,
@@ -13,7 +14,9 @@ from notify.core.runs import (
     MAX_RUN_ID,
     MAX_RUN_LABELS,
     MESSAGE_LABELS,
+    TENANT_LABEL,
 )
+from notify.core.tenant import read_tenant_id
 from notify.errors import InvalidNotification
 from notify.intake.person_fields import read_to
 from notify.intake.request import SendRequest, json_form
@@ -33,11 +36,24 @@ def is_digested(workflow: Workflow, priority: str | None) -> bool:
     return workflow.digest is not None and priority != "urgent"
 
 
-def check_digest_item(expires_at: datetime | None) -> None:
-    """Refuses an expiry, which could not be honoured once the item has joined a digest."""
-    if expires_at is not None:
+def digest_obstacle(run: SendRequest | Notification) -> str | None:
+    """The field that a digest could not honour, if the run has one."""
+    return "expires_at" if run.expires_at else "attachments" if run.attachments else None
+
+
+def check_digest_item(run: SendRequest | Notification) -> None:
+    """Raises ``InvalidNotification`` for a run that cannot join a digest."""
+    if field := digest_obstacle(run):
         problem = "cannot be used with a workflow that has a digest, unless the priority is urgent"
-        raise InvalidNotification("expires_at", problem)
+        raise InvalidNotification(field, problem)
+
+
+def _check_attached(attachments: Sequence[Attachment], template: Template) -> None:
+    if "email" not in require_workflow(template).channels:
+        problem = f"need an email, but the workflow {template.name} sends none"
+        raise InvalidNotification("attachments", problem)
+    has_html = any(name.endswith("html.html") for name in template.texts)
+    check_attachments("email", attachments, has_html)
 
 
 def run_content(
@@ -45,7 +61,15 @@ def run_content(
 ) -> dict[str, Any]:
     """Checks the variables, and returns the fields of a run that come from its workflow."""
     if is_digested(require_workflow(template), request.priority):
-        check_digest_item(request.expires_at)
+        check_digest_item(request)
+    if request.attachments:
+        _check_attached(request.attachments, template)
+    if (
+        request.local_time
+        and "occurrence_planned" in template.variables.keys() - request.variables.keys()
+    ):
+        problem = f"{PERSONS_ZONE} gives occurrence_planned no single value; use occurrence_date"
+        raise InvalidNotification("zone", problem)
     template.check_variables(variables)
     try:
         data = json.loads(json.dumps(variables, default=json_form))
@@ -58,16 +82,19 @@ def run_content(
 def run_fields(
     request: SendRequest, language: str | None, settings: Settings | None
 ) -> dict[str, Any]:
-    """Checks what only a run restricts, and returns its normalised ``to`` with the language."""
+    """Checks what only a run restricts, and returns its labels, and ``to`` with the language."""
     if request.template is None:
         raise InvalidNotification("template", "is required for person: it names the workflow")
-    if isinstance(request.labels, Mapping):
-        if len(request.labels.keys() - {APPLICATION_LABEL}) > MAX_RUN_LABELS:
+    fields: dict[str, Any] = {}
+    if isinstance(labels := request.labels, Mapping):
+        own = {} if request.tenant is None else {TENANT_LABEL: read_tenant_id(request.tenant)}
+        if len(labels.keys() - {APPLICATION_LABEL, *own}) > MAX_RUN_LABELS:
             raise InvalidNotification("labels", f"must be at most {MAX_RUN_LABELS} for person")
-        for name in request.labels.keys() & {*MESSAGE_LABELS, DIGEST_LABEL}:
+        for name in labels.keys() & {*MESSAGE_LABELS, DIGEST_LABEL, TENANT_LABEL} - own.keys():
             raise InvalidNotification("labels", f"{name} is set by Notify; use another name")
+        fields["labels"] = {**labels, **own}
     to = read_to(request.to, settings.texts.default_region if settings else None)
-    return {"to": {"language": language} | to if language else to}
+    return fields | {"to": {"language": language} | to if language else to}
 
 
 def mark_application(run: Notification, templates: Templates, name: str) -> Notification:

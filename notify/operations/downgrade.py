@@ -12,6 +12,8 @@ from notify.archiver.settling import ReceiptArchive, read_receipt
 from notify.broker.queues import count_queues
 from notify.broker.topology import RECEIPTS
 from notify.config import Settings
+from notify.core.channels import PREFERENCE_CHANNELS
+from notify.core.person import ALL_CHANNELS
 from notify.errors import Unavailable
 from notify.stores import Stores
 from notify.telemetry.metrics import ArchiverMetrics
@@ -30,6 +32,25 @@ def describe_losses(archive: Database, schema: int) -> str:
         "Dead letters stay in the archive. People, preferences and suppressions stay in Redis.",
     ]
     return "".join(f"{line}\n" for line in lines)
+
+
+def generalise_opt_outs(stores: Stores) -> int:
+    """Makes each opt-out for one tenant a general one, which a release without tenants obeys.
+
+    It reads all people, and returns how many have changed. Raises ``Unavailable``.
+    """
+    ConsentKeeper(stores.consent_sync, stores.database, archiver=False).catch_up()
+    changed = 0
+    for person in stores.people.scan():
+        now = person
+        for each in person.tenant_preferences:
+            channels = PREFERENCE_CHANNELS if each.channel == ALL_CHANNELS else [each.channel]
+            general = [now.preference(each.category, channel) for channel in channels]
+            if not each.enabled and any(found is None or found.enabled for found in general):
+                choices = {each.category: {each.channel: False}}
+                now = stores.people.set_preferences(person.key, choices, by=each.by)
+        changed += now is not person
+    return changed
 
 
 def downgrade(settings: Settings, archive: Database, schema: int) -> None:
@@ -51,7 +72,7 @@ def _secure_opt_outs(settings: Settings) -> None:
     After a loss of Redis, only the archive has them. Others wait in queued replies and receipts.
     """
     with Stores(settings) as stores:
-        ConsentKeeper(stores.consent_sync, stores.database, archiver=False).catch_up()
+        generalise_opt_outs(stores)
         receipts = ReceiptArchive(
             stores.records, stores.ledger, stores.suppressions, ArchiverMetrics()
         )

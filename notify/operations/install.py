@@ -16,7 +16,7 @@ from notify.broker.queues import reach
 from notify.config import Settings, load_settings
 from notify.core.times import utc
 from notify.errors import NotifyError
-from notify.operations.downgrade import describe_losses, downgrade
+from notify.operations.downgrade import describe_losses, downgrade, generalise_opt_outs
 from notify.stores import Stores
 
 
@@ -57,6 +57,10 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
             return [f"Redis: {problem}" for problem in stores.ledger.check()]
     if options.step == "check-uncompacted":
         return _compaction_problems(settings)
+    if options.step == "generalise-opt-outs":
+        with Stores(settings) as stores:
+            sys.stdout.write(f"people with new general opt-outs: {generalise_opt_outs(stores)}\n")
+        return []
     with closing(Database(settings.archive.url)) as archive:
         if options.step == "archive-dialect":
             sys.stdout.write(f"{archive.dialect}\n")
@@ -73,7 +77,13 @@ def run(options: argparse.Namespace, settings: Settings) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     steps = parser.add_subparsers(dest="step", required=True)
-    for step in ("check-servers", "check-uncompacted", "archive-dialect", "back-up-archive"):
+    for step in (
+        "check-servers",
+        "check-uncompacted",
+        "archive-dialect",
+        "back-up-archive",
+        "generalise-opt-outs",
+    ):
         steps.add_parser(step)
     for step in ("downgrade-losses", "downgrade-archive"):
         steps.add_parser(step).add_argument("schema", type=int)

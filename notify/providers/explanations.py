@@ -292,6 +292,11 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "nothing",
         _NOT_DELIVERED,
     ),
+    Reason.TENANT_DELETED: Explanation(
+        "its tenant was deleted, so nothing more was sent",
+        "nothing",
+        _NOT_DELIVERED,
+    ),
 }
 ADDRESS_LEFT: Final = Explanation(
     "the address or device no longer belongs to the person",

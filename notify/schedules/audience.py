@@ -64,6 +64,7 @@ _CELLS: Final = (
     "template",
     "language",
     "callback",
+    "tenant",
 )
 # Fields that are dropped from a ``Notification`` that a function yields.
 _GENERATED_FIELDS: Final = ("v", "id", "created_at", "template", "template_version")

@@ -14,6 +14,7 @@ from pydantic import ValidationError
 
 from notify.config import Settings
 from notify.config.types import describe_error
+from notify.core.local_time import ALL_ZONES, FIRST_ZONE, PERSONS_ZONE, instant_in, read_local_time
 from notify.core.message import check_id
 from notify.core.notification import Notification
 from notify.errors import ConfigError, InvalidInput, InvalidNotification
@@ -54,6 +55,14 @@ def read_send_at(value: Any, zone: str | None, field: str = "send_at") -> dateti
         ) from None
 
 
+def read_timing(value: Any, zone: str | None, field: str = "send_at") -> dict[str, Any]:
+    """Returns a request's ``TIMING``, where ``zone`` may also stand for the person's own."""
+    if zone != PERSONS_ZONE or value is None:
+        return {"send_at": read_send_at(value, zone, field), "zone": zone}
+    local_time = read_local_time(value, field)
+    return {"send_at": instant_in(local_time, FIRST_ZONE), "zone": None, "local_time": local_time}
+
+
 def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
     """Returns the values of the schedule for a request and the notification built from it."""
     if any(each.content is None for each in built.attachments):
@@ -65,6 +74,7 @@ def once_values(request: SendRequest, built: Notification) -> dict[str, Any]:
     values["attachments"] = [each.to_dict() for each in built.attachments]
     if built.template is None or not request.language:
         values["language"] = None
+    values["local_time"] = request.local_time or built.local_time
     return values | {"at": request.send_at, "rendered": _rendering(built)}
 
 
@@ -82,7 +92,8 @@ def read_once(
         at = read_send_at(values.get("at"), values.get("zone"), "at") if "at" in values else None
     except InvalidNotification as error:
         raise InvalidInput(str(error)) from None
-    if at is not None and now - JUST_PASSED <= at <= now:
+    grace = JUST_PASSED + ALL_ZONES if values.get("local_time") else JUST_PASSED
+    if at is not None and now - grace <= at <= now:
         values = {**values, "at": now + TICK}
     read = partial(read_schedule, settings, templates, id, origin="once", now=now)
     schedule = read(values)

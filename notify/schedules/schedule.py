@@ -147,6 +147,8 @@ class Schedule(Recurrence):
     provider_variables: dict[str, str] = Field(default_factory=dict)
     provider_language: str | None = None
     to: dict[str, Any] = Field(default_factory=dict)
+    tenant: str | None = Field(default=None, coerce_numbers_to_str=True)
+    local_time: str | None = None
     template: str | None = None
     variables: dict[str, Any] = Field(default_factory=dict)
     language: Annotated[str, AfterValidator(read_language)] | None = None
@@ -397,6 +399,8 @@ def _problems(
     if schedule.origin != "once" and not _NAME.fullmatch(schedule.name):
         yield "name: must be 1 to 64 lower-case letters, digits, '_' or '-'"
         return
+    if schedule.local_time and schedule.origin != "once":
+        yield "local_time: is set by a send_at in the person's zone"
     for name in _LABELS:
         if name in schedule.labels:
             yield f"labels: {name} is set by the firing itself"

@@ -29,6 +29,8 @@ from notify.compat import old_keyword
 from notify.compat.schedules.definitions import ScheduledId, scheduled_id
 from notify.compat.schedules.entries import WATERMARK, current_texts
 from notify.config import Settings
+from notify.config.zonenames import zone as named_zone
+from notify.core.local_time import instant_in
 from notify.core.message import TASK
 from notify.core.notification import Notification
 from notify.core.outcomes import Reason
@@ -47,6 +49,7 @@ from notify.ledger.admissions import admission_keys
 from notify.ledger.cancellations import LABEL, SCHEDULE
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent.erasures import ErasedAddresses
+from notify.ledger.consent.people import PersonStore
 from notify.ledger.durability import check_can_keep, wait_until_durable
 from notify.ledger.scripts import NOTE_FUNCTIONS
 from notify.ledger.template_versions import TemplateVersions
@@ -292,16 +295,21 @@ class Schedules:
             raise InvalidInput(f"name: there is a schedule {name!r}; remove it first")
         return schedule
 
-    def send_at(self, notification: Notification, at: datetime) -> ScheduledId:
+    def send_at(
+        self, notification: Notification, at: datetime, *, zone: str | None = None
+    ) -> ScheduledId:
         """Schedules one notification, and returns its id once Redis has stored it durably.
 
         Repeating the call with the same id, time and content changes nothing; another time or
         content raises ``InvalidInput``, and so does a cancelled id. A time in the last five minutes
         means now. An earlier one is refused, and so are a time without an offset and attached
         files. Attached content is stored in Redis, and counts towards ``send.max_bytes``.
+
+        With a ``zone``, the time needs no offset. For a run, "person" stands for the person's zone.
         """
+        timing = {"send_at": at} if zone is None else once.read_timing(at, zone, "at")
         request = SendRequest(
-            channel=notification.channel, recipient=notification.recipient, send_at=at
+            channel=notification.channel, recipient=notification.recipient, **timing
         )
         values = once.once_values(request, notification)
         if notification.template_files and notification.template_version:
@@ -355,7 +363,15 @@ class Schedules:
             return None
         state = {"active": "scheduled", "ended": "missed"}.get(entry.state, entry.state)
         problem = entry.error or (history[0].error if history else "")
-        return {"state": state, "at": schedule.at, "problem": problem}
+        return {"state": state, "at": self.planned_time(schedule), "problem": problem}
+
+    def planned_time(self, schedule: Schedule) -> datetime | None:
+        """When a ``send_at`` is sent; one in the person's zone, by the zone that they have now."""
+        if schedule.local_time is None or schedule.recipient is None:
+            return schedule.at
+        people = PersonStore(self._shared, prefix=self.settings.redis.prefix)
+        name = people.get(schedule.recipient).overlaid(schedule.to).zone
+        return instant_in(schedule.local_time, named_zone(name) if name else UTC)
 
     def cancel(self, id: str) -> None:
         """Removes a ``send_at`` notification before it is due, which frees its id."""

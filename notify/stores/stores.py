@@ -14,6 +14,7 @@ from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.consent.sync import ConsentSync
+from notify.ledger.consent.tenants import TenantStore
 from notify.ledger.digests import DigestStore
 from notify.ledger.inbox_changes import InboxChanges
 from notify.ledger.inbox_deletions import InboxDeletions
@@ -138,6 +139,11 @@ class Stores:
     def people(self) -> PersonStore:
         redis = self.settings.redis
         return PersonStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def tenants(self) -> TenantStore:
+        redis = self.settings.redis
+        return TenantStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
 
     @_Once
     def erasures(self) -> ErasedAddresses:

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 from jinja2 import TemplateRuntimeError, nodes
 
+from notify.core.tenant import COLOR
 from notify.templates.links import unmark
 from notify.templates.variables import CheckedUrl, check_printable
 
@@ -30,6 +31,7 @@ _ORIGIN: Final = re.compile(r"https?://[A-Za-z0-9.:-]+[/?#]|\ue000(?P<url>[0-9]+
 _ATTRIBUTES: Final = (
     "abbr, align, alt, aria-label, class, datetime, dir, height, lang, title, valign, width"
 )
+_COLOR_ATTRIBUTES: Final = ("bgcolor", "color", "fillcolor", "strokecolor", "style")
 _MISPLACED: Final = (
     "a value is not allowed here. It may appear between tags, in the quoted attributes"
     f" {_ATTRIBUTES}, and in a link, either as a variable of type url or after the host"
@@ -136,12 +138,12 @@ class _HtmlPositions(HTMLParser):
         self.marked = marked
         self.guards: dict[int, str] = {}
         self.in_comments: set[int] = set()
-        self.raw = False
+        self.raw = ""
         self.feed(text)
         self.close()
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.raw = tag in ("script", "style")
+        self.raw = tag if tag in ("script", "style") else ""
         for name, value in attrs:
             guards = {}
             if (tag, name) in _LINKS:
@@ -149,6 +151,8 @@ class _HtmlPositions(HTMLParser):
             elif name in _ATTRIBUTES.split(", "):
                 # A macro's output is not escaped otherwise, and could close the quotes.
                 guards = dict.fromkeys(_numbers(_MARKS, value or ""), "forceescape")
+            elif name in _COLOR_ATTRIBUTES:
+                guards = self._color_guards(value or "")
             for number, guard in guards.items():
                 if isinstance(self.marked[number], nodes.Expr):
                     self.guards[number] = guard
@@ -167,12 +171,17 @@ class _HtmlPositions(HTMLParser):
             guards[int(match[1])] = f"_encoded_{part}" if encoded else f"_{part}"
         return guards
 
+    def _color_guards(self, text: str) -> dict[int, str]:
+        return {n: "_color" for n in _numbers(_MARKS, text) if _is_tenants_color(self.marked[n])}
+
     def handle_endtag(self, tag: str) -> None:
-        self.raw = False
+        self.raw = ""
 
     def handle_data(self, data: str) -> None:
         if not self.raw:
             self.guards |= dict.fromkeys(_numbers(_MARKS, data), "")
+        elif self.raw == "style":
+            self.guards |= self._color_guards(data)
 
     def handle_comment(self, data: str) -> None:
         """Outlook reads the inside of a conditional comment as HTML, so the same rules apply."""
@@ -185,7 +194,24 @@ class _HtmlPositions(HTMLParser):
         self.guards |= {n: guard for n, guard in inside.items() if n not in could_end_it}
 
 
+def _is_tenants_color(node: nodes.Node | None) -> bool:
+    """Whether the node is ``tenant.color``, perhaps with a default."""
+    match node:
+        case nodes.Filter(name="default", node=value) | nodes.Or(left=value):
+            return _is_tenants_color(value)
+        case nodes.Getattr(attr="color", node=nodes.Name(name="tenant")):
+            return True
+    return False
+
+
 # The guards
+
+
+def _check_color(value: Any) -> str:
+    color = str(check_printable(value))
+    if color and not COLOR.fullmatch(color):
+        raise TemplateRuntimeError('a colour must be written like "#3049bd"')
+    return color
 
 
 def _check_link(value: Any) -> Any:
@@ -221,6 +247,7 @@ def _segment(encoded: str) -> str:
 
 GUARDS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "link": _check_link,
+    "_color": _check_color,
     "_query": lambda value: _in_query(_encode(value)),
     "_path": lambda value: _in_path(_encode(value)),
     "_encoded_query": _in_query,

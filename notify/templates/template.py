@@ -16,6 +16,8 @@ from pydantic import Field, StrictBool, TypeAdapter, ValidationError, field_vali
 from notify.config.types import Strict, describe_error, root_causes
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.notification import Notification
+from notify.core.person import Person
+from notify.core.tenant import Tenant
 from notify.core.untrusted_json import read_json
 from notify.errors import ConfigError, InvalidNotification
 from notify.templates.environment import OutputTooLong, TemplateEnvironment
@@ -37,6 +39,7 @@ from notify.templates.languages import (
     requested_language,
 )
 from notify.templates.packing import pack, version_of
+from notify.templates.profiles import SAMPLE_PERSON, SAMPLE_TENANT, person_values, tenant_values
 from notify.templates.variables import (
     CheckedUrl,
     Variable,
@@ -46,7 +49,7 @@ from notify.templates.variables import (
     trusted_texts,
     values_type,
 )
-from notify.templates.workflow import PREFERENCES_URL, DigestContent, Workflow
+from notify.templates.workflow import PREFERENCES_URL, PROFILES, DigestContent, Workflow
 
 _Model = TypeVar("_Model", bound=Strict)
 _SHARED: Final = "_shared"
@@ -118,6 +121,7 @@ class Template:
         self._declaration = declaration
         self.samples = {name: variable.sample for name, variable in self.variables.items()}
         self._values = TypeAdapter[Any](values_type(self.variables))
+        self._profiles: set[str] = set()
         problems: list[str] = []
         self.workflow: Workflow | None = None
         """How the template reaches a person, if it has a ``workflow.toml``."""
@@ -215,6 +219,8 @@ class Template:
         zone: tzinfo | None = None,
         preferences_url: str = "",
         digest: DigestContent | None = None,
+        person: Person | None = None,
+        tenant: Tenant | None = None,
     ) -> RenderedContent:
         """Render one channel's content, for a recipient with this ``language`` and time ``zone``.
 
@@ -246,6 +252,8 @@ class Template:
             PREFERENCES_URL: CheckedUrl(preferences_url),
             **values,
         }
+        for name in self._profiles:
+            values[name] = person_values(person) if name == "person" else tenant_values(tenant)
         try:
             outputs = {
                 field: self._environment.render(file, values, options)
@@ -287,7 +295,9 @@ class Template:
         used: set[str] = set()
         valid = True
         pending = sorted(self._texts.keys() - {DECLARATION, WORKFLOW})
-        built_in = (*_BUILT_IN, *self.workflow.own_variables) if self.workflow else _BUILT_IN
+        built_in = (
+            (*_BUILT_IN, *self.workflow.own_variables, *PROFILES) if self.workflow else _BUILT_IN
+        )
         digest = self.workflow and self.workflow.digest
         if digest and digest.by:
             used.add(digest.by)
@@ -321,6 +331,7 @@ class Template:
             if digest:
                 used |= parsed.attributes
             valid = valid and not problems
+        self._profiles = used.intersection(PROFILES) - self.variables.keys()
         for name in sorted(self.variables.keys() - used if valid else ()):
             yield f"{folder / DECLARATION}: variables.{name}: is not used by any file"
 
@@ -389,6 +400,8 @@ def _try_samples(template: Template) -> Iterator[str]:
                     language=language,
                     preferences_url="https://example.com/p/token" if full else "",
                     digest=DigestContent(items=[values] * 2, count=3) if full else None,
+                    person=SAMPLE_PERSON if full else None,
+                    tenant=SAMPLE_TENANT if full else None,
                 )
                 Notification(
                     channel=channel,

@@ -15,6 +15,8 @@ from notify.core.quiet_hours import parse_quiet_hours
 
 PREFERENCES_URL: Final = "preferences_url"
 """The variable that every workflow can use without declaring it."""
+PROFILES: Final = ("person", "tenant")
+"""Every workflow can use these too, unless it declares a variable of the same name."""
 DIGEST_VARIABLES: Final = ("items", "count")
 """The same for a workflow with a digest."""
 

@@ -8,16 +8,17 @@ from collections.abc import Iterable
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from notify.client import Sent
 from notify.config import Settings
-from notify.config.api_keys import KEYS_FILE, token_hash
+from notify.config.api_keys import KEYS_FILE, Scope, token_hash
 from notify.config.callbacks import CALLBACKS_FILE
 from notify.config.editing import set_table
 from notify.config.folders import private_file
 from notify.config.links import LINKS_PATH
 from notify.config.receipts import ReceiptScope
+from notify.config.senders import ANY_SENDER
 from notify.core.notification import PRIORITIES, Notification
 from notify.errors import NotifyError, Unavailable
 from notify.operations.api_keys import new_key
@@ -76,7 +77,8 @@ class SampleApplication:
         if not hashes.exists() or token_hash(self.key) not in hashes.read_text(encoding="utf-8"):
             id, self.key, entry = new_key(
                 name=name,
-                scopes=("send", "read", "suppress", "people"),
+                scopes=get_args(Scope),
+                senders=(ANY_SENDER,),
                 priorities=PRIORITIES,
                 callback=name if callbacks_to else None,
             )

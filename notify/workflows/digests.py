@@ -28,8 +28,17 @@ from notify.core.person import person_key
 from notify.core.preferences import ERASED_TEXT
 from notify.core.quiet_hours import quiet_period
 from notify.core.record import State
-from notify.core.runs import APPLICATION_LABEL, DIGEST_LABEL, PERSON, EventKind, joined_a_digest
-from notify.intake.runs import check_digest_item, require_workflow
+from notify.core.runs import (
+    APPLICATION_LABEL,
+    DIGEST_LABEL,
+    PASSED_FIELDS,
+    PERSON,
+    TENANT_LABEL,
+    EventKind,
+    joined_a_digest,
+)
+from notify.core.tenant import Tenant
+from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
 from notify.ledger.ledger import selectors
 from notify.stores import Stores
@@ -40,7 +49,6 @@ from notify.workflows.rendering import Renderer
 from notify.workflows.routing import held
 
 SETTLED: Final = timedelta(seconds=4)
-_LABELS: Final = {DIGEST_LABEL: "true"}
 _LOST: Final = PermanentFailure(Reason.INVALID, "Redis no longer has the items of this digest")
 
 DigestOutcome = Waiting | Routed | PermanentFailure | None
@@ -89,7 +97,7 @@ class Digests:
         if evaluation.run.template_version in (None, evaluation.template.version):
             return False
         fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
-        return fitting is None or evaluation.run.expires_at is not None
+        return fitting is None or digest_obstacle(evaluation.run) is not None
 
     def _join(
         self, evaluation: Evaluation, rule: DigestRule, retention: float
@@ -97,12 +105,12 @@ class Digests:
         item, template = evaluation.run, evaluation.template
         # A program in another language may have published it unchecked. It must fail by itself,
         # and not together with the whole digest.
-        check_digest_item(item.expires_at)
+        check_digest_item(item)
         fitting = self._renderer.newest_fitting(evaluation, for_digest=True)
         if fitting is None:
             template.check_variables(evaluation.variables)
         by = _by_value(fitting or template, evaluation.variables)
-        group, application = _group(item, by), _application(item)
+        group, application = _group(item, by, evaluation.tenant), _application(item)
         current = self._store.open_digest(group)
         name = f"digest-{secrets.token_hex(12)}"
         return self._store.join(
@@ -112,13 +120,14 @@ class Digests:
             due=due_time(rule, evaluation.now, evaluation.zone),
             max_items=rule.max_items,
             retention=retention,
-            avoid=current.id if current and self._is_abandoned(current) else "",
+            avoid=current.id if current and self._is_abandoned(current, item.tenant) else "",
             member=Member.of(evaluation.envelope),
         )
 
-    def _is_abandoned(self, digest: Digest) -> bool:
+    def _is_abandoned(self, digest: Digest, tenant: str | None) -> bool:
         """Whether an open digest was cancelled or has failed, so that a new item would be lost."""
-        cancellations = self._ledger.cancellations(*selectors(digest.id, digest.workflow, _LABELS))
+        own = selectors(digest.id, digest.workflow, _labels(tenant))
+        cancellations = self._ledger.cancellations(*own)
         if any(digest.opened_at < each.before for each in cancellations.values()):
             return True
         record = self._ledger.record(digest.id)
@@ -148,7 +157,9 @@ class Digests:
             template=digest.workflow,
             template_version=like.template_version,
             to=like.to,
-            labels=_LABELS,
+            tenant=like.tenant,
+            **_passed(like),
+            labels=_labels(like.tenant),
             callback=like.callback,
             created_at=digest.opened_at,
         ).with_trace(like.trace)
@@ -275,16 +286,27 @@ def _by_value(template: Template, variables: Mapping[str, Any]) -> Any:
     return template.variables[rule.by].default if value is None else value
 
 
-def _group(item: Notification, by: Any) -> str:
+def _labels(tenant: str | None) -> dict[str, str]:
+    return {DIGEST_LABEL: "true"} | ({TENANT_LABEL: tenant} if tenant else {})
+
+
+def _passed(run: Notification) -> dict[str, Any]:
+    return {name: value for name in PASSED_FIELDS if (value := getattr(run, name))}
+
+
+def _group(item: Notification, by: Any, tenant: Tenant | None) -> str:
     """Items share a digest if its messages would go the same way for each of them."""
-    route: Mapping[str, Any] = {
+    route: dict[str, Any] = {
         "application": _application(item),
         "person": item.recipient,
         "workflow": item.template,
         "by": None if by is None else str(by),
         "to": dict(item.to),
         "callback": item.callback,
+        **_passed(item),
     }
+    if tenant:  # a digest that was open at a deletion is skipped, and must take no later item
+        route["tenant"] = [tenant.id, str(tenant.deleted_at)]
     return hashlib.sha256(json.dumps(route, sort_keys=True).encode()).hexdigest()[:32]
 
 

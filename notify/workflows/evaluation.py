@@ -11,6 +11,7 @@ from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.person import Person
 from notify.core.runs import EVENT, ROUTER
+from notify.core.tenant import Tenant
 from notify.ledger import AttemptRecord
 from notify.ledger.consent.suppressions import Suppression
 from notify.ledger.runs import RunState
@@ -28,6 +29,7 @@ class Evaluation:
 
     envelope: Envelope
     person: Person
+    tenant: Tenant | None = None
     template: Template
     workflow: Workflow
     accepted: Collection[str | None]

@@ -4,7 +4,7 @@ import hashlib
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from notify.config import Settings
 from notify.config.zonenames import zone
@@ -16,10 +16,13 @@ from notify.core.runs import (
     APPLICATION_LABEL,
     CATEGORY_LABEL,
     CONDITIONS_LABEL,
+    PASSED_TO_MESSAGES,
     PERSON_LABEL,
     RUN_LABEL,
+    TENANT_LABEL,
     UNTIL_LABEL,
 )
+from notify.core.tenant import SENDER_FIELDS
 from notify.errors import InvalidNotification
 from notify.intake import prepare
 from notify.intake.request import RENDERED
@@ -51,7 +54,7 @@ class MessageBuilder:
         category = evaluation.category
         self._is_optional = category is None or not category.required
         name = evaluation.workflow.category if self._is_optional else None
-        self._url = settings.links.preferences_url(self._person, name)
+        self._url = settings.links.preferences_url(self._person, name, evaluation.run.tenant)
 
     def render(self, id: str, template: Template) -> Rendered:
         """Renders a message with as much of its content as fits its channel."""
@@ -83,6 +86,8 @@ class MessageBuilder:
             recipient=recipient,
             priority=run.priority,
             **{name: getattr(content, name) for name in RENDERED},
+            **self._passed(channel),
+            tenant=run.tenant,
             unsubscribe=self._url if channel == "email" and self._is_optional else None,
             template=content.name,
             template_version=content.version,
@@ -111,7 +116,21 @@ class MessageBuilder:
             zone=zone(step.zone) if step.zone else None,
             preferences_url="" if is_shared_text else self._url or "",
             digest=digest and replace(digest, items=digest.items[len(digest.items) - items :]),
+            person=self._evaluation.person,
+            tenant=self._evaluation.tenant,
         )
+
+    def _passed(self, channel: str) -> dict[str, Any]:
+        """The fields that a message takes from its run, or else from its tenant."""
+        run, tenant = self._evaluation.run, self._evaluation.tenant
+        own = {name: getattr(run, name) for name in PASSED_TO_MESSAGES.get(channel, ())}
+        return own | {name: getattr(tenant, name) for name in self._of_tenant(channel)}
+
+    def _of_tenant(self, channel: str) -> tuple[str, ...]:
+        run = self._evaluation.run
+        if channel != "email" or run.tenant is None:
+            return ()
+        return tuple(name for name in SENDER_FIELDS if getattr(run, name) is None)
 
     def _shorten(self, id: str, content: RenderedContent) -> Rendered:
         body = content.body or ""
@@ -130,6 +149,8 @@ class MessageBuilder:
         }
         labels.pop(UNTIL_LABEL, None)
         labels.pop(APPLICATION_LABEL, None)
+        if run.tenant:
+            labels[TENANT_LABEL] = run.tenant
         if self._step.until:
             labels[UNTIL_LABEL] = self._step.until
         return labels
@@ -140,7 +161,9 @@ class MessageBuilder:
         is_stored = channel not in run.to and CHANNEL_SPECS[channel].recipient is not PERSON_ID
         channels = dict.fromkeys(each[0] for each in step.messages.values())
         conditions = Conditions(
-            stored=tuple(channels) if is_stored else (), optional=evaluation.is_demoted
+            stored=tuple(channels) if is_stored else (),
+            optional=evaluation.is_demoted,
+            of_tenant=self._of_tenant(channel),
         )
         if step.number == ALWAYS or run.priority == "urgent":
             return conditions

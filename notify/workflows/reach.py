@@ -2,9 +2,10 @@
 
 from collections.abc import Mapping
 
-from notify.config.categories import Category, allows, unknown_category_text
+from notify.config.categories import Category, effective_choice, unknown_category_text
 from notify.core.person import Person
 from notify.core.preferences import opted_out_text
+from notify.core.tenant import Tenant
 from notify.ledger.consent.suppressions import Suppression
 from notify.workflows.routing import Obstacle, Reach
 
@@ -15,6 +16,7 @@ def reach_on(
     name: str,
     category: Category | None,
     *,
+    tenant: Tenant | None,
     optional: bool,
     priority: str,
     suppressions: Mapping[tuple[str, str], Suppression | None],
@@ -25,12 +27,13 @@ def reach_on(
     ``category`` is None if it was removed. With ``optional``, it does not count as required.
     Both mappings are by channel and recipient. ``invalid`` says why a message cannot be built.
     """
-    recipients, preference = person.recipients(channel), person.preference(name, channel)
-    if not allows(category, channel, preference.enabled if preference else None, optional=optional):
-        if category is None and preference is None:
+    recipients = person.recipients(channel)
+    choice = effective_choice(category, name, channel, person, tenant, optional=optional)
+    if not choice.enabled:
+        if category is None and choice.at is None:
             return Reach((), Obstacle.INVALID, unknown_category_text(name))
         obstacle = Obstacle.OPTED_OUT if recipients else Obstacle.SWITCHED_OFF
-        return Reach((), obstacle, opted_out_text(name, preference.at if preference else None))
+        return Reach((), obstacle, opted_out_text(name, choice.at, choice.tenant))
     usable, blocked = [], Reach()
     required = category is not None and category.required and not optional
     for recipient in recipients:

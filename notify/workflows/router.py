@@ -14,13 +14,15 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from notify.broker.topology import direct_to_queue
 from notify.config import Settings
+from notify.core.local_time import PLANNED_TEXT, instant_in
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
 from notify.core.person import Person
 from notify.core.record import State
-from notify.core.runs import PERSON, EventKind, message_id
+from notify.core.runs import PERSON, EventKind, joined_a_digest, message_id
 from notify.core.status import StatusEvidence, derive_state
+from notify.core.tenant import Tenant, tenant_failure, unknown_tenant_text
 from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
 from notify.intake.person_fields import read_to
 from notify.intake.runs import require_workflow
@@ -61,15 +63,20 @@ class Reads:
 
     def __init__(self, run: Notification, stores: Stores, *, is_new: bool) -> None:
         self._person = stores.people.get_command(run.recipient)
+        self._tenant = stores.tenants.get_command(run.tenant) if run.tenant else None
         self._state = None if is_new else stores.runs.get_command(run.id)
         self._history = None if is_new else stores.ledger.attempts_command(run.id)
         self.commands: Sequence[Command[Any]] = [
-            each for each in (self._person, self._state, self._history) if each
+            each for each in (self._person, self._tenant, self._state, self._history) if each
         ]
 
     @property
     def person(self) -> Person:
         return self._person.reply
+
+    @property
+    def tenant(self) -> Tenant | None:
+        return self._tenant.reply if self._tenant else None
 
     @property
     def state(self) -> RunState:
@@ -146,10 +153,15 @@ class Router:
         Raises ``Unavailable`` and ``PublishError``, after which the call may be repeated.
         """
         events: list[AttemptRecord] = []
+        created_at = envelope.notification.created_at
+        if reads.tenant and (failure := tenant_failure(reads.tenant, created_at)):
+            return (Waiting(self._now()) if self._ledger.consent.waiting else failure), ()
         try:
             if self._lacks_its_version(envelope):
                 return Waiting(self._now() + _WAIT_FOR_FILES), ()
             evaluation = self._begin(envelope, reads, events)
+            if waiting := _until_local_time(evaluation):
+                return waiting, events
             if not is_digest(evaluation.run):  # its items have sent these
                 self._send_always(evaluation)
             outcome: RunOutcome | None = self.digests.evaluate(evaluation, self._retention)
@@ -163,7 +175,10 @@ class Router:
 
     def preview(self, run: Notification) -> Plan:
         """Builds every message that the run could send now. Stores and publishes nothing."""
-        evaluation = self._begin(Envelope(notification=run), self.read(run), [])
+        reads = self.read(run)
+        if reads.tenant and not reads.tenant.stored:
+            raise InvalidNotification("tenant", unknown_tenant_text(reads.tenant.id))
+        evaluation = self._begin(Envelope(notification=run), reads, [])
         workflow, messages = evaluation.workflow, []
         for channel in workflow.channels:
             built = None
@@ -201,6 +216,7 @@ class Router:
         evaluation = Evaluation(
             envelope=envelope,
             person=person,
+            tenant=reads.tenant,
             template=template,
             workflow=workflow,
             accepted=[run.template_version],
@@ -312,6 +328,7 @@ class Router:
                 evaluation.person,
                 name,
                 evaluation.category,
+                tenant=evaluation.tenant,
                 optional=evaluation.is_demoted,
                 priority=evaluation.run.priority,
                 suppressions=evaluation.suppressions,
@@ -364,6 +381,20 @@ class Router:
         for notification in notifications:
             message = encode(Envelope(notification=notification, first_queued=now), now=now)
             self._publisher.publish(*direct_to_queue(message))
+
+
+def _until_local_time(evaluation: Evaluation) -> Waiting | None:
+    """Holds a run until the person's clock shows its ``local_time``."""
+    run, state = evaluation.run, evaluation.state
+    has_begun = state.always or state.steps or joined_a_digest(evaluation.history)
+    if run.local_time is None or has_begun or run.expired(evaluation.now):
+        return None
+    due = instant_in(run.local_time, evaluation.zone)
+    if due <= evaluation.now:
+        return None
+    shown = f"{due.astimezone(evaluation.zone):%Y-%m-%d %H:%M} {evaluation.zone}"
+    evaluation.note(EventKind.HELD, f"{PLANNED_TEXT} {shown}", due.isoformat())
+    return Waiting(min(due, run.expires_at or due))
 
 
 def _new_step(

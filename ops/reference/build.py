@@ -30,6 +30,7 @@ from notify.core import (
     inbox,
     notification,
     person,
+    properties,
     push,
     recipient_syntax,
     runs,
@@ -37,6 +38,7 @@ from notify.core import (
 from notify.core.outcomes import PROVIDER_FAULTS, Reason
 from notify.core.record import State
 from notify.operations import cancel
+from notify.operations.people.editor import DirectoryEditor
 from notify.providers import answers, http
 from notify.providers.explanations import explain
 from notify.schedules import once, recurrence
@@ -62,14 +64,16 @@ _METHODS_FOR_APPLICATIONS: Final = {
     "Attachment": (),
     "Notification": ("evolve", "to_dict", "from_dict"),
     "People": (
-        *("get", "put", "update", "set_preferences", "add_device", "remove_device"),
-        *("erase", "close"),
+        *("get", "put", "update", "preferences", "set_preferences"),
+        *("add_device", "remove_device", "erase", "close"),
     ),
     "Person": ("preference", "recipients"),
     "Schedules": (
         *("send_at", "scheduled", "cancel", "add", "get", "names"),
         *("edit", "pause", "resume", "remove", "close"),
     ),
+    "Tenant": (),
+    "Tenants": ("put", "get", "delete", "page", "close"),
     "Settings": ("problems", "channel"),
 }
 
@@ -150,8 +154,8 @@ def _class(kind: type) -> Iterator[str]:
         fields = [ast.unparse(each) for each in tree.body if isinstance(each, ast.AnnAssign)]
         lines = [f"    {each}" for each in fields if not each.startswith("_")]
         yield "\n".join(("```python", f"class {kind.__name__}:", *lines, "```"))
-    elif "__init__" in vars(kind):
-        yield _signature(vars(kind)["__init__"], kind.__name__)
+    elif "__init__" in vars(kind) or issubclass(kind, DirectoryEditor):
+        yield _signature(inspect.getattr_static(kind, "__init__"), kind.__name__)
     yield _docstring(kind)
     own = [each.name for each in tree.body if isinstance(each, ast.FunctionDef)]
     for name in _METHODS_FOR_APPLICATIONS.get(kind.__name__, own):
@@ -283,6 +287,8 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
         "People": [
             ("Id of a run", runs.MAX_RUN_ID, "characters"),
             ("Labels of a run", runs.MAX_RUN_LABELS, ""),
+            ("Properties of a person or a tenant", properties.MAX_PROPERTIES, ""),
+            ("Text of a property", properties.MAX_PROPERTY_LENGTH, "characters"),
             ("Devices of a person", person.MAX_DEVICES, ""),
             ("How long a device is kept without renewal", person.DEVICE_LIFETIME.days, "days"),
         ],

@@ -178,7 +178,7 @@ class Dependencies:
             "sms",
             settings,
             **dependencies,
-            preferences=PreferenceCheck(unused, {}),
+            preferences=PreferenceCheck(unused),
             metrics=WorkerMetrics(),
             retry_delays=DEFAULT_RETRY_DELAYS,
         )

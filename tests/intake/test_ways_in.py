@@ -57,6 +57,9 @@ PUSH = {"channel": "push", "recipient": f"ios:{'ab' * 32}", "priority": "urgent"
 FOR_APP = {"link": "shop://orders/7", "data": {"order": 7}, "collapse_key": "order-7"}
 RUN = {"channel": "person", "recipient": "u42", "priority": "urgent"} | ORDER
 INLINE = {"sms": "+49 170 1234567", "zone": "Europe/Berlin", "quiet": ["22:00-07:00"]}
+FOR_MESSAGES = {"collapse_key": "order-7"} | {
+    name: value for name, value in ADDRESSED.items() if name not in ("cc", "bcc")
+}
 NUMBER = {"recipient": "+491701234567"}
 # Each request, and what is different in its notification.
 CASES = [
@@ -78,6 +81,7 @@ CASES = [
         RUN | {"to": INLINE, "language": "de"},
         {"data": ORDER["variables"], "to": INLINE | {"sms": "+491701234567", "language": "de"}},
     ),
+    (RUN | FOR_MESSAGES | {"tenant": "acme"}, {"data": ORDER["variables"]}),
 ]
 
 
@@ -90,6 +94,7 @@ def shop(site):
     scopes = ("--scope", "send", "--scope", "people")
     key = site.api_key("shop", "--priority", "urgent", "--sender", "shop@example.com", *scopes)
     application = Application(site.api_url, key)
+    run(site, "tenant", "set", "acme")
     site.api()
     return application
 
@@ -271,7 +276,7 @@ def comparable(values):
     values = as_json(values)
     for name in ("v", "id", "created_at", "template_version", "variables", "language"):
         values.pop(name, None)
-    added = ("batch", "schedule", "planned", "alertmanager")
+    added = ("batch", "schedule", "planned", "alertmanager", "notify.tenant")
     labels = {k: v for k, v in values.pop("labels", {}).items() if k not in added}
     return json.dumps(values | {"labels": labels}, sort_keys=True)
 
@@ -302,7 +307,7 @@ def test_each_way_in_publishes_the_same_notifications(site, shop, name):
 
 def test_the_cases_use_every_field_of_a_request():
     """A new field fails this until a case has it, and then shows the ways that lack it."""
-    elsewhere = {"id", "created_at", "template_version", "send_at", "zone"}
+    elsewhere = {"id", "created_at", "template_version", "send_at", "zone", "local_time"}
     assert {name for request, _ in CASES for name in request} | elsewhere == set(FIELDS)
     public = {each.name for each in fields(Notification) if each.init}
     assert public <= {each.name for each in fields(SendRequest)}

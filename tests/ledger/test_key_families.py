@@ -16,6 +16,7 @@ from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason, TemporaryFailure
 from notify.core.receipts import DeliveryReceipt, ReceiptState
 from notify.core.replies import Reply
+from notify.core.tenant import Tenant
 from notify.errors import InvalidInput, NotFound
 from notify.ledger import Cancellation, Ledger, SharedRedis
 from notify.ledger.admissions import Admission, Admissions, IdUse
@@ -23,6 +24,7 @@ from notify.ledger.archive_uses import ArchiveUses
 from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.ledger.consent.suppressions import SuppressionList
+from notify.ledger.consent.tenants import TenantStore
 from notify.ledger.digests import DigestStore
 from notify.ledger.inbox_deletions import InboxDeletions
 from notify.ledger.key_uses import KeyUses
@@ -59,6 +61,7 @@ def stores(driver, redis_url):
             suppressions=SuppressionList(redis, prefix=prefix),
             people=PersonStore(redis, prefix=prefix),
             erasures=ErasedAddresses(redis, prefix=prefix),
+            tenants=TenantStore(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
             digests=DigestStore(redis, prefix=prefix),
             versions=TemplateVersions(redis, prefix=prefix),
@@ -124,6 +127,7 @@ def fill_every_family(stores, driver):
     stores.versions.keep(OWNER, "files", current_of=OWNER)
     schedule(stores, OWNER)
     stores.erasures.mark([OWNER], people=[OWNER])
+    stores.tenants.put(Tenant(id=OWNER), by="ada")
     stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
@@ -174,6 +178,7 @@ def use_everywhere(text, stores, driver):
     stores.runs.erase([text])
     stores.digests.mark_published(text)
     stores.digests.close(text, retention=600)
+    stores.tenants.delete(text, by="ada")
     stores.sessions.end(text)
     stores.sessions.forget_guesses(text)
 

@@ -35,6 +35,8 @@ PUBLIC = [
     "Sent",
     "Settings",
     "Templates",
+    "Tenant",
+    "Tenants",
     "Unavailable",
     "Unconfirmed",
     "Unroutable",

@@ -50,6 +50,28 @@ ADDITIONS: Final = (
         name="trace",
         statement="ALTER TABLE notifications ADD COLUMN trace TEXT",
     ),
+    Addition(
+        number=3,
+        table="inbox_items",
+        kind="column",
+        name="tenant",
+        statement="ALTER TABLE inbox_items ADD COLUMN tenant TEXT",
+    ),
+    *(
+        Addition(
+            number=number,
+            table="inbox_items",
+            kind="index",
+            name=f"inbox_items_{view}_tenant",
+            statement=f"CREATE INDEX inbox_items_{view}_tenant ON inbox_items"
+            f" (person_key, tenant, at, id) WHERE {condition} AND tenant IS NOT NULL",
+        )
+        for number, view, condition in (
+            (4, "current", "archived_at IS NULL"),
+            (5, "unread", "read_at IS NULL"),
+            (6, "archived", "archived_at IS NOT NULL"),
+        )
+    ),
 )
 
 

@@ -23,6 +23,8 @@ from notify.core.person import (
     RegisteredDevice,
     person_key,
 )
+from notify.core.properties import TOO_MANY_PROPERTIES, PropertyValue
+from notify.errors import InvalidNotification
 from notify.ledger.connection import Command, Replication, Script, SharedRedis, translated
 from notify.ledger.consent import person_scripts as scripts
 from notify.ledger.consent.addresses import AddressIndex, address_hashes
@@ -33,6 +35,7 @@ _PAGE: Final = 500
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND: Final = timedelta(microseconds=1)
 _QUIET_SEPARATOR: Final = ";"
+_PROPERTY: Final = "x:"
 
 Choices = Mapping[str, Mapping[str, bool | None]]
 """Preferences by category and channel. None removes one, so that the default applies again."""
@@ -42,16 +45,21 @@ Choices = Mapping[str, Mapping[str, bool | None]]
 class PersonUpdate:
     """One atomic change to a person, which the caller has checked.
 
-    ``fields`` are among ``PERSON_FIELDS``; None removes one. ``register`` and ``unregister`` are
-    addresses of devices. ``known_devices`` and ``known_preferences`` come from an export: they keep
-    their times, and never replace something newer. ``action`` names the change in the history.
+    ``fields`` are ``name`` and those in ``PERSON_FIELDS``. None removes one, or one of the
+    ``properties``; with ``replace_properties``, all others are removed too. ``choices`` are for one
+    ``tenant``, if that is set. ``register`` and ``unregister`` are addresses of devices.
+    ``known_devices`` and ``known_preferences`` come from an export: they keep their times, and
+    never replace something newer. ``action`` names the change in the history.
     """
 
     key: str
     id: str | None = None
     action: str = "set"
     fields: Mapping[str, str | Sequence[str] | None] = field(default_factory=dict, repr=False)
+    properties: Mapping[str, PropertyValue | None] = field(default_factory=dict, repr=False)
+    replace_properties: bool = False
     choices: Choices = field(default_factory=dict)
+    tenant: str | None = None
     register: Sequence[str] = field(default=(), repr=False)
     unregister: Sequence[str] = field(default=(), repr=False)
     known_devices: Sequence[RegisteredDevice] = ()
@@ -147,7 +155,10 @@ class PersonStore:
     # Writing.
 
     def update(self, update: PersonUpdate, *, by: str) -> Person:
-        """Makes the change, and returns the person after it."""
+        """Makes the change, and returns the person after it.
+
+        Raises ``InvalidNotification`` if the person would have too many properties.
+        """
         changed, after = self._update_command(update, by), self._get_command(update.key, update.id)
         self._replication.confirm(self._prefix, changed, after)
         return after.reply
@@ -173,12 +184,18 @@ class PersonStore:
         return Imported(changed, contradicting)
 
     def set_preferences(
-        self, key: str, choices: Choices, *, by: str, id: str | None = None
+        self,
+        key: str,
+        choices: Choices,
+        *,
+        by: str,
+        id: str | None = None,
+        tenant: str | None = None,
     ) -> Person:
         """Stores preferences, also for a person who is not stored. A choice that is stored already
         keeps its time and author, unless the recipient confirms somebody else's opt-out."""
         return self.update(
-            PersonUpdate(key=key, id=id, action="preference", choices=choices), by=by
+            PersonUpdate(key=key, id=id, action="preference", choices=choices, tenant=tenant), by=by
         )
 
     def mark_erased(self, key: str, *, by: str) -> Person:
@@ -202,9 +219,10 @@ class PersonStore:
         self, update: PersonUpdate, by: str, opt_outs: str = ""
     ) -> Command[list[int]]:
         limits = DEVICE_LIFETIME // _MICROSECOND, MAX_DEVICES
-        return self._command(
-            scripts.UPDATE, update.key, by, update.action, *limits, _encode(update, opt_outs)
-        )
+        arguments = update.action, *limits, _encode(update, opt_outs)
+        command = self._command(scripts.UPDATE, update.key, by, *arguments)
+        command.parse = _unless_refused
+        return command
 
     def _command(self, script: Script, key: str, by: str, *args: Any) -> Command[Any]:
         now = "" if self._clock is None else int(self._clock() * 1e6)
@@ -217,25 +235,40 @@ def hash_key(prefix: str, key: str) -> str:
     return f"{prefix}:{person_subject(key)}"
 
 
-def preference_field(category: str, channel: str) -> str:
+def _unless_refused(reply: list[int]) -> list[int]:
+    if not reply:
+        raise InvalidNotification("properties", f"with the stored ones, {TOO_MANY_PROPERTIES}")
+    return reply
+
+
+def preference_field(category: str, channel: str, tenant: str | None = None) -> str:
     """The hash field of a preference. Its value begins with "1" for on and "0" for off."""
-    return f"p:{category}:{channel}"
+    return f"t:{tenant}:{category}:{channel}" if tenant else f"p:{category}:{channel}"
 
 
 def read_preference(name: str, value: str) -> Preference:
     """Reads a hash field that holds a preference."""
-    _, category, channel = name.split(":")
+    _, *tenant, category, channel = name.split(":")
     enabled, at, by = value.split(" ", 2)
     return Preference(
-        category=category, channel=channel, enabled=enabled == "1", at=_instant(at), by=by
+        category=category,
+        channel=channel,
+        enabled=enabled == "1",
+        at=_instant(at),
+        by=by,
+        tenant=tenant[0] if tenant else None,
     )
 
 
 def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str, str]) -> Person:
-    devices, preferences = [], []
+    devices, preferences, for_tenants, properties = [], [], [], {}
     for name, value in sorted(fields.items()):
         if name.startswith("p:"):
             preferences.append(read_preference(name, value))
+        elif name.startswith("t:"):
+            for_tenants.append(read_preference(name, value))
+        elif name.startswith(_PROPERTY):
+            properties[name.removeprefix(_PROPERTY)] = json.loads(value)
         elif name.startswith("d:"):
             at, _, address = value.partition(" ")
             devices.append(RegisteredDevice(address=address, renewed_at=_instant(at)))
@@ -243,12 +276,15 @@ def _read(key: str, id: str | None, renewed_after: datetime, fields: Mapping[str
         key=key,
         id=id or fields.get("id"),
         stored="id" in fields,
+        name=fields.get("name"),
+        properties=properties,
         addresses={name: fields[name] for name in ADDRESS_CHANNELS if name in fields},
         devices=tuple(each for each in devices if each.renewed_at > renewed_after),
         language=fields.get("language"),
         zone=fields.get("zone"),
         quiet=tuple(fields["quiet"].split(_QUIET_SEPARATOR)) if "quiet" in fields else (),
         preferences=tuple(preferences),
+        tenant_preferences=tuple(for_tenants),
         erased_at=_instant(fields["erased"]) if "erased" in fields else None,
     )
 
@@ -260,12 +296,20 @@ def _encode(update: PersonUpdate, opt_outs: str) -> str:
         for name, value in update.fields.items()
     }
     chosen = [
-        (preference_field(category, channel), "" if enabled is None else str(int(enabled)))
+        (
+            preference_field(category, channel, update.tenant),
+            "" if enabled is None else str(int(enabled)),
+        )
         for category, channels in update.choices.items()
         for channel, enabled in _with_replaced(channels).items()
     ]
     known = [
-        (preference_field(p.category, p.channel), str(int(p.enabled)), _micros(p.at), p.by)
+        (
+            preference_field(p.category, p.channel, p.tenant),
+            str(int(p.enabled)),
+            _micros(p.at),
+            p.by,
+        )
         for p in update.known_preferences
     ]
     devices: list[tuple[str, ...]] = [(_device_field(each), each) for each in update.register]
@@ -276,6 +320,11 @@ def _encode(update: PersonUpdate, opt_outs: str) -> str:
     parts = {
         "fields": fields | ({"id": update.id} if update.id else {}),
         "addresses": address_hashes(fields),
+        "properties": {
+            _PROPERTY + name: "" if value is None else json.dumps(value, ensure_ascii=False)
+            for name, value in update.properties.items()
+        },
+        "replace_properties": update.replace_properties,
         "preferences": [*known, *chosen],
         "opt_outs": opt_outs,
         "register": devices,

@@ -2,11 +2,13 @@
 
 Times are epoch microseconds. The hash ``PREFIX:person:HASH`` has these fields:
 
-    id, language, zone                         text
+    id, name, language, zone                   text
+    x:NAME                                     a property, as JSON
     CHANNEL                                    the address on that channel
     quiet                                      spans, joined by ";"
     erased                                     the time of the latest erasure
     p:CATEGORY:CHANNEL                         a preference: "1" or "0", its time and its author
+    t:TENANT:CATEGORY:CHANNEL                  the same for one tenant
     d:HASH                                     a device: when it was renewed, and its address
 
 The hash ``PREFIX:device:HASH`` has the hash of the device's ``owner``. Both are written through
@@ -19,6 +21,7 @@ the prefix, the person's hash and the author.
 from typing import Final
 
 from notify.core.consent import BY_RECIPIENT
+from notify.core.properties import MAX_PROPERTIES
 from notify.ledger.connection import Script
 from notify.ledger.consent.addresses import INDEX_FUNCTIONS
 from notify.ledger.consent.changes import CHANGE_FUNCTIONS
@@ -44,10 +47,10 @@ local function owner_of(name) return redis.call('HGET', device_hash(name), 'owne
 # Further arguments: the action for the log, a device's lifetime, the most devices that a person
 # may have, and the change as JSON. Returns two flags: whether the person has changed, and whether
 # the change asks to end an opt-out of their own. Its ``opt_outs`` is "keep" to leave those, and
-# "count" to write nothing at all.
+# "count" to write nothing at all. The reply is empty if there would be too many properties.
 UPDATE: Final = Script(
     _PRELUDE
-    + f"local RECIPIENT = '{BY_RECIPIENT}'"
+    + f"local RECIPIENT, MAX_PROPERTIES = '{BY_RECIPIENT}', {MAX_PROPERTIES}"
     + """
 local action, lifetime, max_devices = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
 local update, set, unset = cjson.decode(ARGV[8]), {}, {}
@@ -61,6 +64,18 @@ local function write(name, value)
   end
 end
 for name, value in pairs(update.fields or {}) do write(name, value) end
+
+if update.properties or update.replace_properties then
+  local given, count = update.properties or {}, 0
+  for name, value in pairs(given) do write(name, value) end
+  for name in pairs(stored) do
+    if string.sub(name, 1, 2) == 'x:' then
+      local is_kept = given[name] or not update.replace_properties
+      if is_kept then count = count + 1 else write(name, '') end
+    end
+  end
+  if count > MAX_PROPERTIES then return {} end
+end
 
 local function is_recipient(author) return string.sub(author, 1, #RECIPIENT) == RECIPIENT end
 -- An opt-out that has outlasted an erasure has no author, and may be the person's own.
@@ -165,7 +180,7 @@ ERASE: Final = Script(
     + """
 local opt_outs = {}
 for name, value in pairs(stored) do
-  if string.sub(name, 1, 2) == 'p:' then opt_outs[name] = string.match(value, '^0 %d+ ') end
+  if string.match(name, '^[pt]:') then opt_outs[name] = string.match(value, '^0 %d+ ') end
   if is_device(name) and owner_of(name) == person then forget(log, device_hash(name), by) end
 end
 for n = 5, #ARGV do index_address(prefix, person, ARGV[n], '') end

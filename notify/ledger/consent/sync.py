@@ -12,13 +12,16 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.consent import DEVICES, PEOPLE, SUPPRESSIONS, Change, Mode, SubjectState
+from notify.core.consent import DEVICES, PEOPLE, SUPPRESSIONS, TENANTS, Change, Mode, SubjectState
 from notify.ledger.connection import Command, Script, SharedRedis, translated
 from notify.ledger.consent.addresses import AddressIndex
 from notify.ledger.consent.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
+from notify.ledger.consent.tenants import TENANT_INDEX_FUNCTIONS
 
 PAGE: Final = 1000
 """So many entries or subjects block the server for a few milliseconds."""
+INDEXED: Final = (TENANTS,)
+"""How the subjects begin whose lists are derived from them, and are rebuilt with them."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -94,6 +97,10 @@ class ConsentSync:
             )
         )
 
+    def reindex(self, subjects: Sequence[str]) -> None:
+        """Repairs the lists of ``INDEXED`` subjects, which an earlier release does not restore."""
+        self._redis.run(_REINDEX, self._keys, subjects)
+
     # Copying what Redis has and the archive lacks.
 
     def request_recopy(self, wanted: bool) -> None:
@@ -119,10 +126,10 @@ class ConsentSync:
             lowest = f"{'(' if first == last else ''}{last:.0f}"
 
     def people(self) -> Iterator[list[str]]:
-        """Yields pages of the subjects of all people and devices. It scans the whole database."""
+        """Yields pages of the subjects that are no suppressions. It scans the whole database."""
         client: Any = self._redis.client
         start = f"{self._prefix}:"
-        for family in (PEOPLE, DEVICES):
+        for family in (PEOPLE, DEVICES, *INDEXED):
             cursor = None
             while cursor != 0:
                 with translated(client):
@@ -153,7 +160,8 @@ def _encode(states: Sequence[SubjectState]) -> str:
 
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
-    + f"local PAGE, SUPPRESSIONS = {PAGE}, '{SUPPRESSIONS}'"
+    + TENANT_INDEX_FUNCTIONS
+    + f"local PAGE, SUPPRESSIONS, TENANTS = {PAGE}, '{SUPPRESSIONS}', '{TENANTS}'"
     + """
 local log, state = KEYS[1], KEYS[2]
 local prefix = string.sub(state, 1, -#'consent' - 1)
@@ -164,8 +172,14 @@ local function pending_subjects()
   for _, entry in ipairs(redis.call('XRANGE', log, '-', '+')) do subjects[entry[2][2]] = true end
   return subjects
 end
+local function reindex(subject)
+  local family, name = string.match(subject, '^([^:]+:)(.+)$')
+  if family == TENANTS then index_tenant(prefix, name) end
+end
 """
 )
+
+_REINDEX: Final = Script(_PRELUDE + "for _, subject in ipairs(ARGV) do reindex(subject) end")
 
 _READ: Final = Script("""
 return {redis.call('HMGET', KEYS[2], 'version', 'position', 'lost', 'archiver', 'recopy'),
@@ -207,6 +221,7 @@ for _, each in ipairs(restored) do
   if not unlogged or fields.since and not fields.scope then
     redis.call('DEL', key)
     write_fields(key, fields)
+    reindex(subject)
     if index and fields.since then
       redis.call('ZADD', prefix .. index, fields.since, recipient_key)
     elseif index then

@@ -99,7 +99,7 @@ def _scheduled(wanted: RecordFilter, schedules: Schedules) -> tuple[list[Upcomin
         limit=wanted.limit,
         cursor=wanted.cursor and wanted.cursor.removeprefix(_IN_SCHEDULES),
     )
-    return [*map(_upcoming, entries)], following and _IN_SCHEDULES + following
+    return [_upcoming(each, schedules) for each in entries], following and _IN_SCHEDULES + following
 
 
 def _matches(wanted: RecordFilter, entry: Entry) -> bool:
@@ -114,7 +114,7 @@ def _matches(wanted: RecordFilter, entry: Entry) -> bool:
     )
 
 
-def _upcoming(entry: Entry) -> Upcoming:
+def _upcoming(entry: Entry, schedules: Schedules) -> Upcoming:
     schedule, accepted = entry.schedule, entry.position.watermark
     assert schedule is not None
     record = NotificationRecord(
@@ -130,4 +130,4 @@ def _upcoming(entry: Entry) -> Upcoming:
         template=schedule.template,
         labels=schedule.labels,
     )
-    return Upcoming(record=record, send_at=schedule.at)
+    return Upcoming(record=record, send_at=schedules.planned_time(schedule))

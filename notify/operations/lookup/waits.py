@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from notify.core.channels import channel_title
+from notify.core.local_time import PLANNED_TEXT
 from notify.core.record import NotificationRecord, State
 from notify.core.runs import EVENT, PERSON, EventKind
 from notify.core.times import read_time, utc
@@ -15,7 +16,7 @@ from notify.ledger import Record
 from notify.ledger.runs import FixedStep
 from notify.stores import Stores
 
-# A digest's hold for its due time has the same kind as one for quiet hours.
+# Holds for a digest's due time and for a local time have the same kind as one for quiet hours.
 _COLLECTING: Final = "collecting items"
 
 
@@ -24,6 +25,7 @@ class WaitReason(StrEnum):
     QUIET_HOURS = "quiet_hours"
     DIGEST = "digest"
     STEP = "step"
+    SEND_AT = "send_at"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -69,6 +71,8 @@ def describe_wait(
         return Wait(reason=WaitReason.RETRY, text="waiting for a retry", until=due)
     if last.get("reason") == EventKind.HELD:
         reason = WaitReason.QUIET_HOURS if is_quiet_hold(last) else WaitReason.DIGEST
+        if str(last.get("detail")).startswith(PLANNED_TEXT):
+            reason = WaitReason.SEND_AT
         until = read_time(last.get("code"))
         if until and until > now:
             return Wait(reason=reason, text=str(last.get("detail")), until=until)
@@ -88,7 +92,7 @@ def describe_wait(
 def is_quiet_hold(entry: Mapping[str, Any]) -> bool:
     """Whether an entry of a history says that quiet hours have held the notification."""
     is_hold = (entry.get("outcome"), entry.get("reason")) == (EVENT, EventKind.HELD)
-    return is_hold and not str(entry.get("detail")).startswith(_COLLECTING)
+    return is_hold and not str(entry.get("detail")).startswith((_COLLECTING, PLANNED_TEXT))
 
 
 def channel_name(channel: str) -> str:

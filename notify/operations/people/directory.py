@@ -1,25 +1,34 @@
 """``People``: the stored people, for Python programs, the command line and the HTTP API."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import islice
-from typing import Any, Final, Self
+from types import EllipsisType
+from typing import Any, Final, cast
 
-from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS
 from notify.core.person import Person, Preference, person_key
-from notify.errors import InvalidInput, NotFound
-from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
+from notify.core.properties import PropertyValue
+from notify.core.tenant import Tenant, read_tenant_id
+from notify.errors import NotFound
+from notify.intake.person_changes import (
+    read_choices,
+    read_device,
+    read_fields,
+    read_own_properties,
+    read_person_id,
+)
 from notify.ledger.consent.people import Choices, PersonUpdate
+from notify.operations.people.editor import DirectoryEditor
 from notify.operations.people.person_facts import DEVICE_KEY_LENGTH, device_key
-from notify.stores import Stores
+from notify.operations.people.preferences import effective_preferences
+from notify.templates import Templates
 
-_MAX_AUTHOR: Final = 64
 _PAGE: Final = 500
 
 
-class People:
+class People(DirectoryEditor):
     """The people whom ``Client.send_to`` can notify by id. Needs Redis. Thread-safe.
 
         with People(settings) as people:
@@ -30,27 +39,6 @@ class People:
     ``LedgerUnavailable``. Given ``stores``, it uses their connections and leaves them open. With
     ``dry_run``, it checks all input, changes nothing, and knows nobody.
     """
-
-    def __init__(
-        self,
-        settings: Settings,
-        *,
-        by: str = "python",
-        stores: Stores | None = None,
-        dry_run: bool = False,
-    ) -> None:
-        if not isinstance(by, str) or not by.isprintable() or not 0 < len(by) <= _MAX_AUTHOR:
-            raise InvalidInput(f"by: must be 1 to {_MAX_AUTHOR} printable characters")
-        self._settings = settings
-        self._by = by
-        self._stores = stores or Stores(settings, create_tables=False)
-        self._dry_run = dry_run
-        self._owns_stores = stores is None
-
-    @classmethod
-    def on(cls, stores: Stores, *, by: str) -> Self:
-        """Uses the connections and settings of ``stores``."""
-        return cls(stores.settings, by=by, stores=stores)
 
     def get(self, id: str | int) -> Person:
         """Returns the person, without devices whose token is dead. Raises ``NotFound``."""
@@ -69,27 +57,57 @@ class People:
         language: str | None = None,
         zone: str | None = None,
         quiet: str | Sequence[str] | None = None,
+        name: str | EllipsisType | None = ...,
+        properties: Mapping[str, PropertyValue | None] | EllipsisType | None = ...,
         **addresses: str | None,
     ) -> Person:
         """Stores a person. Fields that are left out are removed; preferences and devices stay.
 
-        An address on any further channel is given under that channel's name.
+        ``name`` and ``properties`` are replaced only if they are given. An address on any further
+        channel is given under that channel's name.
         """
         addresses |= {"email": email, "sms": sms, "webhook": webhook}
         addresses = dict.fromkeys(ADDRESS_CHANNELS) | addresses
-        return self.update(id, **addresses, language=language, zone=zone, quiet=quiet)
+        fields: dict[str, Any] = {**addresses, "language": language, "zone": zone, "quiet": quiet}
+        fields |= {} if name is ... else {"name": name}
+        return self._set(id, fields, properties, replace=properties is not ...)
 
-    def update(self, id: str | int, **fields: str | Sequence[str] | None) -> Person:
-        """Like ``put``, but changes only the fields that are given. None removes a field."""
-        return self._change(id, fields=read_fields(fields, self._settings))
+    def update(self, id: str | int, **fields: Any) -> Person:
+        """Like ``put``, but changes only the fields, and the ``properties``, that are given.
 
-    def set_preferences(self, id: str | int, preferences: Choices) -> Person:
+        None removes a field or a property, and ``properties=None`` removes all of those.
+        """
+        properties = fields.pop("properties", ...)
+        return self._set(id, fields, properties, replace=properties is None)
+
+    def preferences(
+        self,
+        id: str | int,
+        *,
+        tenant: str | int | None = None,
+        language: str | None = None,
+        templates: Templates | None = None,
+    ) -> list[dict[str, Any]]:
+        """Returns each category with its ``channels``: whether each is ``enabled`` for the person,
+        the ``source`` of that, and whether it is ``reachable``. The person need not be stored."""
+        found = None if tenant is None else Tenant(id=read_tenant_id(tenant))
+        if found and not self._dry_run:
+            found = self._stores.tenants.get(found.id)
+        templates = templates or Templates(self._settings.templates)
+        person = self._without_dead_devices([self._read(id)])[0]
+        return effective_preferences(self._settings, templates, person, found, language)
+
+    def set_preferences(
+        self, id: str | int, preferences: Choices, *, tenant: str | int | None = None
+    ) -> Person:
         """Changes the given preferences, such as ``{"news": {"email": False}}``.
 
-        The channel "*" stands for the whole category. None returns to the category's default.
+        The channel "*" stands for the whole category. None returns to the category's default. With
+        a ``tenant``, the choices apply only to its runs.
         """
         choices = read_choices(preferences, self._settings)
-        return self._change(id, action="preference", choices=choices)
+        tenant = None if tenant is None else read_tenant_id(tenant)
+        return self._change(id, action="preference", choices=choices, tenant=tenant)
 
     def add_device(self, id: str | int, address: str) -> Person:
         """Registers or renews a device, such as ``android:TOKEN``.
@@ -136,19 +154,9 @@ class People:
 
     def __iter__(self) -> Iterator[Person]:
         """Yields everybody in no order, including those of whom only preferences are known."""
-        rest = (each for each in self._stores.people.scan() if each.stored or each.preferences)
+        rest = (each for each in self._stores.people.scan() if each.stored or each.all_preferences)
         while page := [*islice(rest, _PAGE)]:
             yield from self._without_dead_devices(page)
-
-    def close(self) -> None:
-        if self._owns_stores:
-            self._stores.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def _read(self, id: str | int) -> Person:
         id = read_person_id(id)
@@ -160,6 +168,16 @@ class People:
         if self._dry_run:
             return _as_new_person(update, self._by)
         return self._stores.people.update(update, by=self._by)
+
+    def _set(
+        self, id: str | int, fields: Mapping[str, Any], properties: Any, *, replace: bool
+    ) -> Person:
+        return self._change(
+            id,
+            fields=read_fields(fields, self._settings),
+            properties={} if properties in (None, ...) else read_own_properties(properties),
+            replace_properties=replace,
+        )
 
     def _change(self, id: str | int, **change: Any) -> Person:
         return self._without_dead_devices([self._write(id, **change)])[0]
@@ -180,10 +198,19 @@ def _as_new_person(update: PersonUpdate, by: str) -> Person:
     """What the change would make of a person who is not stored."""
     now, to = datetime.now(UTC), {**update.fields, "push": update.register}
     preferences = tuple(
-        Preference(category=category, channel=channel, enabled=enabled, at=now, by=by)
+        Preference(
+            category=category, channel=channel, enabled=enabled, at=now, by=by, tenant=update.tenant
+        )
         for category, channels in update.choices.items()
         for channel, enabled in channels.items()
         if enabled is not None
     )
-    person = Person(key=update.key, id=update.id, preferences=preferences)
+    person = Person(
+        key=update.key,
+        id=update.id,
+        name=cast("str | None", update.fields.get("name")),
+        properties={name: value for name, value in update.properties.items() if value is not None},
+        preferences=() if update.tenant else preferences,
+        tenant_preferences=preferences if update.tenant else (),
+    )
     return person.overlaid({name: value for name, value in to.items() if value})

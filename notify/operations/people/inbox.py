@@ -10,7 +10,8 @@ from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE, InboxPage
 from notify.core.notification import ID_PATTERN
 from notify.core.person import person_key
 from notify.core.recipient_syntax import person_id_problem, person_id_text
-from notify.errors import ConfigError, InvalidInput
+from notify.core.tenant import read_tenant_id
+from notify.errors import ConfigError, InvalidInput, InvalidNotification
 from notify.stores import Stores
 
 _MARKED_AT_ONCE: Final = 1000
@@ -18,9 +19,13 @@ _DELETION_KEPT: Final = 30 * 86400
 
 
 class PersonInbox:
-    """The inbox of the person whose id has the hash ``key``. ``Inbox`` describes the methods."""
+    """The inbox of the person whose id has the hash ``key``. ``Inbox`` describes the methods.
 
-    def __init__(self, stores: Stores, key: str) -> None:
+    With a ``tenant``, it lists, counts and marks only that tenant's items.
+    """
+
+    def __init__(self, stores: Stores, key: str, tenant: str | None = None) -> None:
+        self._tenant = tenant
         self._stores = stores
         self._key = key
 
@@ -34,13 +39,14 @@ class PersonInbox:
             "unread" if unread else "archived" if archived else "current",
             limit=limit,
             cursor=cursor,
+            tenant=self._tenant,
         )
 
     def unread_count(self) -> int:
-        return self._stores.inbox.page(self._key, "unread", limit=0).unread
+        return self._stores.inbox.page(self._key, "unread", limit=0, tenant=self._tenant).unread
 
     def mark(self, ids: Iterable[str], *, archive: bool = False) -> int:
-        found = self._stores.inbox.runs_of(self._key, _possible_ids(ids))
+        found = self._stores.inbox.runs_of(self._key, _possible_ids(ids), self._tenant)
         return self._mark(found, archive=archive)
 
     def delete(self, ids: Iterable[str]) -> int:
@@ -54,7 +60,7 @@ class PersonInbox:
     def mark_all_read(self) -> int:
         total = 0
         while True:
-            found = self._stores.inbox.unread(self._key, _MARKED_AT_ONCE)
+            found = self._stores.inbox.unread(self._key, _MARKED_AT_ONCE, self._tenant)
             total += self._mark(found)
             if len(found) < _MARKED_AT_ONCE:
                 return total
@@ -82,8 +88,9 @@ class Inbox:
             page = inbox.list("u42")
             inbox.mark_read("u42", [item.id for item in page.items])
 
-    ``person`` is always the person's id; an inbox that has received nothing is empty. Methods raise
-    ``InvalidInput`` and ``Unavailable``, and can safely be repeated.
+    ``person`` is always the person's id; an inbox that has received nothing is empty. A ``tenant``
+    limits a method to that tenant's items. Methods raise ``InvalidInput`` and ``Unavailable``, and
+    can safely be repeated.
     """
 
     def __init__(self, settings: Settings) -> None:
@@ -97,16 +104,19 @@ class Inbox:
         limit: int = DEFAULT_PAGE_SIZE,
         unread: bool = False,
         archived: bool = False,
+        tenant: str | int | None = None,
     ) -> InboxPage:
         """Returns the newest items that are not archived, or only unread or archived ones.
 
         ``cursor`` is the ``next`` of the previous page.
         """
-        return self._of(person).page(cursor=cursor, limit=limit, unread=unread, archived=archived)
+        return self._of(person, tenant).page(
+            cursor=cursor, limit=limit, unread=unread, archived=archived
+        )
 
-    def unread_count(self, person: str | int) -> int:
+    def unread_count(self, person: str | int, *, tenant: str | int | None = None) -> int:
         """Returns the number of the person's unread items."""
-        return self._of(person).unread_count()
+        return self._of(person, tenant).unread_count()
 
     def mark_read(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and returns how many were unread. Unknown ids are ignored.
@@ -115,9 +125,9 @@ class Inbox:
         """
         return self._of(person).mark(ids)
 
-    def mark_all_read(self, person: str | int) -> int:
+    def mark_all_read(self, person: str | int, *, tenant: str | int | None = None) -> int:
         """Like ``mark_read``, for all of the person's items."""
-        return self._of(person).mark_all_read()
+        return self._of(person, tenant).mark_all_read()
 
     def archive(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
@@ -130,14 +140,14 @@ class Inbox:
         """
         return self._of(person).delete(ids)
 
-    def url(self, person: str | int) -> str:
+    def url(self, person: str | int, *, tenant: str | int | None = None) -> str:
         """Returns the URL at which the person's browser can use the inbox for a limited time.
 
         It needs no server. Raises ``ConfigError`` if ``[links]`` is not configured.
         """
         settings = self._stores.settings
         url = settings.links.inbox_url(
-            inbox_key(person), time.time() + settings.inbox.token_lifetime
+            inbox_key(person), time.time() + settings.inbox.token_lifetime, _tenant_id(tenant)
         )
         if url is None:
             raise ConfigError(["notify.toml: links.url: is required for the URL of an inbox"])
@@ -152,8 +162,15 @@ class Inbox:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _of(self, person: str | int) -> PersonInbox:
-        return PersonInbox(self._stores, inbox_key(person))
+    def _of(self, person: str | int, tenant: str | int | None = None) -> PersonInbox:
+        return PersonInbox(self._stores, inbox_key(person), _tenant_id(tenant))
+
+
+def _tenant_id(tenant: str | int | None) -> str | None:
+    try:
+        return None if tenant is None else read_tenant_id(tenant)
+    except InvalidNotification as error:
+        raise InvalidInput(str(error)) from None
 
 
 def inbox_key(person: str | int) -> str:

@@ -29,20 +29,28 @@ from notify.core.person import (
 from notify.core.preferences import CATEGORY_NAME
 from notify.core.recipient_syntax import trim
 from notify.core.runs import PERSON
+from notify.core.tenant import read_tenant_id
 from notify.core.times import read_time
 from notify.core.untrusted_json import read_json
 from notify.errors import InvalidNotification
-from notify.intake.person_changes import read_choices, read_device, read_fields, read_person_id
+from notify.intake.person_changes import (
+    read_choices,
+    read_device,
+    read_fields,
+    read_own_properties,
+    read_person_id,
+)
 from notify.ledger.consent.people import PersonUpdate
 from notify.operations.people.person_facts import person_facts
 from notify.operations.spreadsheets import id_cell, original_text, possible_texts, reversible_cell
 from notify.tables import NULLS, Columns, Notation, Table, TableRow, cell_text, plain_name
 
-COLUMNS: Final = ("id", "key", *PERSON_FIELDS, "devices", "preferences")
+COLUMNS: Final = ("id", "key", *PERSON_FIELDS, "devices", "preferences", "name", "properties")
 _OTHER_HEADINGS: Final = {
     "id": ("person", "person_id", "user_id"),
     "email": ("e_mail", "email_address", "e_mail_address", "e_mail_1_value"),
     "sms": ("phone", "phone_number", "mobile", "mobile_number", "mobile_phone_number"),
+    "name": ("full_name", "display_name"),
     "language": ("locale",),
     "zone": ("time_zone", "timezone"),
     "quiet": ("quiet_hours",),
@@ -55,6 +63,7 @@ _PREFERENCE: Final = "preference."
 _PREFERENCE_HEADING: Final = re.compile(
     r"preference(?:\.|\s*:\s*)([a-z0-9_-]{1,40}(?:\.[a-z*]{1,16})?)"
 )
+_PROPERTY: Final = "property."
 _RECIPIENTS: Final = {"id": PERSON} | {channel: channel for channel in ADDRESS_CHANNELS}
 _KEY: Final = re.compile("[0-9a-f]{32}")
 _SWITCHES: Final = {"on": True, "off": False}
@@ -68,8 +77,10 @@ def people_columns() -> Columns:
         key="id",
         key_holds="the people's ids",
         likely_keys=likely_headings(PERSON),
-        known=", ".join((*COLUMNS, "preference.CATEGORY", "preference.CATEGORY.CHANNEL")),
-        optional=("key", *PERSON_FIELDS, "devices"),
+        known=", ".join(
+            (*COLUMNS, "preference.CATEGORY", "preference.CATEGORY.CHANNEL", "property.NAME")
+        ),
+        optional=("key", *PERSON_FIELDS, "devices", "name", "properties"),
         also_key=ADDRESS_CHANNELS,
         # HubSpot has both, and the first is often a landline.
         superseded={"phone_number": "mobile_phone_number"},
@@ -77,6 +88,9 @@ def people_columns() -> Columns:
 
 
 def _column_of(heading: str) -> str | None:
+    prefix, dot, name = heading.partition(".")
+    if dot and plain_name(prefix) == "property":
+        return _PROPERTY + plain_name(name)
     found = _PREFERENCE_HEADING.fullmatch(trim(heading).lower())
     return _PREFERENCE + found[1] if found else _NAMES.get(plain_name(heading))
 
@@ -103,7 +117,7 @@ def _filled_cells(row: TableRow) -> dict[str, Any]:
         if name == "id":
             continue
         is_time = isinstance(cell, date | time | timedelta)
-        if (is_time or isinstance(cell, bool)) and not name.startswith(_PREFERENCE):
+        if (is_time or isinstance(cell, bool)) and not name.startswith((_PREFERENCE, _PROPERTY)):
             stored_as = "a date or time" if is_time else "true or false"
             raise InvalidNotification(name, f"is stored as {stored_as}; format its column as text")
         if isinstance(cell, list | dict):
@@ -122,7 +136,7 @@ def _is_empty(column: str, text: str) -> bool:
 def _update(row: TableRow, settings: Settings) -> PersonUpdate:
     cells = _filled_cells(row)
     id, key = _identity(row, cells.get("key"))
-    fields = {name: cells[name] for name in PERSON_FIELDS if cells.get(name)}
+    fields = {name: cells[name] for name in ("name", *PERSON_FIELDS) if cells.get(name)}
     for channel in ADDRESS_CHANNELS:
         check_single(channel, fields.get(channel), channel)
     if isinstance(fields.get("zone"), str):
@@ -130,7 +144,10 @@ def _update(row: TableRow, settings: Settings) -> PersonUpdate:
     if isinstance(fields.get("quiet"), str):
         fields["quiet"] = fields["quiet"].split(";")
     register, known_devices = _devices(cells.get("devices", []), settings)
-    if id is None and (fields or register or known_devices):
+    properties = read_own_properties(_parsed("properties", cells.get("properties", {})))
+    single = {n.removeprefix(_PROPERTY): cells[n] for n in cells if n.startswith(_PROPERTY)}
+    properties = read_own_properties(properties | single)
+    if id is None and (fields or properties or register or known_devices):
         raise InvalidNotification("id", "is missing")
     preferences = _parsed("preferences", cells.get("preferences", []))
     is_exported = isinstance(preferences, list)
@@ -144,6 +161,7 @@ def _update(row: TableRow, settings: Settings) -> PersonUpdate:
         id=id,
         action="import",
         fields=read_fields(fields, settings),
+        properties=properties,
         choices=choices,
         register=register,
         known_devices=known_devices,
@@ -220,7 +238,10 @@ def _exported_preference(item: Any) -> Preference:
             )
             if is_known and by.isprintable() and len(by) <= 64:
                 at = _exported_time("preferences", item.get("at"))
-                return Preference(category=name, channel=channel, enabled=enabled, at=at, by=by)
+                tenant = read_tenant_id(item["tenant"], "preferences") if "tenant" in item else None
+                return Preference(
+                    category=name, channel=channel, enabled=enabled, at=at, by=by, tenant=tenant
+                )
     raise InvalidNotification("preferences", _NOT_AS_EXPORTED)
 
 
@@ -242,14 +263,17 @@ def write_people(people: Iterable[Person], file: TextIO) -> int:
             (
                 id_cell(person.id or ""),
                 *map(reversible_cell, (person.key, *texts, "; ".join(person.quiet))),
-                *map(_json_cell, (facts["devices"], facts["preferences"])),
+                _json_cell(facts["devices"]),
+                _json_cell(facts["preferences"] + facts["tenant_preferences"]),
+                reversible_cell(person.name or ""),
+                _json_cell(facts["properties"]),
             )
         )
         count += 1
     return count
 
 
-def _json_cell(items: list[Mapping[str, Any]]) -> str:
+def _json_cell(items: list[Mapping[str, Any]] | Mapping[str, Any]) -> str:
     """Escapes, as JSON, the signs at which a spreadsheet might begin a new cell."""
     text = json.dumps(items, separators=(",", ":")) if items else ""
     return re.sub(r"[;|]|(?<=,)[ =+@-]", lambda found: f"\\u{ord(found[0]):04x}", text)

@@ -4,7 +4,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.person import Person
+from notify.core.person import Person, Preference
 from notify.recipients import hash_recipient, mask
 
 DEVICE_KEY_LENGTH: Final = 12
@@ -16,11 +16,18 @@ def device_key(address: str) -> str:
 
 
 def person_facts(person: Person, *, reveal: bool = False) -> dict[str, Any]:
-    """The person as commands and the API show them. Addresses are masked, unless ``reveal``."""
+    """The person as commands and the API show them.
+
+    Addresses, the name and the properties are masked, unless ``reveal``.
+    """
     shown = str if reveal else mask
     addresses = {channel: shown(address) for channel, address in person.addresses.items()}
     return {
         "id": person.id,
+        "name": person.name if reveal else person.name and f"{person.name[0]}***",
+        "properties": dict(person.properties)
+        if reveal
+        else dict.fromkeys(person.properties, "***"),
         **{channel: addresses.get(channel) for channel in ADDRESS_CHANNELS},
         "language": person.language,
         "zone": person.zone,
@@ -33,5 +40,11 @@ def person_facts(person: Person, *, reveal: bool = False) -> dict[str, Any]:
             }
             for each in person.devices
         ],
-        "preferences": [asdict(each) | {"at": each.at.isoformat()} for each in person.preferences],
+        "preferences": [*map(_preference_facts, person.preferences)],
+        "tenant_preferences": [*map(_preference_facts, person.tenant_preferences)],
     }
+
+
+def _preference_facts(preference: Preference) -> dict[str, Any]:
+    facts = asdict(preference) | {"at": preference.at.isoformat()}
+    return {name: value for name, value in facts.items() if value is not None}

@@ -44,7 +44,7 @@ class PeopleReport:
             "people": sum(each.exists for each in self.people),
             "addresses": sum(len(each.addresses) for each in self.people),
             "devices": sum(len(each.devices) for each in self.people),
-            "preferences": sum(len(each.preferences) for each in self.people),
+            "preferences": sum(len(each.all_preferences) for each in self.people),
             "sharing": len(self.sharing),
             "steps": len(self.steps),
             "digests": len(self.digests),

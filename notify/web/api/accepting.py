@@ -10,11 +10,12 @@ from notify.broker.publisher import publish_outcome
 from notify.config.api_keys import ApiKey
 from notify.core.attachments import Attachment
 from notify.core.notification import Notification
-from notify.errors import BrokerUnavailable, NotifyError, Unconfirmed
+from notify.errors import BrokerUnavailable, LedgerUnavailable, NotifyError, Unconfirmed
 from notify.intake import SendRequest
 from notify.intake.accepting import Submission, accept, submit
+from notify.intake.permissions import authorize_tenant
 from notify.ledger.admissions import Allowance
-from notify.schedules.once import read_send_at
+from notify.schedules.once import read_timing
 from notify.web.api.models import (
     AcceptedNotification,
     BatchAnswer,
@@ -37,8 +38,30 @@ def submit_new(
     # Empty tuples are the defaults, for which ``Notification`` skips its checks.
     values["cc"], values["bcc"] = tuple(new.cc), tuple(new.bcc)
     values["attachments"] = tuple(Attachment.from_dict(dict(each)) for each in new.attachments)
-    request = SendRequest(**values | {"send_at": read_send_at(new.send_at, new.zone)})
-    return submit(request, key, services.settings, services.templates, services.schedules, trace)
+    request = SendRequest(**values | read_timing(new.send_at, new.zone))
+    return submit_request(services, key, request, trace)
+
+
+def submit_request(
+    services: Services, key: ApiKey, request: SendRequest, trace: str | None
+) -> Submission:
+    """Like ``submit_new``. It blocks if the request names a tenant, which only Redis knows."""
+    stores = services.stores
+    submission = submit(
+        request, key, services.settings, services.templates, services.schedules, trace
+    )
+    run = submission.notification
+    if run and run.tenant and submission.error is None and not key.test:
+        try:
+            if not stores.admissions.available:
+                raise LedgerUnavailable("Redis is not available, so the tenant is not known")
+            tenant = stores.tenants.get(run.tenant)
+            if not tenant.stored and stores.ledger.consent.state().waiting:
+                raise LedgerUnavailable("Redis has lost tenants, and is not restored yet")
+            authorize_tenant(run, tenant, key)
+        except NotifyError as error:
+            submission.error = error.with_id(run.id)
+    return submission
 
 
 def accept_all(

@@ -9,6 +9,7 @@ from notify.web.api import (
     alertmanager,
     browser_scripts,
     callback_schema,
+    categories,
     docs,
     inbox,
     inbox_events,
@@ -18,6 +19,7 @@ from notify.web.api import (
     sending,
     suppressions,
     templates,
+    tenants,
     tracking,
 )
 from notify.web.api.grouping import GroupCommit
@@ -63,6 +65,8 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(templates.router)
     app.include_router(suppressions.router)
     app.include_router(people.router)
+    app.include_router(categories.router)
+    app.include_router(tenants.router)
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())

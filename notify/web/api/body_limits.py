@@ -9,7 +9,12 @@ from notify.web.api.alert_texts import MAX_ALERTS, AlertGroup
 from notify.web.api.bodies import BodyLimits, RowLimits
 from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRead
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
-from notify.web.api.people_models import PreferenceChanges
+from notify.web.api.people_models import (
+    PersonChanges,
+    PersonFields,
+    PreferenceChanges,
+    TenantFields,
+)
 
 MAX_BODY: Final = 10_000_000
 RECEIPT_LIMITS: Final = BodyLimits(size=1_000_000, values=200_000)
@@ -34,7 +39,8 @@ def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
         rows = RowLimits(field="alerts", count=MAX_ALERTS, each=_notification_limits(settings))
         return BodyLimits(size=MAX_BODY, values=_ALERT_VALUES, rows=rows)
     with_lists = (PreferenceChanges, ItemsToRead, ItemsToArchive, ItemsToDelete)
-    return _SMALL_LISTS if model in with_lists else _SMALL
+    with_maps = (PersonFields, PersonChanges, TenantFields)
+    return _SMALL_LISTS if model in (*with_lists, *with_maps) else _SMALL
 
 
 def _notification_limits(settings: Settings) -> BodyLimits:

@@ -27,7 +27,9 @@ from notify.web.api.inbox_models import (
     ItemsToArchive,
     ItemsToDelete,
     ItemsToRead,
+    KeyedInboxQuery,
 )
+from notify.web.api.inputs import TenantId
 from notify.web.api.person_paths import PersonId
 from notify.web.api.problems import ProblemError, documented
 from notify.web.services import ArchiveSlot, Services, ServicesDep
@@ -46,6 +48,7 @@ _READ_PROBLEMS: Final = ("not-found", "misconfigured", "archive-unavailable")
 _CHANGE_PROBLEMS: Final = documented([*BODY_PROBLEMS, *_READ_PROBLEMS, "ledger-unavailable"])
 
 _Query = Annotated[InboxQuery, Query()]
+_Tenant = Annotated[TenantId | None, Query(description="Marks and counts only its items.")]
 _KnownTags = Annotated[
     str | None,
     Header(alias="If-None-Match", description="The `ETag` of an earlier response to this request."),
@@ -109,30 +112,39 @@ router = APIRouter(
 )
 def list_inbox(
     id: PersonId,
-    query: _Query,
+    query: Annotated[KeyedInboxQuery, Query()],
     key: PeopleKey,
     services: ServicesDep,
     known_tags: _KnownTags = None,
 ) -> Response:
     """Lists a person's items from all applications, and counts the unread ones."""
-    inbox = PersonInbox(services.stores, person_key(id))
-    return _listing(InboxPage() if key.isolated else inbox.page(**dict(query)), known_tags)
+    inbox = PersonInbox(services.stores, person_key(id), query.tenant)
+    wanted = query.model_dump(exclude={"tenant"})
+    return _listing(InboxPage() if key.isolated else inbox.page(**wanted), known_tags)
 
 
 @router.post("/read", response_description="The items are read.", responses=_CHANGE_PROBLEMS)
 def mark_inbox_read(
-    id: PersonId, request: ItemsToRead, key: PeopleKey, services: ServicesDep
+    id: PersonId,
+    request: ItemsToRead,
+    key: PeopleKey,
+    services: ServicesDep,
+    tenant: _Tenant = None,
 ) -> InboxChange:
     """Marks some or all items as read. A workflow that waits for one of them to be read ends."""
-    return _mark_with_key(services, key, id, request.ids)
+    return _mark_with_key(services, key, id, tenant, request.ids)
 
 
 @router.post("/archive", response_description="The items are archived.", responses=_CHANGE_PROBLEMS)
 def archive_inbox_items(
-    id: PersonId, request: ItemsToArchive, key: PeopleKey, services: ServicesDep
+    id: PersonId,
+    request: ItemsToArchive,
+    key: PeopleKey,
+    services: ServicesDep,
+    tenant: _Tenant = None,
 ) -> InboxChange:
     """Marks items as read, and moves them to the archived list."""
-    return _mark_with_key(services, key, id, request.ids, archive=True)
+    return _mark_with_key(services, key, id, tenant, request.ids, archive=True)
 
 
 @router.post("/delete", response_description="The items are deleted.", responses=_CHANGE_PROBLEMS)
@@ -150,9 +162,15 @@ def delete_inbox_items(
 
 
 def _mark_with_key(
-    services: Services, key: ApiKey, person: str, ids: list[str] | None, *, archive: bool = False
+    services: Services,
+    key: ApiKey,
+    person: str,
+    tenant: str | None,
+    ids: list[str] | None,
+    *,
+    archive: bool = False,
 ) -> InboxChange:
-    inbox = PersonInbox(services.stores, person_key(person))
+    inbox = PersonInbox(services.stores, person_key(person), tenant)
     if key.test:
         return InboxChange(changed=0, unread=0 if key.isolated else inbox.unread_count())
     if ids is not None:  # as everywhere, an application may leave its own name out of an id
@@ -199,7 +217,7 @@ class LinkRoute(GuardedRoute):
 
 
 async def _inbox_of_link(request: Request, services: ServicesDep) -> PersonInbox:
-    return PersonInbox(services.stores, request.auth.person)
+    return PersonInbox(services.stores, request.auth.person, request.auth.tenant)
 
 
 _OwnInbox = Annotated[PersonInbox, Depends(_inbox_of_link)]

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Self
 from pydantic import BeforeValidator, ConfigDict, Field, StrictBool, model_validator
 
 from notify.core.inbox import DEFAULT_PAGE_SIZE, MAX_PAGE_SIZE
-from notify.web.api.inputs import as_list, integer_as_text
+from notify.web.api.inputs import TenantId, as_list, integer_as_text
 from notify.web.api.models import _Answer, _at_most, _Request
 
 _Ids = Annotated[
@@ -28,6 +28,11 @@ class InboxQuery(_Request):
     """Lists the archived items, which are otherwise left out."""
 
 
+class KeyedInboxQuery(InboxQuery):
+    tenant: TenantId | None = None
+    """Lists and counts only this tenant's items."""
+
+
 class ListedItem(_Answer):
     """A notification in an inbox. Its title and body are plain text, never HTML."""
 
@@ -43,6 +48,7 @@ class ListedItem(_Answer):
     """A URL or a path. It never has a scheme that runs a script."""
     data: Any
     category: str | None
+    tenant: str | None
     read_at: datetime | None
     archived_at: datetime | None
 

@@ -14,6 +14,8 @@ from pydantic import (
 )
 
 from notify.core.channels import PERSON_ID, recipient_kind
+from notify.core.tenant import read_tenant_id
+from notify.errors import InvalidNotification
 
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 
@@ -77,6 +79,14 @@ def _time_or_date(value: Any, validate: ValidatorFunctionWrapHandler) -> Any:
         ) from None
 
 
+def _tenant_id(value: Any) -> str:
+    try:
+        return read_tenant_id(value)
+    except InvalidNotification as error:
+        raise ValueError(error.problem) from None
+
+
+TenantId = Annotated[str, BeforeValidator(_tenant_id)]
 RecipientText = Annotated[str, BeforeValidator(_person_id_as_text)]
 """It must follow the field ``channel``."""
 IsoTime = Annotated[datetime, BeforeValidator(_from_iso)]

@@ -2,13 +2,15 @@
 
 import time
 from datetime import UTC, datetime
+from typing import Annotated
 
-from fastapi import APIRouter, Response
+from fastapi import APIRouter, Query, Response
 from pydantic import BaseModel, ConfigDict
 
 from notify.config.links import TEST_PERSON
 from notify.core.person import person_key
 from notify.web.api.access import KeyedRoute, PeopleKey
+from notify.web.api.inputs import TenantId
 from notify.web.api.person_paths import PersonId
 from notify.web.api.problems import ProblemError, documented
 from notify.web.services import ServicesDep
@@ -30,12 +32,18 @@ class PersonLinks(BaseModel):
 
 @router.post("/links", response_description="The links.", responses=documented(["misconfigured"]))
 async def create_links(
-    id: PersonId, key: PeopleKey, services: ServicesDep, response: Response
+    id: PersonId,
+    key: PeopleKey,
+    services: ServicesDep,
+    response: Response,
+    tenant: Annotated[
+        TenantId | None, Query(description="Binds both links to this tenant.")
+    ] = None,
 ) -> PersonLinks:
     """Returns a person's links. The person need not be stored, and nothing is changed."""
     settings = services.settings
     person = TEST_PERSON if key.test or key.isolated else person_key(id)
-    preferences_url = settings.links.preferences_url(person)
+    preferences_url = settings.links.preferences_url(person, tenant=tenant)
     if preferences_url is None:
         raise ProblemError("misconfigured", "Links need the table [links] in notify.toml")
     response.headers["Cache-Control"] = "no-store"
@@ -44,6 +52,6 @@ async def create_links(
     expiry = int(time.time() + settings.inbox.token_lifetime)
     return PersonLinks(
         preferences_url=preferences_url,
-        inbox_url=settings.links.inbox_url(person, expiry),
+        inbox_url=settings.links.inbox_url(person, expiry, tenant),
         inbox_expires_at=datetime.fromtimestamp(expiry, UTC),
     )

@@ -2,7 +2,7 @@
 
 from datetime import datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Self
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, SkipValidation, model_validator
 
@@ -14,9 +14,11 @@ from notify.core.notification import MAX_LABELS
 from notify.core.provider_templates import MAX_PROVIDER_VARIABLES
 from notify.core.receipts import ReceiptState
 from notify.core.record import State
+from notify.core.runs import TENANT_LABEL
 from notify.web.api.inputs import (
     IsoTime,
     RecipientText,
+    TenantId,
     TimeOrDate,
     as_list,
     empty_as_map,
@@ -170,7 +172,7 @@ class NewNotification(_Request):
     """The JSON that a webhook posts, or a JSON object for the app that receives a push
     notification. A push notification's content may have about 3,900 bytes in all."""
     collapse_key: str | None = None
-    """For push: the notification replaces an earlier one with the same key."""
+    """For push, and a run's push: the notification replaces an earlier one with the same key."""
     template: str | None = None
     """The name of a template, instead of `subject`, `body`, `html`, `link` and `data`."""
     variables: Variables = Field(default_factory=dict)
@@ -184,6 +186,9 @@ class NewNotification(_Request):
         " `language`, `zone` or\n`quiet`, which replace the person's stored ones for this"
         " notification. Needs the scope\n`people`.",
     )
+    tenant: TenantId | None = Field(default=None, examples=["acme"])
+    """For the channel `person`: a stored tenant, which gives the run its branding, its sender and
+    its default preferences."""
     provider_template: Annotated[str | None, BeforeValidator(integer_as_text)] = None
     """For an SMS: a template that is stored at the provider, by its id there or by a name from the
     provider's configuration. `body` is then optional, and is sent by providers that lack it."""
@@ -214,7 +219,8 @@ class NewNotification(_Request):
     """It is never sent after this time, which needs an offset."""
     send_at: IsoTime | None = None
     """When to send it: with an offset, or as a local time of `zone`."""
-    zone: str | None = Field(default=None, examples=["Europe/Berlin"])
+    zone: str | None = Field(default=None, examples=["Europe/Berlin", "person"])
+    """A time zone. For a run, `person` stands for the zone that the person has when it is due."""
     callback: str | None = None
     """The key's callback, which is the default, or the one that is named like the application."""
 
@@ -281,6 +287,12 @@ class NotificationSummary(_Answer):
     """Set while the notification is scheduled."""
     run: str | None = None
     """The id of the run that has produced this message."""
+    tenant: str | None = None
+
+    @model_validator(mode="after")
+    def _take_from_labels(self) -> Self:
+        self.tenant = (self.labels or {}).get(TENANT_LABEL)
+        return self
 
 
 class AttemptSummary(_Answer):
@@ -340,7 +352,7 @@ class RunEventSummary(_Answer):
 class WaitSummary(_Answer):
     """What a notification waits for."""
 
-    reason: str = Field(examples=["retry", "quiet_hours", "digest", "step"])
+    reason: str = Field(examples=["retry", "quiet_hours", "digest", "step", "send_at"])
     """Later versions may add reasons."""
     text: str = Field(examples=["held for quiet hours until 07:00 Europe/Berlin"])
     until: datetime | None = None
@@ -391,6 +403,7 @@ class ListQuery(_PageRequest):
     """Repeat the parameter to list notifications in any of several states."""
     channel: Channel | None = None
     template: str | None = None
+    tenant: TenantId | None = None
     label: list[str] = Field(default_factory=list, max_length=MAX_LABELS)
     """`NAME=VALUE`. The parameter `label.NAME` does the same."""
     since: TimeOrDate | None = None

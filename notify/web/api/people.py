@@ -11,8 +11,10 @@ from notify.intake.person_changes import read_choices
 from notify.operations.people.directory import People
 from notify.operations.people.person_facts import person_facts
 from notify.web.api.access import BODY_PROBLEMS, PeopleKey, require_scope
+from notify.web.api.inputs import TenantId
 from notify.web.api.people_models import (
     DeviceAddress,
+    PersonChanges,
     PersonFields,
     PreferenceChanges,
     StoredPerson,
@@ -26,7 +28,7 @@ router = APIRouter(prefix="/v1/people/{id}", tags=["people"], route_class=Person
 _CHANGE_PROBLEMS: Final = documented([*BODY_PROBLEMS, "ledger-unavailable"])
 
 
-def _people(key: ApiKey, services: Services) -> People:
+def people_of(key: ApiKey, services: Services) -> People:
     dry_run = key.test or key.isolated
     return People(services.settings, by=f"api:{key.name}", stores=services.stores, dry_run=dry_run)
 
@@ -40,7 +42,15 @@ def put_person(
     id: PersonId, request: PersonFields, key: PeopleKey, services: ServicesDep
 ) -> StoredPerson:
     """Stores a person, or replaces their fields. Preferences and devices stay as they are."""
-    return _shown(_people(key, services).put(id, **request.model_dump()))
+    return _shown(people_of(key, services).put(id, **request.model_dump(exclude_unset=True)))
+
+
+@router.patch("", response_description="The person is stored.", responses=_CHANGE_PROBLEMS)
+def change_person(
+    id: PersonId, request: PersonChanges, key: PeopleKey, services: ServicesDep
+) -> StoredPerson:
+    """Changes only the given fields and properties, also of a person who is not stored yet."""
+    return _shown(people_of(key, services).update(id, **request.model_dump(exclude_unset=True)))
 
 
 @router.get(
@@ -53,14 +63,14 @@ def get_person(
     key: PeopleKey,
     services: ServicesDep,
     reveal: Annotated[
-        bool, Query(description="Unmasks the addresses. Audit-logged; needs scope reveal.")
+        bool, Query(description="Unmasks the personal data. Audit-logged; needs scope reveal.")
     ] = False,
 ) -> StoredPerson:
     """Returns a person's addresses, devices and preferences."""
     if reveal:
         require_scope(key, "reveal")
     try:
-        person = _people(key, services).get(id)
+        person = people_of(key, services).get(id)
     except NotFound:
         raise ProblemError("not-found", "No person is stored under this id") from None
     if reveal:
@@ -82,12 +92,18 @@ def erase_person(id: PersonId, key: PeopleKey, services: ServicesDep) -> None:
     Notifications that still wait for the person are dropped. What was sent directly to a webhook's
     URL, or to an address that another stored person has too, is left. Opt-outs stay, as hashes.
     """
-    _people(key, services).erase(id)
+    people_of(key, services).erase(id)
 
 
 @router.patch("/preferences", response_description="The person.", responses=_CHANGE_PROBLEMS)
 def change_preferences(
-    id: PersonId, request: PreferenceChanges, key: PeopleKey, services: ServicesDep
+    id: PersonId,
+    request: PreferenceChanges,
+    key: PeopleKey,
+    services: ServicesDep,
+    tenant: Annotated[
+        TenantId | None, Query(description="Changes them only for this tenant.")
+    ] = None,
 ) -> StoredPerson:
     """Changes the given preferences, also for a person who is not stored yet."""
     for category, channels in request.root.items():
@@ -96,7 +112,7 @@ def change_preferences(
         except InvalidNotification as error:
             # The body is the preferences, so the pointer begins with the category.
             raise InvalidNotification(category.replace(".", " "), error.problem) from None
-    return _shown(_people(key, services).set_preferences(id, request.root))
+    return _shown(people_of(key, services).set_preferences(id, request.root, tenant=tenant))
 
 
 @router.post("/devices", response_description="The person.", responses=_CHANGE_PROBLEMS)
@@ -108,7 +124,7 @@ def add_device(
     This ends the token's suppression, and takes the device from any other person. A device that is
     not renewed for 270 days is dropped.
     """
-    return _shown(_people(key, services).add_device(id, request.address))
+    return _shown(people_of(key, services).add_device(id, request.address))
 
 
 @router.delete(
@@ -122,4 +138,4 @@ def remove_device(
 ) -> None:
     """Removes a device, as when the person signs out. Its address is in the body, not in the path,
     because proxies log paths."""
-    _people(key, services).remove_device(id, request.address)
+    people_of(key, services).remove_device(id, request.address)

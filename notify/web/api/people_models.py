@@ -1,7 +1,7 @@
 """The JSON of ``/v1/people``. The docstrings here are those of the OpenAPI document."""
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 from pydantic import BeforeValidator, Field, RootModel, StrictBool, create_model
 
@@ -30,9 +30,23 @@ else:
     )
 
 
-class PersonFields(_GivenAddresses):
-    """A field that is left out, null or empty is removed."""
+def _list_as_map(value: Any) -> Any:
+    """Unlike ``empty_as_map``, it keeps null apart from an empty map."""
+    return {} if value == [] else value
 
+
+_Properties = Annotated[dict[str, Any] | None, BeforeValidator(_list_as_map)]
+
+
+class PersonFields(_GivenAddresses):
+    """A field that is null or empty is removed. So is one that is left out, except for `name` and
+    `properties`."""
+
+    name: str | None = Field(default=None, examples=["Ada Lovelace"])
+    """Up to 128 characters, which templates use as `person.name`."""
+    properties: _Properties = Field(default=None, examples=[{"plan": "pro"}])
+    """Up to 20 numbers, booleans or texts of 256 characters, which templates use as
+    `person.properties.NAME`."""
     language: str | None = Field(default=None, examples=["pt-BR"])
     zone: str | None = Field(default=None, examples=["Europe/Berlin"])
     quiet: Annotated[list[str], BeforeValidator(as_list)] | None = Field(
@@ -41,12 +55,34 @@ class PersonFields(_GivenAddresses):
     """Quiet hours in the person's zone. They replace those of a workflow."""
 
 
+class PersonChanges(PersonFields):
+    """A field or a property that is null or empty is removed. Those that are left out stay."""
+
+
 _Choices = Annotated[dict[str, StrictBool | None], BeforeValidator(empty_as_map)]
 
 
 class PreferenceChanges(RootModel[Annotated[dict[str, _Choices], BeforeValidator(empty_as_map)]]):
     """By category and channel, as in `{"news": {"email": false}}`. The channel `*` stands for the
     whole category, and null returns to the category's default."""
+
+
+class TenantFields(_Request):
+    """A field that is left out, null or empty is removed."""
+
+    name: str | None = Field(default=None, examples=["Acme"])
+    logo_url: str | None = Field(default=None, examples=["https://example.com/acme.png"])
+    color: str | None = Field(default=None, examples=["#3049bd"])
+    properties: _Properties = Field(default=None, examples=[{"plan": "pro"}])
+    """Like a person's. Templates use them as `tenant.properties.NAME`."""
+    sender: str | None = Field(default=None, examples=["Acme <acme@example.com>"])
+    """The From address of its emails. Both the key and the configuration must allow it."""
+    reply_to: str | None = None
+    preferences: Annotated[dict[str, _Choices], BeforeValidator(empty_as_map)] = Field(
+        default_factory=dict, examples=[{"news": {"*": False}}]
+    )
+    """What is off until a person chooses, by category and channel. True only exempts a channel from
+    the category's `*`: it never switches anything on."""
 
 
 class DeviceAddress(_Request):
@@ -70,12 +106,19 @@ class StoredPreference(_Answer):
     by: str
 
 
-class StoredPerson(_StoredAddresses):
-    """Addresses are masked."""
+class StoredTenantPreference(StoredPreference):
+    tenant: str
 
+
+class StoredPerson(_StoredAddresses):
+    """Addresses, the name and the properties are masked."""
+
+    name: str | None
+    properties: dict[str, str | bool | int | float]
     language: str | None
     zone: str | None
     quiet: list[str]
     devices: list[StoredDevice]
     """Without the devices whose token is dead."""
     preferences: list[StoredPreference]
+    tenant_preferences: list[StoredTenantPreference]

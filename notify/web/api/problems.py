@@ -137,7 +137,8 @@ PROBLEM_TYPES: Final = {
     "ledger-unavailable": ProblemType(
         503,
         "Redis cannot serve the request",
-        "Retry later with the same id; that is safe. Sending without send_at still works.",
+        "Retry later with the same id; that is safe. Sending without send_at or a tenant still"
+        " works.",
         "redis-down",
     ),
     "archive-unavailable": ProblemType(

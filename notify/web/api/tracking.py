@@ -12,6 +12,7 @@ from notify.config.api_keys import ApiKey
 from notify.core.notification import MAX_LABELS
 from notify.core.outcomes import Reason
 from notify.core.record import State
+from notify.core.runs import TENANT_LABEL
 from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
@@ -83,7 +84,7 @@ def list_notifications(
         key,
         state=[State(each) for each in query.state] or None,
         labels=_wanted_labels(query, request),
-        **query.model_dump(exclude={"state", "label"}),
+        **query.model_dump(exclude={"state", "label", "tenant"}),
     )
 
 
@@ -94,6 +95,7 @@ def _wanted_labels(query: ListQuery, request: Request) -> dict[str, str]:
             pairs.append(f"{name.removeprefix(_LABEL)}={value}")
     if len(pairs) > MAX_LABELS or not all("=" in pair for pair in pairs):
         raise InvalidInput(f"label: must be NAME=VALUE, at most {MAX_LABELS} times")
+    pairs += [f"{TENANT_LABEL}={query.tenant}"] if query.tenant else []
     labels = dict(pair.split("=", 1) for pair in pairs)
     if len(labels) < len(set(pairs)):
         raise InvalidInput("label: must have only one value for each name")
@@ -230,7 +232,9 @@ def _status(story: Story) -> NotificationStatus:
         if record and record.state in DEAD_STATES and story.state in DEAD_STATES:
             facts["reason"] = record.reason
     elif story.scheduled and not ledger:
-        facts = {"send_at": story.scheduled["at"]}
+        facts = {}
+    if story.scheduled and not ledger:  # a time in the person's zone is not in the note
+        facts["send_at"] = story.scheduled["at"]
     facts |= {"generation": story.generation, **asdict(story.details)}
 
     attempts = [{name: value for name, value in each.items() if value} for each in story.attempts]

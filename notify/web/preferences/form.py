@@ -1,36 +1,53 @@
 """The page's form: which boxes it shows, and what a submitted form changes. Pure."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from notify.config.categories import Category
+from notify.config.categories import Category, ChoiceSource, effective_choice
 from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
+from notify.core.tenant import Tenant
 from notify.ledger.consent.people import Choices
+from notify.operations.people.preferences import can_be_reached
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Section:
-    """One category. ``boxes`` says for each of its channels whether it is on."""
+    """One category. ``boxes`` says for each of the person's channels whether it is on.
+
+    On a tenant's page, the ``locked`` ones are off for all tenants, which no choice here can undo.
+    """
 
     name: str
     category: Category
     boxes: Mapping[str, bool]
+    locked: Collection[str] = ()
+    is_on: bool = True
+    """Whether anything of the category may still reach the person."""
 
 
 def sections(
-    categories: Mapping[str, Category], channels: Mapping[str, Sequence[str]], person: Person
+    categories: Mapping[str, Category],
+    channels: Mapping[str, Sequence[str]],
+    person: Person,
+    tenant: Tenant | None = None,
 ) -> list[Section]:
-    """``channels`` lists the channels to offer for each category."""
+    """``channels`` lists the channels that each category uses."""
 
-    def is_on(name: str, channel: str) -> bool:
-        chosen = person.preference(name, channel)
-        return categories[name].allows(channel, chosen.enabled if chosen else None)
+    def section(name: str, category: Category) -> Section:
+        choices = {c: effective_choice(category, name, c, person, tenant) for c in channels[name]}
+        boxes = {c: each.enabled for c, each in choices.items() if can_be_reached(person, c)}
+        off = (c for c, on in boxes.items() if not on and choices[c].source is ChoiceSource.PERSON)
+        return Section(
+            name=name,
+            category=category,
+            boxes=boxes,
+            locked=[*off] if tenant else (),
+            # A run's ``to`` may reach the person on a channel for which nothing is stored.
+            is_on=any(boxes.values() if boxes else (each.enabled for each in choices.values())),
+        )
 
-    return [
-        Section(name=name, category=each, boxes={c: is_on(name, c) for c in channels[name]})
-        for name, each in categories.items()
-    ]
+    return [section(name, each) for name, each in categories.items()]
 
 
 def changes(categories: Mapping[str, Category], form: Mapping[str, object]) -> Choices:

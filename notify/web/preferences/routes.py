@@ -4,17 +4,12 @@
 because emails are forwarded.
 """
 
-import hashlib
 import logging
 import math
 import re
 import time
-from base64 import b64encode
-from collections import defaultdict
 from collections.abc import Mapping
-from contextlib import suppress
-from importlib.resources import files
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from fastapi import APIRouter, Request, Response
 from fastapi.concurrency import run_in_threadpool
@@ -23,11 +18,13 @@ from jinja2 import Environment, PackageLoader
 from markupsafe import Markup
 
 from notify.config.links import LINKS_PATH, TEST_PERSON, Link
-from notify.core.channels import PREFERENCE_CHANNELS
 from notify.core.person import ALL_CHANNELS, Person
-from notify.errors import ConfigError, InvalidNotification, LedgerUnavailable
+from notify.core.tenant import Tenant
+from notify.errors import LedgerUnavailable
 from notify.ledger.consent.people import Choices
+from notify.operations.people.preferences import offered_channels
 from notify.telemetry.logs import recurring
+from notify.web.preferences.branding import Branding
 from notify.web.preferences.form import changes, sections
 from notify.web.preferences.translation import translate
 from notify.web.services import Services, ServicesDep
@@ -39,15 +36,9 @@ _BY_PAGE: Final = "recipient (preference page)"
 _BY_ONE_CLICK: Final = "recipient (one-click unsubscribe)"
 _MAX_FIELDS: Final = 4000
 _OPT_INS_PER_HOUR: Final = 30
-_STYLE: Final = (files(__package__) / "page.css").read_text(encoding="utf-8")
 # Some mail clients send this without the content type of a form, or with a line break.
 _ONE_CLICK: Final = re.compile(rb"\s*List-Unsubscribe=One-Click\s*", re.IGNORECASE)
-_STYLE_HASH: Final = b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
 _HEADERS: Final = {
-    "Content-Security-Policy": (
-        f"default-src 'none'; style-src 'sha256-{_STYLE_HASH}'; img-src data:; form-action 'self';"
-        " base-uri 'none'; frame-ancestors 'none'"
-    ),
     # The URL is a secret.
     "Cache-Control": "no-store",
     "Referrer-Policy": "no-referrer",
@@ -57,7 +48,14 @@ _HEADERS: Final = {
 _PAGES: Final = Environment(
     loader=PackageLoader(__package__, "."), autoescape=True, trim_blocks=True, lstrip_blocks=True
 )
-_PAGES.tests["any"] = any
+
+
+class _Change(NamedTuple):
+    """What a form asks for. Without a ``tenant``, the choices apply to all."""
+
+    choices: Choices
+    by: str
+    tenant: str | None
 
 
 @router.api_route("/{token}", methods=["GET", "HEAD", "POST"])
@@ -85,43 +83,50 @@ async def preference_page(token: str, request: Request, services: ServicesDep) -
         return response
 
 
-def _requested_change(
-    form: Mapping[str, object], link: Link, services: Services
-) -> tuple[Choices, str] | None:
-    """Returns the choices and their author, or None if the form asks for nothing that we know."""
+def _requested_change(form: Mapping[str, object], link: Link, services: Services) -> _Change | None:
+    """Returns None if the form asks for nothing that we know."""
     if form.get("action") == "save":
-        return changes(services.settings.categories, form), _BY_PAGE
+        return _Change(changes(services.settings.categories, form), _BY_PAGE, link.tenant)
     if link.category is None:
         return None
     # All channels, or a workflow would fall back from the unsubscribed email to SMS. It is stored
     # even if the category is unknown, as it is while its file has an error.
     whole_category = {link.category: {ALL_CHANNELS: False}}
     if str(form.get("List-Unsubscribe")).strip() == "One-Click":
-        return whole_category, _BY_ONE_CLICK
-    return (whole_category, _BY_PAGE) if form.get("action") == "unsubscribe" else None
+        return _Change(whole_category, _BY_ONE_CLICK, link.tenant)
+    if form.get("action") == "unsubscribe":
+        return _Change(whole_category, _BY_PAGE, link.tenant)
+    return _Change(whole_category, _BY_PAGE, None) if form.get("action") == "for all" else None
 
 
-def _respond(
-    request: Request, services: Services, link: Link, change: tuple[Choices, str] | None
-) -> Response:
-    people, (choices, by) = services.stores.people, change or ({}, "")
+def _respond(request: Request, services: Services, link: Link, change: _Change | None) -> Response:
+    settings, people = services.settings, services.stores.people
+    choices, by, for_tenant = change or _Change({}, "", None)
     wait = _wait_before_opting_in(services, link, choices)
     if wait:
         choices = _only_opt_outs(choices)
     if choices and link.person != TEST_PERSON:
-        person = people.set_preferences(link.person, choices, by=by)
+        person = people.set_preferences(link.person, choices, by=by, tenant=for_tenant)
     else:
         person = people.get_by_key(link.person)
+    tenant = services.stores.tenants.get(link.tenant) if link.tenant else None
     if wait:
-        response = _render(request, services, 429, person, problem="unavailable")
+        response = _render(request, services, 429, person, tenant, problem="unavailable")
         response.headers["Retry-After"] = str(math.ceil(wait))
         return response
-    shown = sections(services.settings.categories, _offered_channels(services), person)
+    shown = sections(
+        settings.categories, offered_channels(settings, services.templates), person, tenant
+    )
     optional = (each for each in shown if not each.category.required)
     linked = next((each for each in optional if each.name == link.category), None)
-    return _render(
-        request, services, 200, person, sections=shown, linked=linked, saved=bool(change)
-    )
+    values: dict[str, Any] = {"sections": shown, "linked": linked, "saved": bool(change)}
+    if tenant:
+        # Relative, so that it works behind any proxy that this page works behind.
+        general = settings.links.preferences_url(link.person) or ""
+        values["general"] = general.rpartition("/")[2]
+        everywhere = linked and person.preference(linked.name, ALL_CHANNELS)
+        values["off_for_all"] = bool(everywhere and not everywhere.enabled)
+    return _render(request, services, 200, person, tenant, **values)
 
 
 def _wait_before_opting_in(services: Services, link: Link, choices: Choices) -> float:
@@ -145,23 +150,13 @@ def _only_opt_outs(choices: Choices) -> Choices:
     return {category: channels for category, channels in off.items() if channels}
 
 
-def _offered_channels(services: Services) -> dict[str, list[str]]:
-    """The channels that each category's workflows use. Without any, those of the site."""
-    settings, templates = services.settings, services.templates
-    used = defaultdict[str, set[str]](set)
-    for name in templates.names():
-        with suppress(ConfigError, InvalidNotification):
-            if workflow := templates.get(name).workflow:
-                used[workflow.category].update(workflow.channels)
-    usual = settings.channels.keys() - {"webhook"}
-    return {
-        name: [each for each in PREFERENCE_CHANNELS if each in (used[name] or usual)]
-        for name in settings.categories
-    }
-
-
 def _render(
-    request: Request, services: Services, status: int, person: Person | None = None, **values: Any
+    request: Request,
+    services: Services,
+    status: int,
+    person: Person | None = None,
+    tenant: Tenant | None = None,
+    **values: Any,
 ) -> Response:
     translation = translate(
         services.settings.links.page,
@@ -169,5 +164,7 @@ def _render(
         request.headers.get("accept-language", ""),
     )
     page = _PAGES.get_template("page.html")
-    text = page.render(translation=translation, style=Markup(_STYLE), **values)
-    return HTMLResponse(text, status, _HEADERS)
+    brand = Branding.of(services.settings.links, tenant)
+    text = page.render(translation=translation, brand=brand, style=Markup(brand.style), **values)
+    policy = {"Content-Security-Policy": brand.content_security_policy}
+    return HTMLResponse(text, status, _HEADERS | policy)

@@ -10,6 +10,7 @@ from typing import Final
 
 from notify.config.preference_page import PageTexts
 from notify.core.channels import PREFERENCE_CHANNELS, channel_title
+from notify.operations.people.preferences import translated
 from notify.templates.formats import text_direction
 from notify.templates.languages import fallbacks, matches, read_language
 
@@ -34,7 +35,7 @@ class Translation:
 
     def choose(self, by_language: Mapping[str, str]) -> str:
         """Returns the best translation of a category's text, or else its first."""
-        return by_language[_best(self.wanted, by_language) or next(iter(by_language))]
+        return translated(by_language, self.wanted)
 
 
 def translate(

@@ -98,7 +98,7 @@ def _person(stage: Stage) -> dict[str, float]:
     with People(settings) as people:
         for number in range(count):
             addresses = {"email": f"u{number}@example.com", "sms": f"+49170{number:07}"}
-            people.put(f"u{number}", **addresses, language="de", zone="Europe/Berlin")
+            people.update(f"u{number}", **addresses, language="de", zone="Europe/Berlin")
     stage.redis.delete(log_key(settings.redis.prefix))  # as the archiver would
     return {"Person, Redis": (_memory(stage) - before) / count}
 

@@ -259,7 +259,11 @@ export interface paths {
         delete: operations["erase_person"];
         options?: never;
         head?: never;
-        patch?: never;
+        /**
+         * Change Person
+         * @description Changes only the given fields and properties, also of a person who is not stored yet.
+         */
+        patch: operations["change_person"];
         trace?: never;
     };
     "/v1/people/{id}/preferences": {
@@ -269,7 +273,13 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        get?: never;
+        /**
+         * Get Preferences
+         * @description Returns a person's effective preferences, also for somebody who is not stored.
+         *
+         *     The texts are in the person's language, unless `language` is given.
+         */
+        get: operations["get_preferences"];
         put?: never;
         post?: never;
         delete?: never;
@@ -305,6 +315,76 @@ export interface paths {
          *     because proxies log paths.
          */
         delete: operations["remove_device"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/categories": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List Categories
+         * @description Lists the categories, in the order of the configuration.
+         */
+        get: operations["list_categories"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/tenants": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List Tenants
+         * @description Lists the tenants.
+         */
+        get: operations["list_tenants"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/tenants/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Tenant
+         * @description Returns a tenant.
+         */
+        get: operations["get_tenant"];
+        /**
+         * Put Tenant
+         * @description Stores a tenant, or replaces its fields. Runs that wait use the new ones.
+         */
+        put: operations["put_tenant"];
+        post?: never;
+        /**
+         * Delete Tenant
+         * @description Deletes a tenant. Its runs and messages that still wait end as `skipped`.
+         *
+         *     People's choices for it, and its inbox items, stay.
+         */
+        delete: operations["delete_tenant"];
         options?: never;
         head?: never;
         patch?: never;
@@ -624,11 +704,80 @@ export interface components {
             timestamp: string;
             data: components["schemas"]["NotificationChange"];
         };
+        /** CategoryList */
+        CategoryList: {
+            /** Categories */
+            categories: components["schemas"]["CategorySummary"][];
+        };
+        /** CategoryPreferences */
+        CategoryPreferences: {
+            /** Name */
+            name: string;
+            /** Title */
+            title: string;
+            /** Description */
+            description: string | null;
+            /**
+             * Required
+             * @description Whether nobody can switch it off.
+             */
+            required: boolean;
+            /** Channels */
+            channels: {
+                [key: string]: components["schemas"]["ChannelPreference"];
+            };
+        };
+        /** CategorySummary */
+        CategorySummary: {
+            /** Name */
+            name: string;
+            /** Title */
+            title: string;
+            /** Description */
+            description: string | null;
+            /**
+             * Required
+             * @description Whether nobody can switch it off.
+             */
+            required: boolean;
+            /**
+             * Channels
+             * @description The channels that its workflows use, each with whether it is on until a person chooses.
+             * @example {
+             *       "email": true,
+             *       "sms": false
+             *     }
+             */
+            channels: {
+                [key: string]: boolean;
+            };
+        };
         /**
          * Channel
          * @enum {string}
          */
         Channel: "sms" | "email" | "webhook" | "person" | "push" | "inbox";
+        /** ChannelPreference */
+        ChannelPreference: {
+            /** Enabled */
+            enabled: boolean;
+            /**
+             * @description What has decided it: a `required` category, the `person`'s general choice, their choice for
+             *     the tenant (`person_for_tenant`), the `tenant`'s default, or the category's `default`.
+             */
+            source: components["schemas"]["ChoiceSource"];
+            /**
+             * Reachable
+             * @description False if the person has stored addresses or devices, but none on this channel.
+             */
+            reachable: boolean;
+        };
+        /**
+         * ChoiceSource
+         * @description What decides whether a category is on.
+         * @enum {string}
+         */
+        ChoiceSource: "required" | "person" | "person_for_tenant" | "tenant" | "default";
         /**
          * CopySummary
          * @description What became of one copy of an email.
@@ -667,6 +816,11 @@ export interface components {
              * @example android:TOKEN
              */
             address: string;
+        };
+        /** EffectivePreferences */
+        EffectivePreferences: {
+            /** Categories */
+            categories: components["schemas"]["CategoryPreferences"][];
         };
         /**
          * FieldError
@@ -777,6 +931,8 @@ export interface components {
             data: unknown;
             /** Category */
             category: string | null;
+            /** Tenant */
+            tenant: string | null;
             /** Read At */
             read_at: string | null;
             /** Archived At */
@@ -862,7 +1018,7 @@ export interface components {
                 data?: unknown;
                 /**
                  * Collapse Key
-                 * @description For push: the notification replaces an earlier one with the same key.
+                 * @description For push, and a run's push: the notification replaces an earlier one with the same key.
                  */
                 collapse_key?: string | null;
                 /**
@@ -897,6 +1053,13 @@ export interface components {
                 to?: {
                     [key: string]: unknown;
                 };
+                /**
+                 * Tenant
+                 * @description For the channel `person`: a stored tenant, which gives the run its branding, its sender and
+                 *     its default preferences.
+                 * @example acme
+                 */
+                tenant?: string | null;
                 /**
                  * Provider Template
                  * @description For an SMS: a template that is stored at the provider, by its id there or by a name from the
@@ -986,7 +1149,9 @@ export interface components {
                 send_at?: string | null;
                 /**
                  * Zone
+                 * @description A time zone. For a run, `person` stands for the zone that the person has when it is due.
                  * @example Europe/Berlin
+                 * @example person
                  */
                 zone?: string | null;
                 /**
@@ -1052,7 +1217,7 @@ export interface components {
             data?: unknown;
             /**
              * Collapse Key
-             * @description For push: the notification replaces an earlier one with the same key.
+             * @description For push, and a run's push: the notification replaces an earlier one with the same key.
              */
             collapse_key?: string | null;
             /**
@@ -1087,6 +1252,13 @@ export interface components {
             to?: {
                 [key: string]: unknown;
             };
+            /**
+             * Tenant
+             * @description For the channel `person`: a stored tenant, which gives the run its branding, its sender and
+             *     its default preferences.
+             * @example acme
+             */
+            tenant?: string | null;
             /**
              * Provider Template
              * @description For an SMS: a template that is stored at the provider, by its id there or by a name from the
@@ -1176,7 +1348,9 @@ export interface components {
             send_at?: string | null;
             /**
              * Zone
+             * @description A time zone. For a run, `person` stands for the zone that the person has when it is due.
              * @example Europe/Berlin
+             * @example person
              */
             zone?: string | null;
             /**
@@ -1322,6 +1496,8 @@ export interface components {
              * @description The id of the run that has produced this message.
              */
             run?: string | null;
+            /** Tenant */
+            tenant?: string | null;
             /**
              * Explanation
              * @description The state in words, for people.
@@ -1418,6 +1594,8 @@ export interface components {
              * @description The id of the run that has produced this message.
              */
             run?: string | null;
+            /** Tenant */
+            tenant?: string | null;
         };
         /**
          * OptOut
@@ -1481,8 +1659,65 @@ export interface components {
             data: components["schemas"]["OptOut"];
         };
         /**
+         * PersonChanges
+         * @description A field or a property that is null or empty is removed. Those that are left out stay.
+         */
+        PersonChanges: {
+            /**
+             * Email
+             * @example ada@example.com
+             */
+            email?: string | null;
+            /**
+             * Sms
+             * @example +491701234567
+             */
+            sms?: string | null;
+            /**
+             * Webhook
+             * @example https://example.com/hook
+             */
+            webhook?: string | null;
+            /**
+             * Name
+             * @description Up to 128 characters, which templates use as `person.name`.
+             * @example Ada Lovelace
+             */
+            name?: string | null;
+            /**
+             * Properties
+             * @description Up to 20 numbers, booleans or texts of 256 characters, which templates use as
+             *     `person.properties.NAME`.
+             * @example {
+             *       "plan": "pro"
+             *     }
+             */
+            properties?: {
+                [key: string]: unknown;
+            } | null;
+            /**
+             * Language
+             * @example pt-BR
+             */
+            language?: string | null;
+            /**
+             * Zone
+             * @example Europe/Berlin
+             */
+            zone?: string | null;
+            /**
+             * Quiet
+             * @description Quiet hours in the person's zone. They replace those of a workflow.
+             * @example [
+             *       "22:00-07:00"
+             *     ]
+             */
+            quiet?: string[] | null;
+        };
+        /**
          * PersonFields
-         * @description A field that is left out, null or empty is removed.
+         * @description A field that is null or empty is removed. So is one that is left out, except for `name` and
+         *     `properties`.
          */
         PersonFields: {
             /**
@@ -1500,6 +1735,23 @@ export interface components {
              * @example https://example.com/hook
              */
             webhook?: string | null;
+            /**
+             * Name
+             * @description Up to 128 characters, which templates use as `person.name`.
+             * @example Ada Lovelace
+             */
+            name?: string | null;
+            /**
+             * Properties
+             * @description Up to 20 numbers, booleans or texts of 256 characters, which templates use as
+             *     `person.properties.NAME`.
+             * @example {
+             *       "plan": "pro"
+             *     }
+             */
+            properties?: {
+                [key: string]: unknown;
+            } | null;
             /**
              * Language
              * @example pt-BR
@@ -1718,7 +1970,7 @@ export interface components {
         };
         /**
          * StoredPerson
-         * @description Addresses are masked.
+         * @description Addresses, the name and the properties are masked.
          */
         StoredPerson: {
             /** Id */
@@ -1729,6 +1981,12 @@ export interface components {
             sms: string | null;
             /** Webhook */
             webhook: string | null;
+            /** Name */
+            name: string | null;
+            /** Properties */
+            properties: {
+                [key: string]: string | boolean | number;
+            };
             /** Language */
             language: string | null;
             /** Zone */
@@ -1742,6 +2000,8 @@ export interface components {
             devices: components["schemas"]["StoredDevice"][];
             /** Preferences */
             preferences: components["schemas"]["StoredPreference"][];
+            /** Tenant Preferences */
+            tenant_preferences: components["schemas"]["StoredTenantPreference"][];
         };
         /** StoredPreference */
         StoredPreference: {
@@ -1761,6 +2021,52 @@ export interface components {
             at: string;
             /** By */
             by: string;
+        };
+        /** StoredTenant */
+        StoredTenant: {
+            /** Id */
+            id: string;
+            /** Name */
+            name: string | null;
+            /** Logo Url */
+            logo_url: string | null;
+            /** Color */
+            color: string | null;
+            /** Properties */
+            properties: {
+                [key: string]: string | boolean | number;
+            };
+            /** Sender */
+            sender: string | null;
+            /** Reply To */
+            reply_to: string | null;
+            /** Preferences */
+            preferences: {
+                [key: string]: {
+                    [key: string]: boolean;
+                };
+            };
+        };
+        /** StoredTenantPreference */
+        StoredTenantPreference: {
+            /** Category */
+            category: string;
+            /**
+             * Channel
+             * @description A channel, or `*` for those of the category's channels that have no preference.
+             */
+            channel: string;
+            /** Enabled */
+            enabled: boolean;
+            /**
+             * At
+             * Format: date-time
+             */
+            at: string;
+            /** By */
+            by: string;
+            /** Tenant */
+            tenant: string;
         };
         /** SuppressedRecipient */
         SuppressedRecipient: {
@@ -1903,6 +2209,73 @@ export interface components {
             sample: unknown;
         };
         /**
+         * TenantFields
+         * @description A field that is left out, null or empty is removed.
+         */
+        TenantFields: {
+            /**
+             * Name
+             * @example Acme
+             */
+            name?: string | null;
+            /**
+             * Logo Url
+             * @example https://example.com/acme.png
+             */
+            logo_url?: string | null;
+            /**
+             * Color
+             * @example #3049bd
+             */
+            color?: string | null;
+            /**
+             * Properties
+             * @description Like a person's. Templates use them as `tenant.properties.NAME`.
+             * @example {
+             *       "plan": "pro"
+             *     }
+             */
+            properties?: {
+                [key: string]: unknown;
+            } | null;
+            /**
+             * Sender
+             * @description The From address of its emails. Both the key and the configuration must allow it.
+             * @example Acme <acme@example.com>
+             */
+            sender?: string | null;
+            /** Reply To */
+            reply_to?: string | null;
+            /**
+             * Preferences
+             * @description What is off until a person chooses, by category and channel. True only exempts a channel from
+             *     the category's `*`: it never switches anything on.
+             * @example {
+             *       "news": {
+             *         "*": false
+             *       }
+             *     }
+             */
+            preferences?: {
+                [key: string]: {
+                    [key: string]: boolean | null;
+                };
+            };
+        };
+        /** TenantPage */
+        TenantPage: {
+            /**
+             * Tenants
+             * @description In the order of their ids.
+             */
+            tenants: components["schemas"]["StoredTenant"][];
+            /**
+             * Next
+             * @description The `cursor` of the next page, or null on the last one.
+             */
+            next: string | null;
+        };
+        /**
          * WaitSummary
          * @description What a notification waits for.
          */
@@ -1914,6 +2287,7 @@ export interface components {
              * @example quiet_hours
              * @example digest
              * @example step
+             * @example send_at
              */
             reason: string;
             /**
@@ -1946,6 +2320,7 @@ export interface operations {
                 state?: components["schemas"]["State"] | components["schemas"]["State"][];
                 channel?: components["schemas"]["Channel"] | null;
                 template?: string | null;
+                tenant?: string | null;
                 /** @description `NAME=VALUE`. The parameter `label.NAME` does the same. */
                 label?: string[];
                 /** @description Accepted at this time or later. A date alone stands for its start in UTC. */
@@ -3157,7 +3532,7 @@ export interface operations {
     get_person: {
         parameters: {
             query?: {
-                /** @description Unmasks the addresses. Audit-logged; needs scope reveal. */
+                /** @description Unmasks the personal data. Audit-logged; needs scope reveal. */
                 reveal?: boolean;
             };
             header?: never;
@@ -3399,9 +3774,184 @@ export interface operations {
             };
         };
     };
-    change_preferences: {
+    change_person: {
         parameters: {
             query?: never;
+            header?: never;
+            path: {
+                /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PersonChanges"];
+            };
+        };
+        responses: {
+            /** @description The person is stored. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredPerson"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_preferences: {
+        parameters: {
+            query?: {
+                /** @description The language of titles and descriptions. The nearest translation is used, or the first. */
+                language?: string | null;
+                /** @description Shows what applies to the runs of this tenant. */
+                tenant?: string | null;
+            };
+            header?: never;
+            path: {
+                /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description What applies to the person. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EffectivePreferences"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    change_preferences: {
+        parameters: {
+            query?: {
+                /** @description Changes them only for this tenant. */
+                tenant?: string | null;
+            };
             header?: never;
             path: {
                 /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */
@@ -3694,9 +4244,382 @@ export interface operations {
             };
         };
     };
-    create_links: {
+    list_categories: {
+        parameters: {
+            query?: {
+                /** @description The language of titles and descriptions. The nearest translation is used, or the first. */
+                language?: string | null;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The categories. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CategoryList"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_tenants: {
+        parameters: {
+            query?: {
+                limit?: number;
+                /** @description The previous page's `next`. */
+                cursor?: string | null;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantPage"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_tenant: {
         parameters: {
             query?: never;
+            header?: never;
+            path: {
+                /** @description The id, which all applications share. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The tenant. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredTenant"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    put_tenant: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, which all applications share. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TenantFields"];
+            };
+        };
+        responses: {
+            /** @description The tenant is stored. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredTenant"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    delete_tenant: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, which all applications share. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The tenant is deleted, or was not stored. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    create_links: {
+        parameters: {
+            query?: {
+                /** @description Binds both links to this tenant. */
+                tenant?: string | null;
+            };
             header?: never;
             path: {
                 /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */
@@ -3773,6 +4696,8 @@ export interface operations {
                 unread?: boolean;
                 /** @description Lists the archived items, which are otherwise left out. */
                 archived?: boolean;
+                /** @description Lists and counts only this tenant's items. */
+                tenant?: string | null;
             };
             header?: {
                 /** @description The `ETag` of an earlier response to this request. */
@@ -3860,7 +4785,10 @@ export interface operations {
     };
     mark_inbox_read: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Marks and counts only its items. */
+                tenant?: string | null;
+            };
             header?: never;
             path: {
                 /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */
@@ -3968,7 +4896,10 @@ export interface operations {
     };
     archive_inbox_items: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Marks and counts only its items. */
+                tenant?: string | null;
+            };
             header?: never;
             path: {
                 /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */

@@ -15,13 +15,18 @@ from notify_client.errors import (
 )
 from notify_client.inbox import InboxItem, InboxPage
 from notify_client.people import Person
+from notify_client.preferences import Category, CategoryPreferences, ChannelPreference, Links
 from notify_client.request import Attachment, Fields, Notification
 from notify_client.results import Accepted, CallbackEvent, Status, Suppression
+from notify_client.tenants import Tenant
 
 __all__ = [
     "Accepted",
     "Attachment",
     "CallbackEvent",
+    "Category",
+    "CategoryPreferences",
+    "ChannelPreference",
     "Client",
     "Fields",
     "IdReused",
@@ -29,6 +34,7 @@ __all__ = [
     "InboxPage",
     "InvalidCallback",
     "InvalidRequest",
+    "Links",
     "NotAllowed",
     "NotFound",
     "Notification",
@@ -37,6 +43,7 @@ __all__ = [
     "RateLimited",
     "Status",
     "Suppression",
+    "Tenant",
     "TooLate",
     "Unavailable",
     "verify_callback",

@@ -1,6 +1,5 @@
 """The client."""
 
-import json
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date
@@ -11,9 +10,11 @@ from notify_client.batches import send_all
 from notify_client.errors import InvalidRequest, NotFound, NotifyError
 from notify_client.inbox import Inbox
 from notify_client.people import Person, PersonFields, person_path, recipient_text
+from notify_client.preferences import Category, CategoryPreferences, Links
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status, Suppression
-from notify_client.transport import Transport
+from notify_client.tenants import Tenants
+from notify_client.transport import Transport, all_items
 
 
 class Client:
@@ -41,6 +42,11 @@ class Client:
     def inbox(self) -> Inbox:
         """Lists, marks and deletes the items in people's inboxes."""
         return Inbox(self._transport)
+
+    @property
+    def tenants(self) -> Tenants:
+        """Stores, lists and deletes tenants."""
+        return Tenants(self._transport)
 
     def send(self, channel: str, recipient: str | int, **fields: Unpack[Fields]) -> Accepted:
         """Returns once Notify has stored the notification.
@@ -92,6 +98,7 @@ class Client:
         state: str | Sequence[str] = (),
         channel: str | None = None,
         template: str | None = None,
+        tenant: str | int | None = None,
         labels: Mapping[str, str] | None = None,
         since: date | None = None,
         until: date | None = None,
@@ -102,6 +109,7 @@ class Client:
             "state": state,
             "channel": channel,
             "template": template,
+            "tenant": tenant,
             "label": [f"{name}={value}" for name, value in (labels or {}).items()],
             "since": since and since.isoformat(),
             "until": until and until.isoformat(),
@@ -149,9 +157,8 @@ class Client:
         self, channel: str | None = None, *, page_size: int = 250
     ) -> Iterator[Suppression]:
         """Iterates over the suppressions, newest first, and fetches pages as needed."""
-        query = {"channel": channel, "limit": page_size}
-        items = _items(
-            lambda page: self._call("GET", "/suppressions", query=query | page), "suppressions"
+        items = self._transport.items(
+            "/suppressions", "suppressions", channel=channel, limit=page_size
         )
         return map(Suppression.from_json, items)
 
@@ -179,9 +186,22 @@ class Client:
     ) -> Person:
         """Stores a person. Fields that are left out are removed; preferences and devices stay.
 
-        ``addresses`` are by channel, for the server's channels that have no keyword here.
+        ``name`` and ``properties`` are replaced only if they are given. ``addresses`` are by
+        channel, for the server's channels that have no keyword here.
         """
         return Person.from_json(self._send("PUT", person_path(id), {**(addresses or {}), **fields}))
+
+    def update_person(
+        self,
+        id: str | int,
+        *,
+        addresses: Mapping[str, str | None] | None = None,
+        **fields: Unpack[PersonFields],
+    ) -> Person:
+        """Like ``put_person``, for only the given fields and properties. None removes one."""
+        return Person.from_json(
+            self._send("PATCH", person_path(id), {**(addresses or {}), **fields})
+        )
 
     def person(self, id: str | int, *, reveal: bool = False) -> Person:
         """Returns a stored person, with masked addresses unless ``reveal``. Raises ``NotFound``."""
@@ -193,10 +213,37 @@ class Client:
         self._call("DELETE", person_path(id))
 
     def set_preferences(
-        self, id: str | int, preferences: Mapping[str, Mapping[str, bool | None]]
+        self,
+        id: str | int,
+        preferences: Mapping[str, Mapping[str, bool | None]],
+        *,
+        tenant: str | int | None = None,
     ) -> Person:
-        """Changes preferences such as ``{"news": {"email": False}}``; None removes one."""
-        return Person.from_json(self._send("PATCH", f"{person_path(id)}/preferences", preferences))
+        """Changes preferences such as ``{"news": {"email": False}}``; None removes one.
+
+        With a ``tenant``, they apply only to its runs.
+        """
+        path = f"{person_path(id)}/preferences"
+        return Person.from_json(self._transport.call("PATCH", path, preferences, tenant=tenant))
+
+    def preferences(
+        self, id: str | int, *, tenant: str | int | None = None, language: str | None = None
+    ) -> list[CategoryPreferences]:
+        """Returns what applies to a person, and why. The texts are in their language by default."""
+        path = f"{person_path(id)}/preferences"
+        found = self._transport.call("GET", path, tenant=tenant, language=language)
+        return [*map(CategoryPreferences.from_json, found["categories"])]
+
+    def categories(self, *, language: str | None = None) -> list[Category]:
+        """Returns the categories, with their texts in this language or the nearest one."""
+        found = self._transport.call("GET", "/categories", language=language)
+        return [*map(Category.from_json, found["categories"])]
+
+    def links(self, id: str | int, *, tenant: str | int | None = None) -> Links:
+        """Returns the URLs of a person's preference page and inbox, perhaps for one tenant."""
+        return Links.from_json(
+            self._transport.call("POST", f"{person_path(id)}/links", tenant=tenant)
+        )
 
     def add_device(self, id: str | int, address: str) -> Person:
         """Registers or renews a device, such as ``android:TOKEN``."""
@@ -219,7 +266,7 @@ class Client:
         return self._send("POST", path, content)
 
     def _send(self, method: str, path: str, content: Mapping[str, Any]) -> Any:
-        return self._call(method, path, body=json.dumps(content).encode())
+        return self._transport.call(method, path, content)
 
     def _call(self, method: str, path: str, **content: Any) -> Any:
         transport = self._transport
@@ -241,12 +288,4 @@ def _path(id: str) -> str:
 
 
 def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:
-    return map(Status.from_json, _items(fetch, "notifications"))
-
-
-def _items(fetch: Callable[[dict[str, Any]], Any], name: str) -> Iterator[Any]:
-    page = fetch({})
-    yield from page[name]
-    while page["next"] is not None:
-        page = fetch({"cursor": page["next"]})
-        yield from page[name]
+    return map(Status.from_json, all_items(fetch, "notifications"))

@@ -29,7 +29,8 @@ class FakeInbox:
         self._items.setdefault(new["recipient"], []).insert(0, item | marks)
 
     def page(self, person: str, query: Mapping[str, Any], etag: str) -> Reply:
-        items, limit = self._items.get(person, []), query["limit"]
+        # Only runs have a tenant, and the fake does not turn them into items.
+        items, limit = [] if query.get("tenant") else self._items.get(person, []), query["limit"]
         # A cursor is the id of the previous page's last item, which may be deleted by now.
         before = self._numbers.get(query.get("cursor") or "", len(self._numbers))
         found = [

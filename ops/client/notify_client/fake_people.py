@@ -19,24 +19,26 @@ class FakePeople:
         self.channels: set[str] = set()
         """Further channels with addresses, which a real server would know from its own table."""
         self._fields: dict[str, dict[str, Any]] = {}
-        self._preferences: dict[str, dict[tuple[str, str], dict[str, Any]]] = {}
+        self._preferences: dict[str, dict[tuple[str, str, str], dict[str, Any]]] = {}
         self._devices: dict[str, tuple[str, dict[str, Any]]] = {}
 
-    def respond(self, method: str, id: str, below: list[str], content: Mapping[str, Any]) -> Any:
+    def respond(
+        self, method: str, id: str, below: list[str], content: Mapping[str, Any], tenant: str = ""
+    ) -> Any:
         now = datetime.now(UTC).isoformat()
         match method, below:
             case "GET", []:
                 if id not in self._fields:
                     raise NotFound("No person is stored under this id", type="not-found")
-            case "PUT", []:
+            case "PUT" | "PATCH", []:
                 known = {*_FIELDS, *self.channels}
                 if unknown := dict.fromkeys(content.keys() - known, "is not a field"):
                     message = f"Unknown: {sorted(unknown)}"
                     raise InvalidRequest(message, type="invalid", fields=unknown)
-                self._fields[id] = dict(content)
+                self._store(id, content, replace=method == "PUT")
             case "PATCH", ["preferences"]:
                 for category, channels in content.items():
-                    self._choose(id, category, channels, now)
+                    self._choose(id, category, channels, now, tenant)
             case "POST", ["devices"]:
                 address = content["address"]
                 key = sha256(address.encode()).hexdigest()[:12]
@@ -51,15 +53,39 @@ class FakePeople:
                 return None
         return self._person(id)
 
-    def _choose(self, id: str, category: str, channels: Mapping[str, Any], now: str) -> None:
+    def choice(self, id: str, category: str, channel: str, tenant: str = "") -> bool | None:
+        """The person's choice in general, or for a tenant."""
+        stored = self._preferences.get(id, {})
+        found = stored.get((tenant, category, channel)) or stored.get((tenant, category, "*"))
+        return found["enabled"] if found else None
+
+    def can_be_reached(self, id: str, channel: str) -> bool:
+        given = self._fields.get(id, {})
+        known = {name for name in ("email", "sms", "webhook", *self.channels) if given.get(name)}
+        known |= {"push"} if self._devices_of(id) else set()
+        return channel == "inbox" or channel in known or not known
+
+    def _store(self, id: str, content: Mapping[str, Any], *, replace: bool) -> None:
+        old = self._fields.get(id, {})
+        new = ({name: old.get(name) for name in ("name", "properties")} if replace else old) | {
+            **content
+        }
+        if not replace and content.get("properties") is not None:
+            new["properties"] = {**(old.get("properties") or {}), **content["properties"]}
+        self._fields[id] = new
+
+    def _choose(
+        self, id: str, category: str, channels: Mapping[str, Any], now: str, tenant: str
+    ) -> None:
         stored = self._preferences.setdefault(id, {})
-        replaced = [channel for name, channel in stored if name == category and "*" in channels]
+        replaced = [key[2] for key in stored if key[:2] == (tenant, category) and "*" in channels]
         for channel, enabled in {**dict.fromkeys(replaced), **channels}.items():
+            key = tenant, category, channel
             if enabled is None:
-                stored.pop((category, channel), None)
-            elif stored.get((category, channel), {}).get("enabled") != enabled:
+                stored.pop(key, None)
+            elif stored.get(key, {}).get("enabled") != enabled:
                 choice = {"category": category, "channel": channel, "enabled": enabled}
-                stored[category, channel] = choice | {"at": now, "by": self._author}
+                stored[key] = choice | {"at": now, "by": self._author, "tenant": tenant or None}
 
     def _erase(self, id: str) -> None:
         self._fields.pop(id, None)
@@ -78,9 +104,13 @@ class FakePeople:
         given = self._fields.setdefault(id, {})
         fields = {name: given.get(name) or None for name in (*_FIELDS, *self.channels)}
         quiet = fields["quiet"] or []
+        chosen = [each for _, each in sorted(self._preferences.get(id, {}).items())]
+        properties = (fields["properties"] or {}).items()
         return fields | {
+            "properties": {name: value for name, value in properties if value not in (None, "")},
             "id": id,
             "quiet": [quiet] if isinstance(quiet, str) else quiet,
             "devices": self._devices_of(id),
-            "preferences": [each for _, each in sorted(self._preferences.get(id, {}).items())],
+            "preferences": [each for each in chosen if not each["tenant"]],
+            "tenant_preferences": [each for each in chosen if each["tenant"]],
         }

@@ -25,6 +25,7 @@ class InboxItem(JsonValue):
     link: str | None = None
     data: Any = None
     category: str | None = None
+    tenant: str | None = None
     read_at: datetime | None = None
     archived_at: datetime | None = None
 
@@ -40,7 +41,10 @@ class InboxPage:
 
 
 class Inbox:
-    """``Client.inbox``. The key needs the scope ``people``; ``person`` is always a person's id."""
+    """``Client.inbox``. The key needs the scope ``people``; ``person`` is always a person's id.
+
+    A ``tenant`` limits a method to that tenant's items.
+    """
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
@@ -53,21 +57,26 @@ class Inbox:
         limit: int = 20,
         unread: bool = False,
         archived: bool = False,
+        tenant: str | int | None = None,
     ) -> InboxPage:
         """Returns the newest items that are not archived, or only unread or archived ones.
 
         ``cursor`` is the ``next`` of the previous page.
         """
         query = {"cursor": cursor, "limit": limit, "unread": unread, "archived": archived}
-        return _page(self._call("GET", person, "inbox", query=query))
+        return _page(self._call("GET", person, "inbox", query=query | {"tenant": tenant}))
 
-    def poll(self, person: str | int, etag: str, *, limit: int = 20) -> InboxPage | None:
+    def poll(
+        self, person: str | int, etag: str, *, limit: int = 20, tenant: str | int | None = None
+    ) -> InboxPage | None:
         """Returns the first page, or None if it still has this ``etag``."""
-        reply = self._call("GET", person, "inbox", query={"limit": limit}, etag=etag)
+        reply = self._call(
+            "GET", person, "inbox", query={"limit": limit, "tenant": tenant}, etag=etag
+        )
         return None if reply.json is None else _page(reply)
 
-    def unread_count(self, person: str | int) -> int:
-        return self.list(person, limit=0).unread
+    def unread_count(self, person: str | int, *, tenant: str | int | None = None) -> int:
+        return self.list(person, limit=0, tenant=tenant).unread
 
     def mark_read(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and returns how many were unread. Unknown ids are ignored.
@@ -76,9 +85,9 @@ class Inbox:
         """
         return self._mark_each(person, "read", ids)
 
-    def mark_all_read(self, person: str | int) -> int:
+    def mark_all_read(self, person: str | int, *, tenant: str | int | None = None) -> int:
         """Like ``mark_read``, for all of the person's items."""
-        return self._mark(person, "read", {"all": True})
+        return self._mark(person, "read", {"all": True}, tenant=tenant)
 
     def archive(self, person: str | int, ids: Iterable[str]) -> int:
         """Marks items as read, and moves them to the archived list. Returns how many were moved."""
@@ -91,9 +100,11 @@ class Inbox:
         """
         return self._mark_each(person, "delete", ids)
 
-    def url(self, person: str | int) -> str:
+    def url(self, person: str | int, *, tenant: str | int | None = None) -> str:
         """Returns the URL at which the person's browser can use the inbox for a limited time."""
-        url: str | None = self._call("POST", person, "links").json.get("inbox_url")
+        url: str | None = self._call("POST", person, "links", query={"tenant": tenant}).json.get(
+            "inbox_url"
+        )
         if url is None:
             raise NotFound("The channel inbox is not configured")
         return url
@@ -105,9 +116,13 @@ class Inbox:
             for start in range(0, len(wanted), _IDS_PER_REQUEST)
         )
 
-    def _mark(self, person: str | int, action: str, content: Mapping[str, Any]) -> int:
+    def _mark(
+        self, person: str | int, action: str, content: Mapping[str, Any], **query: Any
+    ) -> int:
         body = json.dumps(content).encode()
-        return int(self._call("POST", person, f"inbox/{action}", body=body).json["changed"])
+        return int(
+            self._call("POST", person, f"inbox/{action}", body=body, query=query).json["changed"]
+        )
 
     def _call(self, method: str, person: str | int, path: str, **content: Any) -> Reply:
         path, transport = f"{person_path(person)}/{path}", self._transport

@@ -16,7 +16,12 @@ _ID: Final = re.compile(
 )
 
 
+Properties = Mapping[str, str | int | float | bool | None]
+
+
 class PersonFields(TypedDict, total=False):
+    name: str | None
+    properties: Properties | None
     email: str | None
     sms: str | None
     webhook: str | None
@@ -43,13 +48,17 @@ class Preference:
     enabled: bool
     at: datetime
     by: str
+    tenant: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
 class Person:
-    """Addresses are masked. ``devices`` leaves out those whose token is dead."""
+    """Addresses, ``name`` and ``properties`` are masked. ``devices`` leaves out those whose token
+    is dead."""
 
     id: str
+    name: str | None = None
+    properties: Mapping[str, Any] = field(default_factory=dict)
     email: str | None = None
     sms: str | None = None
     webhook: str | None = None
@@ -58,6 +67,7 @@ class Person:
     quiet: tuple[str, ...] = ()
     devices: tuple[Device, ...] = ()
     preferences: tuple[Preference, ...] = ()
+    tenant_preferences: tuple[Preference, ...] = ()
     _reported: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     def address(self, channel: str) -> str | None:
@@ -73,6 +83,8 @@ class Person:
                 name: values[name] for name in ("id", "email", "sms", "webhook", "language", "zone")
             },
             _reported={name: each for name, each in values.items() if not hasattr(cls, name)},
+            name=values.get("name"),
+            properties=values.get("properties", {}),
             quiet=tuple(values["quiet"]),
             devices=tuple(
                 Device(
@@ -80,14 +92,17 @@ class Person:
                 )
                 for each in values["devices"]
             ),
-            preferences=tuple(
-                Preference(
-                    **{name: each[name] for name in ("category", "channel", "enabled", "by")},
-                    at=time(each["at"]),
-                )
-                for each in values["preferences"]
-            ),
+            preferences=tuple(map(_preference, values["preferences"])),
+            tenant_preferences=tuple(map(_preference, values.get("tenant_preferences", ()))),
         )
+
+
+def _preference(values: Mapping[str, Any]) -> Preference:
+    return Preference(
+        **{name: values[name] for name in ("category", "channel", "enabled", "by")},
+        at=datetime.fromisoformat(values["at"]),
+        tenant=values.get("tenant"),
+    )
 
 
 def person_id(id: object, field: str = "id") -> str:
@@ -104,8 +119,13 @@ def person_id(id: object, field: str = "id") -> str:
     raise InvalidRequest(f"{field}: {problem}", type="invalid", fields={field: problem})
 
 
+def path_segment(id: str | int, field: str = "id") -> str:
+    """Encodes the id of a person, a tenant or a topic. Raises ``InvalidRequest``."""
+    return quote(person_id(id, field), safe=":")
+
+
 def person_path(id: str | int) -> str:
-    return f"/people/{quote(person_id(id), safe=':')}"
+    return f"/people/{path_segment(id)}"
 
 
 def recipient_text(channel: object, recipient: Any) -> Any:

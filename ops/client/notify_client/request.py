@@ -38,6 +38,7 @@ class Fields(TypedDict, total=False):
     variables: Mapping[str, Any]
     language: str
     to: Mapping[str, str | Sequence[str]]
+    tenant: str | int
     provider_template: str
     provider_variables: Mapping[str, str] | Sequence[str]
     provider_language: str
@@ -77,11 +78,15 @@ def encode(notification: Mapping[str, Any]) -> Encoded:
     values = {**notification, "id": id}
     if "recipient" in values:
         values["recipient"] = recipient_text(values.get("channel"), values["recipient"])
+    return Encoded(id, to_json(values, "notification", id).encode())
+
+
+def to_json(values: Mapping[str, Any], what: str = "request", id: str | None = None) -> str:
+    """Raises ``InvalidRequest``."""
     try:
-        text = json.dumps(values, default=_to_json, allow_nan=False)
+        return json.dumps(values, default=_to_json, allow_nan=False)
     except (TypeError, ValueError) as error:
-        raise InvalidRequest(f"The notification is not JSON: {error}", id=id) from None
-    return Encoded(id, text.encode())
+        raise InvalidRequest(f"The {what} is not JSON: {error}", id=id) from None
 
 
 def _to_json(value: Any) -> Any:

@@ -62,6 +62,7 @@ class Status(_Outcome):
     changed_at: datetime | None = None
     run: str | None = None
     """The id of the run that has produced this message."""
+    tenant: str | None = None
     send_at: datetime | None = None
     """Set while the notification is scheduled."""
     explanation: str | None = None

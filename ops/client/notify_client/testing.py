@@ -3,7 +3,8 @@
 import json
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Any, Final, Unpack
 from urllib.parse import unquote
@@ -14,7 +15,9 @@ from notify_client.client import Client
 from notify_client.errors import InvalidRequest, NotifyError, from_problem
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
+from notify_client.fake_tenants import FakeTenants
 from notify_client.people import PERSON_CHANNELS, Person, PersonFields, person_id
+from notify_client.preferences import Category
 from notify_client.request import Notification
 from notify_client.transport import Reply, Transport
 
@@ -25,11 +28,12 @@ _CANCELLABLE: Final = ("queued", "scheduled", "waiting", "cancelled")
 class FakeClient(Client):
     """Keeps notifications in memory.
 
-    It checks field names, people's ids and reused ids, but neither addresses nor templates.
+    It checks field names, people's ids, tenants and reused ids, but neither addresses nor
+    templates. ``categories`` are those of the site.
     """
 
-    def __init__(self, application: str = "test") -> None:
-        self._transport = self._server = _FakeServer(application)
+    def __init__(self, application: str = "test", *, categories: Iterable[Category] = ()) -> None:
+        self._transport = self._server = _FakeServer(application, categories)
 
     @property
     def sent(self) -> list[dict[str, Any]]:
@@ -51,6 +55,17 @@ class FakeClient(Client):
         """Accepts any channel in ``addresses``."""
         self._server.people.channels.update(addresses or ())
         return super().put_person(id, addresses=addresses, **fields)
+
+    def update_person(
+        self,
+        id: str | int,
+        *,
+        addresses: Mapping[str, str | None] | None = None,
+        **fields: Unpack[PersonFields],
+    ) -> Person:
+        """Accepts any channel in ``addresses``."""
+        self._server.people.channels.update(addresses or ())
+        return super().update_person(id, addresses=addresses, **fields)
 
     def fail_next(self, error: NotifyError) -> None:
         """Makes the next call fail with this error, as if all its retries had failed."""
@@ -77,12 +92,14 @@ class FakeClient(Client):
 class _FakeServer(Transport):
     """Responds to the client's requests as the API would."""
 
-    def __init__(self, application: str) -> None:
+    def __init__(self, application: str, categories: Iterable[Category]) -> None:
         super().__init__("http://notify.invalid", "fake", timeout=0, retry_for=0)
         self._prefix = f"{application}:"
         self._statuses: dict[str, dict[str, Any]] = {}
         self._sequence = 0
         self.people = FakePeople(f"api:{application}")
+        self._tenants = FakeTenants()
+        self._categories = [*categories]
         self._inbox = FakeInbox(self._full)
         self.accepted: dict[str, dict[str, Any]] = {}
         self.suppressed: list[tuple[str, str]] = []
@@ -101,6 +118,7 @@ class _FakeServer(Transport):
         if self.failures:
             raise self.failures.pop(0)
         content, result = json.loads(body or b"{}"), None
+        tenant = str((query or {}).get("tenant") or "")
         match method, path.split("/")[1:]:
             case "POST", ["notifications"]:
                 result = self._accept(content)
@@ -125,13 +143,23 @@ class _FakeServer(Transport):
             case "POST", ["people", id, "inbox", "delete"]:
                 result = self._inbox.delete(unquote(id), content["ids"])
             case "POST", ["people", id, "inbox", action]:
-                result = self._inbox.mark(unquote(id), action, content)
+                result = self._inbox.mark(unquote(id), action, {} if tenant else content)
             case "POST", ["people", id, "links"]:
-                result = {"inbox_url": f"https://notify.invalid/p/{id}/inbox"}
+                url = f"https://notify.invalid/p/{id}{tenant and f'.{tenant}'}"
+                result = {"preferences_url": url, "inbox_url": f"{url}/inbox"}
+            case "GET", ["categories"]:
+                result = {"categories": [*map(asdict, self._categories)]}
+            case "GET", ["people", id, "preferences"]:
+                found = (self._effective(unquote(id), each, tenant) for each in self._categories)
+                result = {"categories": [*found]}
+            case _, ["tenants", *below]:
+                result = self._tenants.respond(
+                    method, unquote(below[0]) if below else None, content
+                )
             case _, ["people", id, *below]:
                 if (method, below) == ("DELETE", []):
                     self._inbox.erase(unquote(id))
-                result = self.people.respond(method, unquote(id), below, content)
+                result = self.people.respond(method, unquote(id), below, content, tenant)
         return Reply(result, 0.0)
 
     def find(self, id: str) -> dict[str, Any]:
@@ -150,6 +178,26 @@ class _FakeServer(Transport):
     def _full(self, id: str) -> str:
         return self._prefix + id.removeprefix(self._prefix)
 
+    def _effective(self, id: str, category: Category, tenant: str) -> dict[str, Any]:
+        def decide(channel: str, default: bool) -> tuple[bool, str]:
+            chosen = self.people.choice(id, category.name, channel)
+            own = self.people.choice(id, category.name, channel, tenant) if tenant else None
+            if category.required:
+                return True, "required"
+            if own is not None and chosen is not False:
+                return own, "person_for_tenant"
+            if chosen is not None:
+                return chosen, "person"
+            is_off = default and self._tenants.switches_off(tenant, category.name, channel)
+            return (False, "tenant") if is_off else (default, "default")
+
+        channels = {}
+        for channel, default in category.channels.items():
+            enabled, source = decide(channel, default)
+            reachable = self.people.can_be_reached(id, channel)
+            channels[channel] = {"enabled": enabled, "source": source, "reachable": reachable}
+        return asdict(category) | {"channels": channels}
+
     def _accept(self, new: dict[str, Any]) -> dict[str, Any]:
         wrong = (new.keys() - Notification.__annotations__) | (
             {"channel", "recipient"} - new.keys()
@@ -166,13 +214,16 @@ class _FakeServer(Transport):
         earlier = self.accepted.get(id)
         if earlier and earlier | {"id": id} != new | {"id": id}:
             return {"problem": _problem(422, "id-reused", "The id belongs to another notification")}
+        tenant = None if new.get("tenant") is None else str(new["tenant"])
+        if earlier is None and tenant is not None and tenant not in self._tenants.stored:
+            return {"problem": _problem(422, "invalid", f"tenant: there is no tenant {tenant}")}
         state = "scheduled" if new.get("send_at") else "queued"
         if earlier is None:
             self.accepted[id] = new
             if new["channel"] == "inbox" and state == "queued":
                 self._inbox.add(id, new)
             shown = {name: new.get(name) for name in ("channel", "recipient", "template", "labels")}
-            shown["send_at"] = new.get("send_at")
+            shown |= {"send_at": new.get("send_at"), "tenant": tenant}
             self.change(id, state=state, priority=new.get("priority", "normal"), **shown)
         elif self._statuses[id]["state"] == "cancelled":
             state = "cancelled"
@@ -235,6 +286,7 @@ def _matches(status: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:
         and all(
             wanted.get(key) in (None, status[key]) for key in ("channel", "recipient", "template")
         )
+        and (wanted.get("tenant") is None or str(wanted["tenant"]) == status["tenant"])
         and labels >= set(wanted.get("label", ()))
         and (not since or _time(since) <= created)
         and (not until or created < _time(until))

@@ -1,13 +1,14 @@
 """HTTP requests to the API, and when they are retried."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 
 import requests
 import tenacity
 
 from notify_client.errors import NotifyError, Unavailable, from_problem
+from notify_client.request import to_json
 
 _T = TypeVar("_T")
 _BACKOFF: Final = tenacity.wait_random_exponential(multiplier=0.25, max=5)
@@ -51,6 +52,17 @@ class Transport:
             reraise=True,
         )(call)
 
+    def call(
+        self, method: str, path: str, content: Mapping[str, Any] | None = None, **query: Any
+    ) -> Any:
+        """Makes a request with this JSON body, retries it, and returns the response's JSON."""
+        body = None if content is None else to_json(content).encode()
+        return self.retrying(lambda: self.request(method, path, body=body, query=query)).json
+
+    def items(self, path: str, name: str, **query: Any) -> Iterator[Any]:
+        """Yields the items of the list ``name`` on all pages, which it fetches as needed."""
+        return all_items(lambda page: self.call("GET", path, **query, **page), name)
+
     def request(
         self,
         method: str,
@@ -84,6 +96,15 @@ class Transport:
 
     def close(self) -> None:
         self._session.close()
+
+
+def all_items(fetch: Callable[[dict[str, Any]], Any], name: str) -> Iterator[Any]:
+    """Like ``Transport.items``. ``fetch`` gets the parameters that select a page."""
+    page = fetch({})
+    yield from page[name]
+    while page["next"] is not None:
+        page = fetch({"cursor": page["next"]})
+        yield from page[name]
 
 
 def _read(response: requests.Response) -> Reply:

@@ -1,0 +1,38 @@
+"""A ``send_at`` on each person's own clock.
+
+The run is published when that time comes in the first zone of the world. The router then holds it
+until the time has come in the zone that the person has at that moment.
+"""
+
+import re
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from typing import Any, Final
+
+from notify.core.times import local_instants
+from notify.errors import InvalidNotification
+
+PERSONS_ZONE: Final = "person"
+"""The ``zone`` of such a ``send_at``."""
+FIRST_ZONE: Final = timezone(timedelta(hours=14))
+ALL_ZONES: Final = timedelta(hours=26)
+"""How long a local time takes from the first zone to the last."""
+PLANNED_TEXT: Final = "planned for"
+"""How the event begins with which the router holds such a run."""
+
+_LOCAL_TIME: Final = re.compile(r"[12][0-9]{3}-[0-9]{2}-[0-9]{2}[T ][0-9:.]{5,15}")
+
+
+def read_local_time(value: Any, field: str = "local_time") -> str:
+    """Returns the time as ISO 8601 without an offset. Raises ``InvalidNotification``."""
+    text = value.isoformat() if isinstance(value, datetime) else value
+    with suppress(ValueError):
+        if isinstance(text, str) and _LOCAL_TIME.fullmatch(text):
+            return datetime.fromisoformat(text).isoformat(timespec="seconds")
+    problem = "must be a time without an offset, such as 2027-03-01T09:00, for the person's zone"
+    raise InvalidNotification(field, problem)
+
+
+def instant_in(local_time: str, zone: tzinfo) -> datetime:
+    """When the clocks of a zone first show this time, in UTC."""
+    return local_instants(datetime.fromisoformat(local_time), zone)[0].astimezone(UTC)

@@ -1,0 +1,98 @@
+"""A tenant: a customer organization or a brand, with its branding, sender and defaults."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Final, cast
+
+from notify.core.outcomes import PermanentFailure, Reason, Skipped
+from notify.core.properties import PropertyValue
+from notify.core.recipient_syntax import person_id_text, url_problem
+from notify.errors import InvalidNotification
+
+# These characters are safe in a URL's path. There is no colon, which separates the parts of the
+# field that holds a person's choice for the tenant.
+TENANT_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+TENANT_FIELDS: Final = (
+    *("name", "logo_url", "color", "properties"),
+    *("sender", "reply_to", "preferences"),
+)
+SENDER_FIELDS: Final = ("sender", "reply_to")
+"""What a tenant gives to the emails of runs that have none of their own."""
+COLOR: Final = re.compile(r"#(?:[0-9a-fA-F]{3}){1,2}")
+
+_LOGO_URL: Final = re.compile(r"https://[A-Za-z0-9.-]+(?::[0-9]+)?/[!#$%&()*+,/:;=?@~\w.-]*", re.A)
+_MAX_LOGO_URL: Final = 1024
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Tenant:
+    """What is known about a tenant. Unless it is ``stored``, it has no settings.
+
+    ``preferences`` are defaults by category and channel. ``deleted_at`` stays set if the tenant is
+    stored again after a deletion.
+    """
+
+    id: str
+    name: str | None = None
+    logo_url: str | None = None
+    color: str | None = None
+    properties: Mapping[str, PropertyValue] = field(default_factory=dict)
+    sender: str | None = None
+    reply_to: str | None = None
+    preferences: Mapping[str, Mapping[str, bool]] = field(default_factory=dict)
+    stored: bool = False
+    deleted_at: datetime | None = None
+
+    def deleted_since(self, created_at: datetime) -> bool:
+        """Whether a deletion covers something that was created at this time."""
+        return self.deleted_at is not None and created_at <= self.deleted_at
+
+    def switches_off(self, category: str, channel: str) -> bool:
+        """Whether the category is off by default for this tenant."""
+        defaults = self.preferences.get(category, {})
+        return defaults.get(channel, defaults.get("*")) is False
+
+    def to_json(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in ("id", *TENANT_FIELDS)}
+
+
+def read_tenant_id(id: Any, field: str = "tenant") -> str:
+    """An integer stands for its digits. Raises ``InvalidNotification``."""
+    id = person_id_text(id)
+    if not isinstance(id, str) or not TENANT_ID.fullmatch(id):
+        problem = "must be 1 to 64 letters, digits, '_', '.' or '-', a letter or digit first"
+        raise InvalidNotification(field, problem)
+    return id
+
+
+def unknown_tenant_text(id: str) -> str:
+    return f"there is no tenant {id}"
+
+
+def tenant_failure(tenant: Tenant, created_at: datetime) -> PermanentFailure | None:
+    """Why a run or message of this tenant must not go on, if that is so."""
+    if tenant.deleted_since(created_at):
+        return Skipped(Reason.TENANT_DELETED, "its tenant was deleted")
+    if not tenant.stored:
+        return PermanentFailure(Reason.INVALID, f"tenant: {unknown_tenant_text(tenant.id)}")
+    return None
+
+
+def check_logo_url(url: Any) -> str:
+    """Raises ``ValueError``."""
+    fits = isinstance(url, str) and len(url) <= _MAX_LOGO_URL and _LOGO_URL.fullmatch(url)
+    if not fits or url_problem(url):
+        raise ValueError(
+            "must be an https URL such as https://example.com/logo.png, percent-encoded, of at"
+            f" most {_MAX_LOGO_URL} characters"
+        )
+    return cast("str", url)
+
+
+def check_color(color: Any) -> str:
+    """Raises ``ValueError``."""
+    if not isinstance(color, str) or not COLOR.fullmatch(color):
+        raise ValueError("must be a hex colour such as #3049bd")
+    return color

@@ -1,0 +1,74 @@
+"""``person`` and ``tenant``, as a workflow's files see them.
+
+Their texts are untrusted, so a link in them is defused. A value that is not stored is blank: it is
+false in a condition, takes a ``default``, and prints nothing.
+"""
+
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any, Final
+
+from notify.core.person import Person
+from notify.core.properties import PropertyValue
+from notify.core.tenant import Tenant
+from notify.templates.links import mark
+from notify.templates.variables import CheckedUrl, NotGiven, PlainDecimal
+
+SAMPLE_PERSON: Final = Person(key="", name="Ada Lovelace")
+SAMPLE_TENANT: Final = Tenant(
+    id="acme", name="Acme", logo_url="https://example.com/logo.png", color="#3049bd", stored=True
+)
+
+
+class _Blank(NotGiven):
+    __slots__ = ()
+
+    def __str__(self) -> str:
+        return ""
+
+
+_BLANK: Final = _Blank()
+
+
+class _Profile:
+    """It is false if it has no values."""
+
+    def __init__(self, **values: Any) -> None:
+        vars(self).update({name: _BLANK if each is None else each for name, each in values.items()})
+
+    def __bool__(self) -> bool:
+        return any(vars(self).values())
+
+
+class _Properties(_Profile):
+    def __getattr__(self, name: str) -> Any:
+        # The sandbox asks for special names, such as "__html__".
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return _BLANK
+
+
+def person_values(person: Person | None) -> Any:
+    name, properties = (person.name, person.properties) if person else (None, {})
+    return _Profile(name=name and mark(name), properties=_properties(properties))
+
+
+def tenant_values(tenant: Tenant | None) -> Any:
+    tenant = tenant or Tenant(id="")
+    return _Profile(
+        id=mark(tenant.id) or None,
+        name=tenant.name and mark(tenant.name),
+        logo_url=CheckedUrl(tenant.logo_url or ""),
+        color=tenant.color,
+        properties=_properties(tenant.properties),
+    )
+
+
+def _properties(properties: Mapping[str, PropertyValue]) -> _Properties:
+    return _Properties(**{name: _value(each) for name, each in properties.items()})
+
+
+def _value(value: PropertyValue) -> str | int | Decimal:
+    if isinstance(value, str):
+        return mark(value)
+    return PlainDecimal(repr(value)) if isinstance(value, float) else value

@@ -1,0 +1,32 @@
+"""The tenants of ``FakeClient``."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from notify_client.errors import InvalidRequest, NotFound
+from notify_client.tenants import TenantFields
+
+
+class FakeTenants:
+    """Responds to requests below ``/tenants``. It checks only the names of fields."""
+
+    def __init__(self) -> None:
+        self.stored: dict[str, dict[str, Any]] = {}
+
+    def respond(self, method: str, id: str | None, content: Mapping[str, Any]) -> Any:
+        if id is None:
+            return {"tenants": [self.stored[each] for each in sorted(self.stored)], "next": None}
+        if method == "DELETE":
+            return self.stored.pop(id, None) and None
+        if method == "PUT":
+            unknown = dict.fromkeys(content.keys() - TenantFields.__annotations__, "is not a field")
+            if unknown:
+                raise InvalidRequest(f"Unknown: {sorted(unknown)}", type="invalid", fields=unknown)
+            self.stored[id] = {"id": id} | {name: each for name, each in content.items() if each}
+        if id not in self.stored:
+            raise NotFound("No tenant is stored under this id", type="not-found")
+        return self.stored[id]
+
+    def switches_off(self, id: str | None, category: str, channel: str) -> bool:
+        defaults = self.stored.get(id or "", {}).get("preferences", {}).get(category, {})
+        return defaults.get(channel, defaults.get("*")) is False

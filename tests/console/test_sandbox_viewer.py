@@ -75,7 +75,7 @@ def test_an_email_is_rendered_with_its_headers_and_attachments(site, page):
         channel="email",
         recipient="ada@example.com",
         subject=HOSTILE,
-        body="Grüße: https://example.com/text.",
+        body="Grüße:\nhttps://example.com/text.",
         html='<h1>Grüße</h1><img alt="Logo" src="cid:logo.gif"><a href="https://example.com/a">A</a>',
         attachments=(
             Attachment.from_bytes("logo.gif", PIXEL, inline=True),
@@ -90,11 +90,12 @@ def test_an_email_is_rendered_with_its_headers_and_attachments(site, page):
     with page.expect_download() as download:
         message.get_by_role("link", name="Rechnung ü.txt").click()
     assert Path(download.value.path()).read_bytes() == b"<script>1</script>"
-    for name in ("Links (2)", "All headers"):
+    for name in ("Text part", "Links (2)", "All headers"):
         message.get_by_text(name).click()
     expect(message.get_by_role("link", name="example.com")).to_have_text(
         ["https://example.com/a", "https://example.com/text"]
     )
+    expect(message.locator("pre")).to_have_text(email.body)
     expect(message.get_by_text("Message-ID")).to_be_visible()
     message.get_by_role("link", name="See its status").click()
     expect(page.get_by_role("main")).to_contain_text(email.id)

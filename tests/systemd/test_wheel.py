@@ -28,6 +28,7 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
         ("systemd", "share/systemd"),
         ("ops/runbooks", "share/ops/runbooks"),
         ("ops/prometheus", "share/ops/prometheus"),
+        ("ops/client-js/browser", "share/ops/client-js/browser"),
     ],
 )
 def test_the_wheel_has_every_file_of(package: Path, source: str, installed: str) -> None:

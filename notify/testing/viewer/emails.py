@@ -14,7 +14,7 @@ from notify.testing.sandbox import Received
 
 # A browser connects to the hosts that these name even if the policy forbids loading from them.
 _CONNECTING: Final = re.compile(r"<(?:link|i?frame|object|embed)(?=[\s/>])", re.IGNORECASE)
-_CONTENT_ID: Final = re.compile(r"""cid:([^"'\s)>]+)""", re.IGNORECASE)
+_CONTENT_ID: Final = re.compile(r"""(?<=["'(=])cid:([^"'\s)>]+)""", re.IGNORECASE)
 _WEB_URL: Final = re.compile(r"https?://[^\s<>\"]*[^\s<>\".,;:!?)]", re.IGNORECASE)
 
 
@@ -47,7 +47,9 @@ class OpenedEmail:
 
         def embed(found: re.Match[str]) -> str:
             file = inline.get(unquote(found[1]))
-            return f"data:{file.type};base64,{b64encode(file.content).decode()}" if file else ""
+            if file is None:
+                return found[0]
+            return f"data:{file.type};base64,{b64encode(file.content).decode()}"
 
         return _CONTENT_ID.sub(embed, _CONNECTING.sub("<wbr", self.html or ""))
 
@@ -93,6 +95,7 @@ def _text(part: MIMEPart | None) -> str | None:
     if part is None:
         return None
     try:
-        return _content(part).decode(part.get_content_charset("utf-8"), "replace")
+        text = _content(part).decode(part.get_content_charset("utf-8"), "replace")
     except LookupError:
-        return _content(part).decode(errors="replace")
+        text = _content(part).decode(errors="replace")
+    return text.replace("\r\n", "\n")

@@ -139,18 +139,18 @@ def test_a_push_and_a_signed_webhook(site, page):
     push = Notification(channel="push", recipient=example_device("ios"), subject="Hi", body=HOSTILE)
     expect(arrives(site, page, push).locator(".banner")).to_contain_text(HOSTILE)
     check_page(page, "sandbox-push")
-    site.sandbox.script("/hook/closed", then=Answer(status=400))
-    url = f"{site.sandbox.http_url}/hook/closed"
+    url = f"{site.sandbox.http_url}/hook/shop"
     message = arrives(site, page, Notification(channel="webhook", recipient=url, data={"order": 7}))
-    (received,) = site.sandbox.received("/hook/closed")
-    for text in ('"order": 7', "Refused with"):
-        expect(message).to_contain_text(text)
+    (received,) = site.sandbox.received("/hook/shop")
+    expect(message).to_contain_text('"order": 7')
     expect(message.get_by_text(received.headers["webhook-signature"]).first).to_be_visible()
     check_page(page, "sandbox-webhook")
 
 
 def test_a_chosen_message_stays_open_while_others_arrive(site, page):
-    message = arrives(site, page, sms("The first"))
+    site.sandbox.script("+491701230400", Answer(status=400))
+    message = arrives(site, page, sms("The first", recipient="+491701230400"))
+    expect(message).to_contain_text(re.compile(r"Refused with\s*400"))
     page.set_viewport_size(PHONE)
     page.get_by_role("link", name="The first").click()
     expect(message).to_be_visible()
@@ -182,6 +182,7 @@ def test_a_persons_inbox_is_in_the_real_element(site, page):
         ("/sandbox?kind=fax", 400),
         ("/sandbox/9999/html", 404),
         ("/sandbox/inbox?person=..", 400),
+        ("/sandbox/inbox?person=ada&tenant=a+b", 400),
         ("/sandbox/api/p/forged/inbox", 403),
     ],
 )

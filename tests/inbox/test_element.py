@@ -4,6 +4,7 @@ import json
 import re
 import time
 from base64 import urlsafe_b64encode
+from functools import partial
 
 import pytest
 import requests
@@ -361,6 +362,26 @@ def test_another_function_replaces_the_person(site, inbox, person, context, visi
     expect(part(page, "item")).to_have_count(0)
     element.evaluate("element => element.remove()")
     eventually(lambda: held_locks(page) == [], "the stream is closed")
+
+
+def test_tabs_of_two_tenants_show_and_mark_only_their_own(
+    site, inbox, person, application, context, visit
+):
+    context.add_init_script(NO_POLLING)
+    fill(site, person, "none")
+    fill(site, person, "a1", "a2", tenant="acme")
+    fill(site, person, "b1", tenant="beta")
+    tabs = {}
+    for tenant, count in (("acme", 2), ("beta", 1)):
+        application.inbox_url = partial(inbox.url, person, tenant=tenant)
+        tabs[tenant] = visit()
+        expect_unread(tabs[tenant], count)
+    expect(opened(tabs["acme"]).get_by_role("listitem")).to_have_count(2)
+    part(tabs["acme"], "mark-all").click()
+    expect_unread(tabs["acme"], 0)
+    assert inbox.unread_count(person) == 2
+    inbox.mark_read(person, ["b1"])
+    expect_unread(tabs["beta"], 0)
 
 
 def test_the_logic_works_without_a_view(site, person, context, visit):

@@ -243,6 +243,30 @@ const cases: Record<string, () => Promise<void>> = {
     assert.equal((await client.putPerson(2n ** 64n)).id, "18446744073709551616");
   },
 
+  async usesTenants() {
+    const [person, { tenants, inbox }, tenant] = [unique(), client, "acme"];
+    for (const id of [tenant, "beta", 7]) await tenants.put(id, { name: `Tenant ${id}` });
+    assert.deepEqual((await all(tenants.list({ pageSize: 2 }))).map((each) => each.id), ["7", "acme", "beta"]);
+    await tenants.delete(7);
+    await failure(NotFound, tenants.get(7));
+
+    await client.putPerson(person, { language: "en" });
+    assert.equal((await client.updatePerson(person, { zone: "Europe/Berlin" })).language, "en");
+    assert.ok((await client.categories()).some((each) => each.name === "orders"));
+    await client.setPreferences(person, { orders: { email: false } }, { tenant });
+    const email = async (options = {}) =>
+      (await client.preferences(person, options)).find((each) => each.name === "orders")?.channels.email.enabled;
+    assert.deepEqual([await email({ tenant }), await email()], [false, true]);
+
+    for (const each of [tenant, "beta"]) await client.sendTo(person, "shipped", { order: "7" }, { tenant: each });
+    await eventually(async () => (await inbox.unreadCount(person)) === 2);
+    for (const url of [await inbox.url(person, { tenant }), (await client.links(person, { tenant })).inbox_url!]) {
+      assert.equal((await (await fetch(url)).json()).unread, 1);
+    }
+    assert.deepEqual([await inbox.markAllRead(person, { tenant }), await inbox.unreadCount(person, { tenant })], [1, 0]);
+    await eventually(async () => (await all(client.notifications({ tenant, channel: "inbox" }))).length === 1);
+  },
+
   async usesAnInbox() {
     const [person, { inbox }] = [4711, client];
     for (const id of ["a", "b", "c", "d"]) await client.send("inbox", person, { id: `item-${id}`, body: id });

@@ -39,6 +39,11 @@ KEYS = {
     "billing": {"callback": "billing"},
     "slow": {"rate": "1/s"},
 }
+WORKFLOW = {
+    "template.toml": 'description = "A parcel"\n[variables.order]\ntype = "line"\nsample = "7"\n',
+    "workflow.toml": 'category = "orders"\nalways = ["inbox"]\nsteps = [{ send = ["email"] }]\n',
+    **dict.fromkeys(("subject.txt", "text.txt", "inbox.txt"), "Order {{ order }} has shipped"),
+}
 # Prints the methods of the client and of its parts, and the exported names.
 SURFACE = """
 import * as exported from "notify-client";
@@ -73,10 +78,9 @@ def variables(servers, tmp_path_factory):
         closing(Deployment(directory, sandbox, servers, vhost.url, uuid4().hex, options)) as site,
     ):
         config, secret = directory / "config", b64encode(os.urandom(32)).decode()
-        # Without its quiet hours, the workflow behaves the same at any time of day.
-        shipped = shutil.copytree(ROOT / "config/templates/shipped", config / "templates/shipped")
-        workflow = 'category = "orders"\nsteps = [{ send = ["email", "sms"] }]\n'
-        (shipped / "workflow.toml").write_text(workflow)
+        (config / "templates/shipped").mkdir(parents=True)
+        for name, text in WORKFLOW.items():
+            (config / "templates/shipped" / name).write_text(text)
         shutil.copy(ROOT / "config/categories.toml", config)
         (directory / "secret").write_text(secret)
         (config / "callbacks.toml").write_text(

@@ -1,7 +1,6 @@
 """The viewer's routes. Nothing is masked, so all need the role operator."""
 
 import asyncio
-import time
 from base64 import b64decode
 from dataclasses import replace
 from typing import Annotated, Any, Final, Literal
@@ -14,7 +13,7 @@ from notify.config.links import LINKS_PATH
 from notify.core.inbox import INBOX_CHANNEL
 from notify.core.segments import character_name, count
 from notify.errors import InvalidInput, NotFound
-from notify.operations.people.inbox import inbox_key
+from notify.operations.people.inbox import Inbox
 from notify.recipients import mask
 from notify.testing.sandbox import SandboxClient
 from notify.testing.viewer.emails import open_email
@@ -101,29 +100,29 @@ def newest_number(feed: _Feed) -> int:
 
 
 @router.get("/inbox")
-def show_inbox(request: Request, services: ServicesDep, person: str = "") -> Response:
+def show_inbox(
+    request: Request, services: ServicesDep, person: str = "", tenant: str = ""
+) -> Response:
     errors = {}
     if INBOX_CHANNEL not in services.settings.channels:
         errors[""] = "the channel inbox is not configured"
     elif person:
         try:
-            inbox_key(person)
+            inbox_url(services, person, tenant)
         except InvalidInput as error:
-            errors["person"] = f"The id {str(error).removeprefix('person: ')}"
-    status = 400 if errors else 200
-    return render(request, "sandbox_inbox.html", status=status, person=person, errors=errors)
+            field, _, problem = str(error).partition(": ")
+            errors[field] = f"The id {problem}"
+    values = {"person": person, "tenant": tenant, "errors": errors}
+    return render(request, "sandbox_inbox.html", status=400 if errors else 200, **values)
 
 
 @router.get("/inbox/url")
-def inbox_url(services: ServicesDep, person: str) -> Response:
+def inbox_url(services: ServicesDep, person: str, tenant: str = "") -> Response:
     """What an application's own route for the element would respond with."""
-    settings = services.settings
-    public = settings.links.inbox_url(
-        inbox_key(person), time.time() + settings.inbox.token_lifetime
-    )
-    if public is None:
-        raise NotFound("links are not configured")
-    return PlainTextResponse(_OWN_API + LINKS_PATH + public.removeprefix(str(settings.links.url)))
+    with Inbox(services.settings) as inboxes:
+        public = inboxes.url(person, tenant=tenant or None)
+    token_and_rest = public.removeprefix(str(services.settings.links.url))
+    return PlainTextResponse(_OWN_API + LINKS_PATH + token_and_rest)
 
 
 @router.get("/{number}/html")

@@ -11,6 +11,7 @@ import { InboxEvents, ownerOf } from "./inbox-events.js";
  * @property {string | null} link
  * @property {unknown} data
  * @property {string | null} category
+ * @property {string | null} tenant
  * @property {string | null} read_at
  * @property {string | null} archived_at
  */

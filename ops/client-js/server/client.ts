@@ -4,12 +4,18 @@ import { type Notifications, type Result, sendAll } from "./batches.js";
 import { encode, personPath, recipientText, segment } from "./encoding.js";
 import { NotFound } from "./errors.js";
 import { Inbox } from "./inbox.js";
-import { type ClientOptions, Transport, paged } from "./transport.js";
+import { Tenants } from "./tenants.js";
+import { type ClientOptions, PAGE_SIZE, Transport, paged } from "./transport.js";
 import type {
   Accepted,
+  Category,
+  CategoryPreferences,
   Channel,
   Fields,
   Id,
+  Links,
+  OfTenant,
+  Paging,
   Person,
   Schemas,
   State,
@@ -18,13 +24,7 @@ import type {
   Suppression,
 } from "./types.js";
 
-const PAGE_SIZE = 250;
-
-export interface Paging {
-  pageSize?: number;
-}
-
-export interface NotificationFilter extends Paging {
+export interface NotificationFilter extends Paging, OfTenant {
   state?: State | readonly State[];
   channel?: Channel;
   template?: string;
@@ -43,11 +43,14 @@ export class Client {
   readonly #transport: Transport;
   /** Lists, marks and deletes the items in people's inboxes. */
   readonly inbox: Inbox;
+  /** Stores, lists and deletes tenants. */
+  readonly tenants: Tenants;
 
   constructor(options: ClientOptions = {}) {
     if (typeof options !== "object") throw new TypeError("The argument must be an object, such as { url, key }");
     this.#transport = new Transport(options);
     this.inbox = new Inbox(this.#transport);
+    this.tenants = new Tenants(this.#transport);
   }
 
   /** Resolves once Notify has stored the notification. An error has the notification's `id`. */
@@ -147,9 +150,17 @@ export class Client {
     }
   }
 
-  /** Stores a person. Fields that are left out are removed; preferences and devices stay. */
+  /**
+   * Stores a person. Fields that are left out are removed; preferences and devices stay.
+   * `name` and `properties` are replaced only if they are given.
+   */
   async putPerson(id: Id, fields: Schemas["PersonFields"] = {}): Promise<Person> {
     return this.#transport.call("PUT", personPath(id), { body: fields });
+  }
+
+  /** Like `putPerson`, for only the given fields and properties. null removes one. */
+  async updatePerson(id: Id, fields: Schemas["PersonChanges"]): Promise<Person> {
+    return this.#transport.call("PATCH", personPath(id), { body: fields });
   }
 
   /** Returns a stored person, with masked addresses unless `reveal`. Rejects with `NotFound`. */
@@ -163,8 +174,24 @@ export class Client {
   }
 
   /** Changes preferences such as `{ news: { email: false } }`; null removes one. */
-  async setPreferences(id: Id, preferences: Schemas["PreferenceChanges"]): Promise<Person> {
-    return this.#transport.call("PATCH", `${personPath(id)}/preferences`, { body: preferences });
+  async setPreferences(id: Id, preferences: Schemas["PreferenceChanges"], { tenant }: OfTenant = {}): Promise<Person> {
+    return this.#transport.call("PATCH", `${personPath(id)}/preferences`, { body: preferences, query: { tenant } });
+  }
+
+  /** Returns what applies to a person, and why. The texts are in their language by default. */
+  async preferences(id: Id, options: OfTenant & { language?: string } = {}): Promise<CategoryPreferences[]> {
+    const path = `${personPath(id)}/preferences`;
+    return (await this.#transport.call<Schemas["EffectivePreferences"]>("GET", path, { query: { ...options } })).categories;
+  }
+
+  /** Returns the categories, with their texts in this language or the nearest one. */
+  async categories(query: { language?: string } = {}): Promise<Category[]> {
+    return (await this.#transport.call<Schemas["CategoryList"]>("GET", "/categories", { query })).categories;
+  }
+
+  /** Returns the URLs of a person's preference page and inbox. Give them only to the person. */
+  async links(id: Id, { tenant }: OfTenant = {}): Promise<Links> {
+    return this.#transport.call("POST", `${personPath(id)}/links`, { query: { tenant } });
   }
 
   /** Registers or renews a device, such as `android:TOKEN`. */

@@ -25,7 +25,10 @@ export function personId(id: Id, field = "id"): string {
   );
 }
 
-export const personPath = (id: Id) => `/people/${segment(personId(id))}`;
+/** Encodes the id of a person, a tenant or a topic. */
+export const idSegment = (id: Id, field = "id") => segment(personId(id, field));
+
+export const personPath = (id: Id) => `/people/${idSegment(id)}`;
 
 /** One segment of a path. An empty one, or only full stops, would address a list or its parent. */
 export function segment(id: Id, field = "id"): string {

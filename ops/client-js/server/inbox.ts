@@ -3,11 +3,11 @@
 import { inParts, personPath } from "./encoding.js";
 import { NotFound } from "./errors.js";
 import type { Content, Transport } from "./transport.js";
-import type { Id, InboxPage, Schemas } from "./types.js";
+import type { Id, InboxPage, Links, OfTenant, Schemas } from "./types.js";
 
 const IDS_PER_REQUEST = 100;
 
-export interface InboxQuery {
+export interface InboxQuery extends OfTenant {
   /** The `next` of the previous page. */
   cursor?: string | null;
   limit?: number;
@@ -29,12 +29,12 @@ export class Inbox {
   }
 
   /** Returns the first page, or null if it still has this `etag`. */
-  async poll(person: Id, etag: string, query: Pick<InboxQuery, "limit"> = {}): Promise<InboxPage | null> {
+  async poll(person: Id, etag: string, query: Pick<InboxQuery, "limit" | "tenant"> = {}): Promise<InboxPage | null> {
     return this.#page(person, { query, etag });
   }
 
-  async unreadCount(person: Id): Promise<number> {
-    return (await this.list(person, { limit: 0 })).unread;
+  async unreadCount(person: Id, { tenant }: OfTenant = {}): Promise<number> {
+    return (await this.list(person, { limit: 0, tenant })).unread;
   }
 
   /** Returns how many were unread. A workflow that waits for one of them to be read ends. */
@@ -42,8 +42,8 @@ export class Inbox {
     return this.#changeEach(person, "read", ids);
   }
 
-  async markAllRead(person: Id): Promise<number> {
-    return this.#change(person, "read", { all: true });
+  async markAllRead(person: Id, { tenant }: OfTenant = {}): Promise<number> {
+    return this.#change(person, "read", { all: true }, { tenant });
   }
 
   /** Marks items as read, and moves them to the archived list. Returns how many were moved. */
@@ -57,8 +57,8 @@ export class Inbox {
   }
 
   /** Returns the URL at which the person's browser can use the inbox for a limited time. */
-  async url(person: Id): Promise<string> {
-    const links = await this.#transport.call<Schemas["PersonLinks"]>("POST", `${personPath(person)}/links`);
+  async url(person: Id, { tenant }: OfTenant = {}): Promise<string> {
+    const links = await this.#transport.call<Links>("POST", `${personPath(person)}/links`, { query: { tenant } });
     if (!links.inbox_url) throw new NotFound("The channel inbox is not configured");
     return links.inbox_url;
   }
@@ -77,8 +77,8 @@ export class Inbox {
     return changed;
   }
 
-  async #change(person: Id, action: string, body: Schemas["ItemsToRead"]): Promise<number> {
+  async #change(person: Id, action: string, body: Schemas["ItemsToRead"], query?: Content["query"]): Promise<number> {
     const path = `${personPath(person)}/inbox/${action}`;
-    return (await this.#transport.call<Schemas["InboxChange"]>("POST", path, { body })).changed;
+    return (await this.#transport.call<Schemas["InboxChange"]>("POST", path, { body, query })).changed;
   }
 }

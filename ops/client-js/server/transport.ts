@@ -16,7 +16,7 @@ export interface ClientOptions {
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
 
-type Scalar = string | number | boolean | Date | null | undefined;
+type Scalar = string | number | bigint | boolean | Date | null | undefined;
 
 export interface Content {
   query?: Record<string, Scalar | readonly Scalar[]>;
@@ -32,6 +32,7 @@ export interface Reply<T> {
   etag: string;
 }
 
+export const PAGE_SIZE = 250;
 const FIRST_BACKOFF = 0.25;
 const LONGEST_BACKOFF = 5;
 

@@ -10,6 +10,15 @@ export type Id = string | number | bigint;
 export type Channel = Schemas["Channel"];
 export type State = Schemas["State"];
 
+export interface Paging {
+  pageSize?: number;
+}
+
+export interface OfTenant {
+  /** Limits the call to this tenant. */
+  tenant?: Id | null;
+}
+
 export interface Attachment extends Omit<Schemas["NewAttachment"], "content"> {
   content: Uint8Array;
 }
@@ -18,6 +27,7 @@ export interface Attachment extends Omit<Schemas["NewAttachment"], "content"> {
 export interface Converted {
   /** The idempotency key. By default it is random, and all retries use it. */
   id?: Id | null;
+  tenant?: Id | null;
   attachments?: readonly Attachment[];
   expires_at?: Date | string | null;
   send_at?: Date | string | null;
@@ -33,5 +43,9 @@ export type StatusSummary = Schemas["NotificationSummary"];
 export type CallbackEvent = Schemas["NotificationChange"] | Schemas["OptOut"];
 export type Suppression = Schemas["SuppressionEntry"];
 export type Person = Schemas["StoredPerson"];
+export type Links = Schemas["PersonLinks"];
+export type Category = Schemas["CategorySummary"];
+export type CategoryPreferences = Schemas["CategoryPreferences"];
+export type Tenant = Schemas["StoredTenant"];
 export type InboxItem = Schemas["ListedItem"];
 export type InboxPage = Schemas["InboxListing"] & { etag: string };

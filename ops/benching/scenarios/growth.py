@@ -41,8 +41,9 @@ def run(stage: Stage) -> Findings:
             for number, (name, size) in enumerate(sizes.items(), 1)
         ]
         runs = alternate(contestants, stage.sizes.rounds)
-    names = [each.name for each in runs[FEW][0].figures]
-    aims = tuple(Aim(of=f"{MANY}: {each}", to=f"{FEW}: {each}", most=2) for each in names)
+    # A contestant's first figure goes by the contestant's name.
+    names = ["", *(f": {each.name}" for each in runs[FEW][0].figures[1:])]
+    aims = tuple(Aim(of=MANY + each, to=FEW + each, most=2) for each in names)
     note = (
         f"Stored are {sizes[FEW]:,} and {sizes[MANY]:,} each of cancellations, schedules, people,"
         " suppressions and ledger entries. Figures are the CPU time of the process and of Redis."

@@ -172,7 +172,7 @@ class QueueFull(PublishError):
 class Unconfirmed(PublishError):
     """No confirm came in time: the message may or may not be queued.
 
-    Publishing again with the same id is safe: a second copy is recognised and skipped.
+    Publishing again with the same id is safe: a second copy is recognized and skipped.
     """
 
 

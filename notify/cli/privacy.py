@@ -144,7 +144,7 @@ def erase(
     if result is None:
         lines.append("nothing was erased; repeat with --yes")
     else:
-        lines.append("erased for good:")
+        lines.append("permanently erased:")
         lines += [f"  {number:>7}  {name}" for name, number in result.counts.items() if number]
         if not result.shredded:
             lines.append(

@@ -207,7 +207,7 @@ class KeepLess(Strict):
 
 
 class ArchiveSettings(Strict):
-    """Records and dead letters. The archiver deletes for good what is too old or too much."""
+    """Records and dead letters. The archiver deletes entries beyond the age or count limit."""
 
     url: ArchiveUrl = Field(default="sqlite:///var/archive.sqlite3", repr=False)
     """A SQLite file (three slashes and a path), or PostgreSQL if you have several hosts:

@@ -47,7 +47,7 @@ def deliver_alone(
     }
     code = in_thread(_run_child, pipeline.name, json.dumps(document), pipeline.pause)
     if code in (_REQUEUED, -signal.SIGTERM, -signal.SIGINT):
-        raise Requeue("handed back by the process of its own")
+        raise Requeue("requeued by the isolated process")
     if code == _PAUSED:
         raise PauseQueue("nothing can be sent now")
     if code != 0:

@@ -89,14 +89,14 @@ class WorkQueue:
             return Settlement("ack", result)
         except Requeue as reason:
             fields = event(id=id, why=str(reason), trace_id=trace_id(envelope.trace))
-            log.warning("handed back", extra=fields)
+            log.warning("requeued", extra=fields)
             self.pipeline.metrics.handed_back.labels(*envelope.queue).inc()
             pause = str(reason) if isinstance(reason, PauseQueue) else ""
             return Settlement("requeue", "handed back", pause)
         except Exception as error:
             # The error's message is left out, because it may quote the notification.
             fields = event(id=id, error=safe_traceback(error), trace_id=trace_id(envelope.trace))
-            log.error("delivery is broken", extra=fields)
+            log.error("unexpected error", extra=fields)
             return Settlement("reject", "broken")
         finally:
             self.handling -= 1

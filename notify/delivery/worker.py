@@ -116,7 +116,7 @@ def renice(nice: int) -> None:
     try:
         os.setpriority(os.PRIO_PROCESS, 0, nice)
     except OSError as error:
-        log.warning("cannot be nice", extra=event(nice=nice, error=error.strerror))
+        log.warning("cannot lower the CPU priority", extra=event(nice=nice, error=error.strerror))
 
 
 def provide_files(concurrency: int) -> None:

@@ -58,7 +58,9 @@ class Token:
         Raises ``TemporaryFailure`` if the text cannot be a token.
         """
         if not _TOKEN.fullmatch(text):
-            raise TemporaryFailure(Reason.PROVIDER_ERROR, "no token: got something else")
+            raise TemporaryFailure(
+                Reason.PROVIDER_ERROR, "no token: the value is not a valid token"
+            )
         seconds = min(max(seconds, _MIN_LIFETIME), _MAX_LIFETIME)
         renew_at = since + seconds - min(_RENEWAL_MARGIN, seconds / 10)
         return cls(text=text, renew_at=renew_at, issued_at=since)

@@ -19,7 +19,7 @@ from notify.templates import Templates
 class FakeClient(Client):
     """Records notifications instead of publishing them. Safe in threads.
 
-    It checks, normalises and renders with the code of the real client, and raises the same errors.
+    It checks, normalizes and renders with the code of the real client, and raises the same errors.
     Without ``settings`` it accepts all channels with their default limits, and any sender.
     ``templates`` is a directory of templates, to use instead of that of the settings.
 

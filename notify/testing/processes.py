@@ -129,7 +129,7 @@ class Supervisor:
         if due is None:
             self._due[name] = time.monotonic() + _RESTART_AFTER
             self.ended_by_themselves.append(process.log.name)
-            self._announce(f"{name}: ended by itself; see {process.log.name}")
+            self._announce(f"{name}: exited unexpectedly; see {process.log.name}")
         elif time.monotonic() >= due and not self._paused:
             process.abandon()
             self._start(name)

@@ -16,7 +16,7 @@ import json, os, sys
 with open("calls", "a") as file:
     file.write(json.dumps([sys.argv, dict(os.environ)]) + "\\n")
 """
-RECORDED = ("ops/check", "ops/in-debian", "ops/versions", ".venv/bin/pytest")
+RECORDED = ("ops/check", "ops/docs", "ops/in-debian", "ops/versions", ".venv/bin/pytest")
 # These print where they keep what they have built.
 BUILDERS = {
     "ops/setup": "",

@@ -61,7 +61,7 @@ def test_a_killed_process_is_gone_and_started_again_at_once(
 def test_what_ends_by_itself_is_told_and_started_again(supervisor: Make, events: list[str]) -> None:
     with supervisor(brief=BRIEF) as running:
         eventually(lambda: len(pids("brief")) >= 2, "a second start")
-    assert events[0] == "brief: ended by itself; see brief.0001.log"
+    assert events[0] == "brief: exited unexpectedly; see brief.0001.log"
     assert running.ended_by_themselves[0] == "brief.0001.log"
 
 

@@ -148,7 +148,7 @@ def test_nothing_is_sent_while_redis_is_away_and_all_of_it_after(
     received = deployment.sandbox.wait_for(10, 30)
     assert {item.id for item in received} == {n.id for n in notifications}
     assert worker.popen.poll() is None
-    assert worker.text().count('"event":"handed back"') <= 8
+    assert worker.text().count('"event":"requeued"') <= 8
 
 
 STUCK = """

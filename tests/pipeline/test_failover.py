@@ -183,12 +183,12 @@ def test_while_all_providers_are_down_the_messages_stay_in_the_queue(
     notifications = texts(40)
     deployment.send(*notifications)
     deployment.until_logged(worker, '"event":"paused"')
-    handed_back = worker.text().count("handed back")
+    handed_back = worker.text().count('"event":"requeued"')
     assert handed_back <= 3
     # Trials go on, each with one message, and none is handed back by them.
     before = len(sandbox.received()) + len(second.received())
     eventually(lambda: len(sandbox.received()) + len(second.received()) >= before + 4, "trials", 40)
-    assert worker.text().count("handed back") <= 6
+    assert worker.text().count('"event":"requeued"') <= 6
     assert deployment.ready() >= 10
     for gateway in (sandbox, second):
         gateway.script(EVERYONE, then=Answer())

@@ -102,7 +102,7 @@ def test_a_frozen_redis_pauses_a_worker_that_goes_on_when_it_answers(
     assert sent == Counter(n.id for n in (*begun, *backlog))
     text = worker.text()
     assert (text.count('"event":"paused"'), text.count('"event":"resumed"')) == (1, 1)
-    assert 1 <= text.count('"event":"handed back"') <= 4
+    assert 1 <= text.count('"event":"requeued"') <= 4
     assert worker.popen.poll() is None
 
 

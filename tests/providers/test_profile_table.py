@@ -1,4 +1,4 @@
-"""The table of built-in profiles in the providers guide is generated from the profiles.
+"""The table of built-in profiles in the reference is generated from the profiles.
 
 To renew it: RENEW_PROFILE_TABLE=1 ops/test tests/providers/test_profile_table.py -n 0
 """
@@ -12,7 +12,7 @@ from notify.config.profiles import RECEIPT_URL, Profile, shipped, shipped_names
 from notify.core.channels import CHANNELS
 from notify.core.email_features import FEATURES
 
-GUIDE = Path(__file__).parents[2] / "ops/guides/providers.md"
+GUIDE = Path(__file__).parents[2] / "ops/reference/providers.md"
 TABLE = re.compile(r"(?<=test_profile_table.py -->\n).*(?=<!-- End of the generated)", re.DOTALL)
 
 DOCUMENTATION, NO_VENDOR = "Documentation only", "No vendor"
@@ -55,7 +55,10 @@ CHECKED_AGAINST = {
     "wecom-app": DOCUMENTATION,
     "whatsapp": "The source of Meta's Node.js SDK, and of the third-party library `pywa`",
 }
-COLUMNS = ("Profile", "Channel", "Receipts", "Idempotency key", "Other features", "Checked against")
+COLUMNS = (
+    *("Profile", "Channel", "Receipts", "Replies", "Idempotency key", "Attachments"),
+    *("Other features", "Checked against"),
+)
 
 
 def receipts(profile: Profile) -> str:
@@ -91,7 +94,9 @@ def table() -> str:
             f"[`{each.name}`]({each.source})",
             ", ".join(each.channels),
             receipts(each),
+            "Yes" if each.replies else "",
             "Yes" if each.takes_idempotency_key else "",
+            "Yes" if any("attach" in name for name in carried_by(each.placeholders())) else "",
             features(each),
             CHECKED_AGAINST[each.name],
         )

@@ -23,7 +23,9 @@ def test_the_pages_are_up_to_date() -> None:
     script = "import json, runpy, sys; print(json.dumps(runpy.run_path(sys.argv[1])['pages']()))"
     command = [sys.executable, "-c", script, str(REFERENCE / "build.py")]
     generated = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
-    stale = [name for name in {*generated, *PAGES} if generated.get(name) != PAGES.get(name)]
+    # tests/providers/test_profile_table.py generates and checks that page.
+    names = {*generated, *PAGES} - {"providers.md"}
+    stale = [name for name in names if generated.get(name) != PAGES.get(name)]
     assert not stale, f"run .venv/bin/python ops/reference/build.py to update {sorted(stale)}"
 
 

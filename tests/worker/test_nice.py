@@ -65,4 +65,4 @@ def test_where_it_is_forbidden_the_worker_goes_on(
     monkeypatch.setattr(os, "setpriority", forbidden)
     with caplog.at_level(logging.WARNING, logger=workers.__name__):
         workers.renice(19)
-    assert [record.message for record in caplog.records] == ["cannot be nice"]
+    assert [record.message for record in caplog.records] == ["cannot lower the CPU priority"]

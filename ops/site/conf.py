@@ -1,0 +1,72 @@
+"""Sphinx's configuration for ops/docs. The pages are the repository's Markdown files, as they are.
+
+The navigation is read from the two index pages, so a page that they do not list is an orphan, and
+fails the build.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+_ROOT: Final = Path(__file__).parents[2]
+_MANUAL: Final = "ops/guides/README"
+_RUNBOOKS: Final = "ops/runbooks/README"
+_LINK: Final = re.compile(r"\[([^]]+)\]\(([^):#]+)\.md\)")
+_FIRST_CELL: Final = re.compile(rf"^\| {_LINK.pattern}", re.MULTILINE)
+
+project = html_title = "Notify"
+extensions = ["myst_parser"]
+root_doc = "README"
+source_suffix = ".md"
+include_patterns = [
+    *("*.md", "config/providers/*.md", "notify/*.md", "systemd/**.md", "tests/*.md"),
+    *("ops/*.md", "ops/*/*.md"),
+]
+exclude_patterns = [".*", "var", "**/node_modules"]
+myst_heading_anchors = 4
+highlight_language = "text"
+# A block such as "csv" or "env" is shown without colors.
+suppress_warnings = ["misc.highlighting_failure"]
+html_theme = "furo"
+html_copy_source = html_show_copyright = html_show_sphinx = html_use_index = False
+
+
+def _links(page: str, text: str, pattern: re.Pattern[str]) -> Iterator[tuple[str, str]]:
+    """Yields the name and the label of each page that the text links to."""
+    for label, target in pattern.findall(text):
+        yield posixpath.normpath(posixpath.join(posixpath.dirname(page), target)), label
+
+
+def _tree(entries: Iterable[str], caption: str = "") -> str:
+    options = [":hidden:", *([f":caption: {caption}"] if caption else [])]
+    return "\n".join(["", "```{toctree}", *options, "", *entries, "```", ""])
+
+
+def _sections() -> dict[str, dict[str, str]]:
+    """Returns the labels of the manual's pages by their names, for each section."""
+    _, *parts = (_ROOT / f"{_MANUAL}.md").read_text(encoding="utf-8").split("\n## ")
+    return {part.partition("\n")[0]: dict(_links(_MANUAL, part, _FIRST_CELL)) for part in parts}
+
+
+def _add_navigation(_app: Any, page: str, source: list[str]) -> None:
+    sections = _sections()
+    if page == root_doc:
+        source[0] += _tree([f"All pages </{_MANUAL}>"])
+        for caption, pages in sections.items():
+            entries = (f"{label} </{name}>" for name, label in pages.items() if name != root_doc)
+            source[0] += _tree(entries, caption)
+    elif page == _RUNBOOKS:
+        listed = {name for pages in sections.values() for name in pages}
+        linked = dict(_links(page, source[0], _LINK)).keys() - listed
+        source[0] += _tree(f"/{name}" for name in sorted(linked) if name.startswith("ops/runbooks"))
+
+
+def _add_front_page(app: Any, _error: Exception | None) -> None:
+    Path(app.outdir, "index.html").write_bytes(Path(app.outdir, f"{root_doc}.html").read_bytes())
+
+
+def setup(app: Any) -> None:
+    app.connect("source-read", _add_navigation)
+    app.connect("build-finished", _add_front_page)

@@ -190,9 +190,10 @@ class InboxStreams:
                     else:
                         self._wake(person_keys)
             except LedgerUnavailable as error:
-                self.subscribed = False
                 log.warning("inbox changes not followed", extra=recurring(problem=str(error)))
-                self._closed.wait(_RESUBSCRIBE_AFTER)
+            finally:
+                self.subscribed = False
+            self._closed.wait(_RESUBSCRIBE_AFTER)
 
     def _catch_up(self) -> None:
         self.subscribed = True

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from notify.operations.people.directory import People
     from notify.operations.people.inbox import Inbox
     from notify.operations.people.tenants import Tenants
+    from notify.operations.people.topics import Topics
     from notify.schedules.store import Schedules
     from notify.templates import Templates
 
@@ -60,6 +61,7 @@ __all__ = [
     "Templates",
     "Tenant",
     "Tenants",
+    "Topics",
     "Unavailable",
     "Unconfirmed",
     "Unroutable",
@@ -86,6 +88,7 @@ _HOMES: Final = {
     "Templates": "notify.templates",
     "Tenant": "notify.core.tenant",
     "Tenants": "notify.operations.people.tenants",
+    "Topics": "notify.operations.people.topics",
     "load_settings": "notify.config",
     "run_batch": "notify.batches",
 }

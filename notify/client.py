@@ -18,6 +18,7 @@ from notify.core.notification import Notification
 from notify.core.runs import PERSON
 from notify.errors import ConfigError, InvalidNotification, NotifyError
 from notify.intake import SendRequest, build, prepare
+from notify.intake.broadcasts import addressed_to
 from notify.intake.request import TIMING
 from notify.recipients import load_numbering_plans
 from notify.templates import Templates
@@ -92,6 +93,27 @@ class Client:
         """
         given = {} if variables is None else variables
         return self.send_template(workflow, given, channel=PERSON, recipient=person, **fields)
+
+    def broadcast(
+        self,
+        workflow: str,
+        variables: Mapping[str, Any] | None = None,
+        *,
+        topics: Iterable[str] = (),
+        people: Iterable[str | int] = (),
+        exclude: Iterable[str | int] = (),
+        **fields: Any,
+    ) -> str:
+        """Sends a workflow to the subscribers of topics and to listed people; returns its id.
+
+        Each of them gets one run, except those in ``exclude``. It takes one confirm, however many
+        they are. ``fields`` are as for ``send_to``, without ``to``, ``recipient_name`` and
+        ``attachments``.
+        """
+        given = {} if variables is None else variables
+        return self.send_template(
+            workflow, given, **addressed_to(topics, people, exclude), **fields
+        )
 
     def render(self, name: str, variables: Mapping[str, Any], **fields: Any) -> Notification:
         """Renders a template into a notification for ``send`` or ``send_many``.

@@ -28,6 +28,7 @@ from sqlalchemy import (
     delete,
     func,
     insert,
+    or_,
     select,
     union,
     update,
@@ -38,6 +39,7 @@ from sqlalchemy.types import String
 from notify.archive.columns import clean, instant, micros
 from notify.archive.database import Database
 from notify.archive.erasing_copies import (
+    COPY_MARKS,
     erase_in_letters,
     erase_in_records,
     letter_without_copy,
@@ -192,7 +194,7 @@ class PrivacyStore(Database):
         """Return the numbers of the letters with a copy to the person."""
         columns = DEAD_LETTERS.c
         query = select(columns.seq, columns.notification)
-        rows = self._pages(query.where(columns.notification.contains('cc":')))
+        rows = self._pages(query.where(or_(*map(columns.notification.contains, COPY_MARKS))))
         return [row.seq for row in rows if letter_without_copy(row.notification, keys)]
 
     def erase_copies(self, keys: Sequence[str]) -> int:

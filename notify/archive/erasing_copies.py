@@ -7,14 +7,19 @@ that a later bounce of that copy is not taken for the recipient's.
 import json
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 from sqlalchemy import Connection, delete, or_, select, update
 
 from notify.archive.records.rows import copies_column, record_from_row
 from notify.archive.records.writing import lock_records
 from notify.archive.schema import DEAD_LETTERS, NOTIFICATIONS, RECEIPTS
+from notify.core.broadcasts import without_people
 from notify.core.record import NotificationRecord
 from notify.recipients.copies import without_copies
+
+COPY_MARKS: Final = ('cc":', '"broadcast":')
+"""A stored notification without any of these texts has no copy."""
 
 
 def records_with_copy(connection: Connection, keys: Sequence[str]) -> list[NotificationRecord]:
@@ -42,11 +47,16 @@ def erase_in_records(connection: Connection, keys: Sequence[str], ids: Sequence[
 
 
 def letter_without_copy(notification: str | None, keys: Sequence[str]) -> str | None:
-    """Return a letter's ``notification`` without the person's copy, or None if it has none."""
-    if notification is None or 'cc":' not in notification:
+    """Return a letter's ``notification`` without the person's copy, or None if it has none.
+
+    Their id in the list of a broadcast counts as a copy.
+    """
+    if notification is None or not any(each in notification for each in COPY_MARKS):
         return None
     values = json.loads(notification)
     changed = without_copies(values, keys)
+    if "broadcast" in changed:
+        changed["broadcast"] = without_people(changed["broadcast"], keys)
     return None if changed == values else json.dumps(changed, separators=(",", ":"))
 
 

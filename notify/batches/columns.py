@@ -42,7 +42,7 @@ _MAPPINGS: Final = {
 _JSON_ONLY: Final = (*_MAPPINGS.values(), "var", "v", "attachments", "created_at")
 # A row is published at once, and its template is rendered here.
 COLUMNS: Final = tuple(
-    name for name in FIELDS if name not in (*TIMING, "template_version", *_JSON_ONLY)
+    name for name in FIELDS if name not in (*TIMING, "template_version", "broadcast", *_JSON_ONLY)
 )
 # These cells are not trimmed: their text may be indented.
 _VERBATIM: Final = ("body", "html")

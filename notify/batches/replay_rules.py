@@ -14,6 +14,7 @@ from notify.batches.batch import Batch
 from notify.batches.store import ReplayLetter
 from notify.config import Settings
 from notify.config.providers import candidates
+from notify.core.broadcasts import TOO_OLD
 from notify.core.callbacks import CALLBACK_PREFIX
 from notify.core.channels import CHANNEL_SPECS
 from notify.core.conditions import for_any_recipient
@@ -406,12 +407,20 @@ def read_letter(
             changed = changed.evolve(priority=request.priority)
     except InvalidNotification as error:
         return LetterFacts(row=row, problem=str(error))
+    if changed.broadcast:
+        retention = settings.channel(changed.channel).send.retention
+        if (now - changed.origin.due).total_seconds() > retention:
+            return LetterFacts(row=row, problem=TOO_OLD)
     provider = request.edits.provider
     names = [each.name for each in candidates(settings.channel(changed.channel).providers, changed)]
     accepts = not provider or provider in names
     content_hash = archived.digest
-    if archived.channel == "email" and letter.first_queued and letter.digest:
-        # An erasure may have removed a copy, and the ledger knows the email as it was before.
+    if (
+        (archived.channel == "email" or archived.broadcast)
+        and letter.first_queued
+        and letter.digest
+    ):
+        # An erasure may have removed a copy or a listed person. The ledger has the former hash.
         content_hash = letter.digest
     return LetterFacts(
         row=row, notification=changed, content_hash=content_hash, provider_accepts=accepts

@@ -1,5 +1,6 @@
 """``notify cancel``: stops notifications that have not left yet."""
 
+import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import asdict
@@ -205,7 +206,9 @@ def _lifted_lines(lifted: Cancellation, done: bool) -> Iterator[str]:
         f"{'Lifted' if done else 'Would lift'} the cancellation of {lifted.selector}"
         f" by {lifted.by or 'somebody'}, so that what still waits is sent."
     )
-    value = shlex.quote(lifted.value)
+    # Dead letters are selected by a label without the application's name before it.
+    value = re.sub(r"^[\w-]+:", "", lifted.value) if lifted.kind == LABEL else lifted.value
+    value = shlex.quote(value)
     option = f"--label {REPLAY}={value}" if lifted.kind == REPLAY else f"--{lifted.kind} {value}"
     letters = value if lifted.kind == ID else f"--reason cancelled {option}"
     yield f"To send what is archived already: notify dead replay {letters}"

@@ -9,6 +9,7 @@ import click
 
 from notify.cli.context import FAILED
 from notify.testing.demo import run_demo
+from notify.testing.drill.broadcast_run import run_broadcast_drill
 from notify.testing.drill.people_run import run_people_drill
 from notify.testing.drill.plan import (
     DRILLS,
@@ -35,7 +36,8 @@ _DEMO = "demo"
 @click.option(
     "--count",
     type=click.IntRange(1, 1_000_000),
-    help="Send this many notifications (default: 5000; 50000 in outage-replay).",
+    help="Send this many notifications (default: 5000; 50000 in outage-replay; in broadcast, to"
+    " 2000 people).",
 )
 @click.option("--every", type=click.FloatRange(0.2), help="Wait this many seconds between faults.")
 @click.option(
@@ -107,6 +109,10 @@ def drill(
     people-failover does the same on a Redis like a managed one, which has a replica but no
     append-only file. Its primary is cut off from the replica and killed, twice.
 
+    broadcast sends broadcasts to overlapping topics, and kills a worker, RabbitMQ or Redis during
+    each. Every person must get one email of each, and those who were excluded none. The last
+    broadcast is cancelled, and must send nothing more.
+
     host-loss runs three hosts as network namespaces, each with RabbitMQ, Redis, a sentinel, workers
     and a beat. One host is killed and rebooted, and then another is partitioned. Urgent
     notifications must flow again within 30 s of the kill and 90 s of the partition. It takes four
@@ -126,6 +132,8 @@ def drill(
         _refuse({"--every": every, "--outage": outage, "--seed": seed}, name)
     else:
         _refuse({"--archive": archive}, name)
+    if chosen.broadcast:
+        _refuse({"--every": every, "--rate": rate}, name)
     if chosen.three_hosts:
         _refuse({"--count": count, "--every": every}, name)
         if rate is not None and not HOST_LOSS_RATE <= rate <= _MAX_HOST_LOSS_RATE:
@@ -149,6 +157,7 @@ def drill(
         archive=archive or "",
     )
     run = run_people_drill if chosen.people else run_drill
+    run = run_broadcast_drill if chosen.broadcast else run
     command.exit(0 if run(plan, data, DrillScreen(as_json=as_json)) else FAILED)
 
 

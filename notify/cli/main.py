@@ -34,6 +34,7 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 configuration or topology,
 _SECTIONS: Final = {
     "Daily": {
         "send": ("send", "Send one notification, or a file of them."),
+        "broadcast": ("broadcast", "Send a workflow to everybody who follows a topic."),
         "status": ("status", "Show what happened to a notification."),
         "find": ("find", "Find notifications by recipient, id or label."),
         "queues": ("queues", "Show what is waiting, for how long, and for which workers."),
@@ -45,6 +46,7 @@ _SECTIONS: Final = {
         "dead": ("dead", "Find and replay notifications that were not delivered."),
         "batch": ("batch", "Follow, pause and resume batches."),
         "person": ("person", "Manage stored people, their preferences and devices."),
+        "topic": ("topic", "Manage the subscribers of topics."),
         "tenant": ("tenant", "Manage tenants: their branding, sender and defaults."),
         "suppression": ("suppression", "Manage the recipients to whom nothing is sent."),
         "consent": ("consent", "Restore people and suppressions after Redis has lost them."),

@@ -50,6 +50,7 @@ _PEOPLE_LABELS: Final = {
     "steps": "runs in progress",
     "digests": "digests",
     "inbox": "inbox items",
+    "subscriptions": "subscriptions to topics",
     "history": "changes in the history of consent",
 }
 _person_arguments = options(

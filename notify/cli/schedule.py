@@ -80,6 +80,7 @@ when_options = options(
 content_options = options(
     click.argument("channel", required=False, type=click.Choice(CHANNELS)),
     click.argument("recipient", required=False),
+    click.option("--topic", help="Broadcast to this topic's subscribers, on the channel person."),
     click.option("--file", help="Read the recipients from this file at each firing."),
     table_options,
     notation_options,
@@ -359,7 +360,7 @@ def _instant(option: str, text: str) -> datetime:
 def add(context: Context, /, name: str, as_json: bool, **given: Any) -> None:
     """Add a schedule.
 
-    Give CHANNEL and one of RECIPIENT, --file and --python; and one of --cron, --every,
+    Give CHANNEL and one of RECIPIENT, --topic, --file and --python; and one of --cron, --every,
     --every-days and --at.
 
     \b

@@ -153,13 +153,23 @@ def send(
         for option, value in refused.items():
             if value:
                 raise UsageError(f"--at: cannot be combined with --{option}")
-        _send_later(context, _read_request(context, given, content), time, as_json=as_json)
-    elif time.zone is not None:
-        raise UsageError("--zone: is for --at")
-    elif preview is not None:
+        send_request(context, _read_request(context, given, content), time, as_json=as_json)
+    elif preview is not None and time.zone is None:
         _show_preview(context, _build(context, _read_request(context, given, content)), preview)
     else:
-        _send_now(context, _build(context, _read_request(context, given, content)), as_json=as_json)
+        send_request(context, _read_request(context, given, content), time, as_json=as_json)
+
+
+def send_request(
+    context: Context, request: SendRequest, time: TimeOptions, *, as_json: bool
+) -> None:
+    """Publishes a request, or stores it for later, and prints its id."""
+    if time.at is not None:
+        _send_later(context, request, time, as_json=as_json)
+    elif time.zone is not None:
+        raise UsageError("--zone: is for --at")
+    else:
+        _send_now(context, _build(context, request), as_json=as_json)
 
 
 def _read_request(context: Context, given: dict[str, Any], content: ContentOptions) -> SendRequest:

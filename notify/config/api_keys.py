@@ -24,7 +24,9 @@ from notify.core.channels import ChannelName
 
 KEYS_FILE: Final = "api-keys.toml"
 KEY_ID: Final = re.compile(r"[0-9A-Za-z]{8}")
-Scope = Literal["send", "read", "reveal", "suppress", "suppressions", "people", "tenants"]
+Scope = Literal[
+    "send", "read", "reveal", "suppress", "suppressions", "people", "tenants", "topics", "broadcast"
+]
 
 _BASE62: Final = string.digits + string.ascii_uppercase + string.ascii_lowercase
 _TOKEN: Final = re.compile(rf"notify_(?:live|test)_({KEY_ID.pattern})_[0-9A-Za-z]{{36}}")

@@ -17,6 +17,7 @@ from operator import attrgetter
 from typing import Any, Final, Self
 
 from notify.core.attachments import Attachment, check_attachments, read_attachments
+from notify.core.broadcasts import AUDIENCE_RECIPIENT, MAX_BROADCAST_ID, Via, read_audience
 from notify.core.channels import CHANNEL_SPECS, CHANNELS, PERSON_ID
 from notify.core.email_fields import EMAIL_FIELDS, read_email_fields
 from notify.core.local_time import read_local_time
@@ -24,7 +25,7 @@ from notify.core.person import check_to
 from notify.core.provider_templates import PROVIDER_TEMPLATE_FIELDS, read_provider_template
 from notify.core.push import PUSH_FIELDS, PushContent, check_collapse_key, link_problem
 from notify.core.recipient_syntax import person_id_text, unsubscribe_problem
-from notify.core.runs import CONDITIONS_LABEL, MESSAGE_LABELS, PERSON, TENANT_LABEL
+from notify.core.runs import BROADCAST_LABEL, CONDITIONS_LABEL, MESSAGE_LABELS, PERSON, TENANT_LABEL
 from notify.core.tenant import SENDER_FIELDS, read_tenant_id
 from notify.core.traces import read_traceparent
 from notify.errors import InvalidNotification
@@ -46,14 +47,14 @@ _ONE_LINE_FIELDS = ("recipient", "subject", "unsubscribe", "template", "template
 _TEXT_FIELDS = (*_ONE_LINE_FIELDS, "body", "html", "callback", *PUSH_FIELDS)
 
 DELIVERY_FIELDS: Final = frozenset(
-    ("id", "priority", "expires_at", "labels", "callback", "created_at")
+    ("id", "priority", "expires_at", "labels", "callback", "created_at", "via")
 )
 """Fields that control the delivery and are not content. No hash includes them."""
 
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _LABEL: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 MAX_LABELS: Final = 20
-_UNCOUNTED_LABELS: Final = (*MESSAGE_LABELS, CONDITIONS_LABEL, TENANT_LABEL)
+_UNCOUNTED_LABELS: Final = (*MESSAGE_LABELS, CONDITIONS_LABEL, TENANT_LABEL, BROADCAST_LABEL)
 _MAX_LABEL_VALUE: Final = 256
 # Less than ``MAX_JSON_DEPTH``, because the enclosing message adds a few levels.
 _MAX_DATA_DEPTH: Final = 300
@@ -96,7 +97,7 @@ class Notification:
     replace the person's stored ones for this notification only. Its email gets ``attachments``,
     ``recipient_name``, ``sender``, ``reply_to`` and ``headers``, and its push ``collapse_key``.
     ``tenant`` is the id of a stored tenant. ``local_time`` is set by a ``send_at`` in the person's
-    zone.
+    zone. ``Client.broadcast`` sets ``broadcast`` and ``via``.
     """
 
     channel: str
@@ -123,6 +124,8 @@ class Notification:
     to: Mapping[str, Any] = field(default_factory=dict)
     tenant: str | None = None
     local_time: str | None = None
+    broadcast: Mapping[str, Any] = field(default_factory=dict)
+    via: Mapping[str, Any] = field(default_factory=dict)
     template: str | None = None
     template_version: str | None = None
     expires_at: datetime | None = None
@@ -185,6 +188,10 @@ class Notification:
             object.__setattr__(self, "tenant", read_tenant_id(self.tenant))
         if self.local_time is not None:
             self._set_extras({"local_time": read_local_time(self.local_time)})
+        if self.broadcast != {}:
+            self._read_broadcast()
+        if self.via != {}:
+            object.__setattr__(self, "via", Via.from_dict(self.via).to_dict())
         if any(optional := _optional_values(self)):
             object.__setattr__(self, "_set_fields", tuple(compress(_OPTIONAL_FIELDS, optional)))
         if self.labels != {}:
@@ -213,6 +220,18 @@ class Notification:
                 " recipient",
             )
 
+    def _read_broadcast(self) -> None:
+        if (self.channel, self.recipient) != (PERSON, AUDIENCE_RECIPIENT):
+            raise InvalidNotification("broadcast", "cannot be combined with a recipient")
+        personal = {"to": self.to.keys() - {"language"}, "recipient_name": self.recipient_name}
+        for name, value in (personal | {"attachments": self.attachments}).items():
+            if value:
+                raise InvalidNotification(name, "cannot be used in a broadcast")
+        if len(self.id) > MAX_BROADCAST_ID:
+            problem = f"must be at most {MAX_BROADCAST_ID} characters for a broadcast"
+            raise InvalidNotification("id", problem)
+        object.__setattr__(self, "broadcast", read_audience(self.broadcast))
+
     def _set_extras(self, values: Mapping[str, Any]) -> None:
         """Stores checked values of fields that only some channels have."""
         for name, value in values.items():
@@ -236,6 +255,16 @@ class Notification:
         )
 
     @property
+    def origin(self) -> Via:
+        """What ``via`` says. Without it, a notification was due when it was created."""
+        return Via.from_dict(self.via) if self.via else Via(due=self.created_at)
+
+    @property
+    def is_urgent(self) -> bool:
+        """Also true if only the size of its broadcast has put it on the bulk queues."""
+        return self.priority == "urgent" or "urgent" in self.via
+
+    @property
     def has_copies(self) -> bool:
         return bool(self.cc or self.bcc)
 
@@ -249,12 +278,12 @@ class Notification:
             content.append(self.template)
         # Newer fields are hashed only when set, so hashes stored by earlier releases still match.
         files = [each.summary() for each in self.attachments]
-        if files or self.unsubscribe or self._set_fields:
+        if files or self.unsubscribe or self._set_fields not in ((), ("via",)):
             # A message gets its tenant's sender anew for each attempt.
             unhashed = SENDER_FIELDS if self.tenant and self.channel != PERSON else ()
             newer: dict[str, Any] = {"attachments": files, "unsubscribe": self.unsubscribe}
             newer |= {
-                name: getattr(self, name) for name in self._set_fields if name not in unhashed
+                name: getattr(self, name) for name in {*self._set_fields} - {*unhashed, "via"}
             }
             content.append({name: value for name, value in newer.items() if value})
         hashed = hashlib.sha256(_canonical_json(content).encode()).hexdigest()[:32]
@@ -375,7 +404,7 @@ _FIELDS: Final = tuple(item.name for item in fields(Notification) if item.init)
 # These are hashed and encoded only if they have a value.
 _OPTIONAL_FIELDS: Final = (
     *(*EMAIL_FIELDS, *PROVIDER_TEMPLATE_FIELDS, *PUSH_FIELDS),
-    *("to", "tenant", "local_time"),
+    *("to", "tenant", "local_time", "broadcast", "via"),
 )
 _optional_values: Final = attrgetter(*_OPTIONAL_FIELDS)
 _COMMON_FIELDS: Final = tuple(name for name in _FIELDS if name not in _OPTIONAL_FIELDS)

@@ -63,6 +63,7 @@ class Reason(StrEnum):
     OPTED_OUT = "opted_out"
     ERASED = "erased"
     TENANT_DELETED = "tenant_deleted"
+    LEFT_TOPIC = "left_topic"
 
 
 # After these failures another provider may succeed, and many of them open the breaker. All other

@@ -24,6 +24,8 @@ CONDITIONS_LABEL: Final = "notify.conditions"
 """What a message's worker checks with its claim; see ``conditions``."""
 TENANT_LABEL: Final = "notify.tenant"
 """The ``tenant`` of a run or a message, by which its record is listed."""
+BROADCAST_LABEL: Final = "notify.broadcast"
+"""The id of a broadcast, on itself, its runs and their messages."""
 DIGEST_LABEL: Final = "notify.digest"
 """Marks a run that is a digest of other runs."""
 APPLICATION_LABEL: Final = "notify.application"
@@ -62,6 +64,8 @@ class EventKind(StrEnum):
     """``code`` is the id of a digest."""
     WITHDRAWN = "withdrawn"
     """A cancellation has taken the item out of the digest whose id is in ``code``."""
+    BROADCAST = "broadcast"
+    """A broadcast has ended. ``code`` counts its runs, the excluded, and its audience: "9,1,10"."""
     NOTE = "note"
 
 

@@ -68,9 +68,13 @@ class Outbox:
         )
 
     def delay(self, envelope: Envelope, seconds: int) -> None:
-        """Publishes the envelope to that delay queue, and waits for the confirm."""
-        exchange = delay_queue(envelope.notification.priority, seconds)
+        """Publishes the envelope to that delay queue, or for 0 to the end of its own queue, and
+        waits for the confirm."""
         message = encode(envelope, now=self._now())
+        if seconds:
+            exchange = delay_queue(envelope.notification.priority, seconds)
+        else:
+            exchange, message = direct_to_queue(message)
         self._until_durable(lambda: self._publisher.publish(exchange, message))
 
     def dead_letter(

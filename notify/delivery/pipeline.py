@@ -50,6 +50,7 @@ from notify.ledger import AttemptRecord, Command, NextStep
 from notify.ledger.ledger import (
     Claimed,
 )
+from notify.workflows.audiences import TopicCheck
 
 _CONSENT_POLL: Final = 0.25
 
@@ -77,12 +78,14 @@ class Pipeline(BasePipeline):
         copies = Copies(notification, self.suppressions) if notification.has_copies else None
         self._hold_for_consent(notification)
         tenant = self._preferences.tenant_lookup(notification)
-        lookups = [*(copies.lookups if copies else ()), *filter(None, [tenant])]
+        topics = self._preferences.topic_check(notification)
+        lookups: list[Command[Any]] = [*(copies.lookups if copies else ())]
+        lookups += filter(None, (tenant, topics.command if topics else None))
         turn = self.take_turn(envelope, lookups, redelivered=redelivered, on_trial=on_trial)
         if not isinstance(turn, Turn):  # invalid, postponed, duplicate, conflict, unpublished
             return turn
         if turn.person and isinstance(turn.reserved, Reservation):
-            turn = self._check_person(turn, turn.person, tenant.reply if tenant else None)
+            turn = self._check_person(turn, turn.person, tenant.reply if tenant else None, topics)
             if not isinstance(turn, Turn):  # it waits for the end of quiet hours
                 return turn
         envelope, claim, reserved, _ = turn
@@ -108,7 +111,7 @@ class Pipeline(BasePipeline):
                 if self.pause(_CONSENT_POLL) or not self.ledger.consent.waiting:
                     return
 
-    # A run's message may have lost its address or its tenant, or met quiet hours, while it waited.
+    # A run's message may have lost its address, tenant or topic, or met quiet hours, meanwhile.
 
     def _with_tenants_sender(self, envelope: Envelope) -> Envelope:
         try:
@@ -117,11 +120,13 @@ class Pipeline(BasePipeline):
             raise PauseQueue(str(error)) from error
         return envelope.evolve(notification=message)
 
-    def _check_person(self, turn: Turn, person: Person, tenant: Tenant | None) -> Turn | str:
+    def _check_person(
+        self, turn: Turn, person: Person, tenant: Tenant | None, topics: TopicCheck | None
+    ) -> Turn | str:
         """Returns the turn with which to go on, or the kind of outcome if the message waits."""
         message, now = turn.envelope.notification, self.now()
-        failure = None
-        if tenant:
+        failure: PermanentFailure | None = topics.failure(person) if topics else None
+        if tenant and not failure:
             failure = tenant_failure(tenant, message.created_at)
             failure = failure or self._preferences.objection(message, person, tenant)
         if failure or has_left(message, person):

@@ -21,6 +21,7 @@ from notify.core.tenant import SENDER_FIELDS, Tenant
 from notify.ledger import Command, Ledger
 from notify.recipients import hash_recipient
 from notify.stores import Stores
+from notify.workflows.audiences import TopicCheck
 
 _GONE: Final = "the address no longer belongs to the person"
 
@@ -47,6 +48,11 @@ class PreferenceCheck:
     def tenant_lookup(self, message: Notification) -> Command[Tenant] | None:
         """Like ``lookup``, for the message's tenant."""
         return self._stores.tenants.get_command(message.tenant) if message.tenant else None
+
+    def topic_check(self, message: Notification) -> TopicCheck | None:
+        if "topics" not in message.via:
+            return None
+        return TopicCheck(message, message.labels.get(PERSON_LABEL, ""), self._stores.topics)
 
     def with_tenants_sender(self, message: Notification) -> Notification:
         """Gives an email the sender that its tenant has now. The choice of its provider depends on

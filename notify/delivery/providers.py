@@ -159,10 +159,10 @@ class Providers:
     def throttled(self, notification: Notification) -> float:
         """Counts the notification for its recipient and returns 0, or the seconds to wait.
 
-        A suppressed recipient is not throttled. Raises ``LedgerUnavailable``.
+        A broadcast, or a suppressed recipient, is not throttled. Raises ``LedgerUnavailable``.
         """
         settings = self._throttle
-        if not (settings.per_recipient or settings.same_content):
+        if not (settings.per_recipient or settings.same_content) or notification.broadcast:
             return 0.0
         return self._limits.throttle(
             notification.channel,

@@ -1,4 +1,4 @@
-"""The pipeline of the channel ``person``: each delivery is one evaluation of a run.
+"""The pipeline of the channel ``person``: each delivery is one evaluation of a run or broadcast.
 
 A run is reserved and claimed like any notification. The router then takes the place of a provider.
 A run that has to wait goes to a delay queue, as a retry does, but uses up no retry.
@@ -31,6 +31,7 @@ from notify.delivery.pipeline import Attempt, history_entry
 from notify.delivery.tracing import begin_attempt, end_attempt
 from notify.errors import LedgerUnavailable
 from notify.ledger import AttemptRecord, Claimed, NextStep
+from notify.workflows.fan_out import Continuing
 from notify.workflows.router import Router, RunOutcome
 
 
@@ -78,8 +79,14 @@ class RunPipeline(BasePipeline):
         seconds = time.monotonic() - begun
         self.metrics.attempt_seconds.labels(self.name, ROUTER).observe(seconds)
         if span:
-            end_attempt(span, envelope, ROUTER, outcome)
+            shown = Routed() if isinstance(outcome, Continuing) else outcome
+            end_attempt(span, envelope, ROUTER, shown)
 
+        if isinstance(outcome, Continuing):
+            envelope = envelope.evolve(notification=outcome.notification)
+        elif envelope.notification.broadcast and not isinstance(outcome, Waiting):
+            summarise = partial(self.router.fan_out.last_event, envelope, started)
+            events = [self.until_durable(summarise)]
         failed = None
         if isinstance(outcome, DeliveryFailure):
             failed = history_entry(claim, Attempt(outcome, started, ROUTER, round(seconds * 1000)))
@@ -112,11 +119,16 @@ class RunPipeline(BasePipeline):
             horizon += ALL_ZONES.total_seconds()
         return (now - envelope.first_queued).total_seconds() > horizon
 
-    def _next(self, envelope: Envelope, outcome: Waiting | PermanentFailure) -> NextStep:
+    def _next(
+        self, envelope: Envelope, outcome: Continuing | Waiting | PermanentFailure
+    ) -> NextStep:
         if isinstance(outcome, PermanentFailure):
             return NextStep(do="dead", reason=outcome.reason, detail=outcome.detail)
-        seconds = min((outcome.until - self.now()).total_seconds(), outcome.check_after)
-        delay = delay_within(seconds, self.retry_delays)
+        if isinstance(outcome, Continuing):
+            delay = self.retry_delays[0] if outcome.slowly else 0
+        else:
+            seconds = min((outcome.until - self.now()).total_seconds(), outcome.check_after)
+            delay = delay_within(seconds, self.retry_delays)
         return NextStep(do="delay", seconds=delay, rate_limited=envelope.rate_limited + 1)
 
     def _close(

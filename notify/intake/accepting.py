@@ -10,7 +10,6 @@ from typing import Any, Final, Protocol
 
 from notify.config import Settings
 from notify.config.api_keys import ApiKey
-from notify.config.limits import parse_rate
 from notify.core.notification import Notification
 from notify.core.record import State
 from notify.core.runs import APPLICATION_LABEL, PERSON
@@ -23,6 +22,7 @@ from notify.errors import (
     NotifyError,
     RateExceeded,
 )
+from notify.intake.broadcasts import accepted_from
 from notify.intake.building import build, prepare
 from notify.intake.permissions import authorize
 from notify.intake.request import SendRequest
@@ -126,6 +126,8 @@ def submit(
 
     if notification.channel == PERSON:
         notification = mark_application(notification, templates, key.name)
+        if notification.broadcast:
+            notification = accepted_from(key, notification, now)
     notification.with_trace(trace)
     seconds = settings.channel(notification.channel).send.retention
     seconds += max(0.0, ((request.send_at or now) - now).total_seconds())
@@ -214,10 +216,7 @@ def _take_tokens(
     submissions: Sequence[Submission], name: str, rate: str, admissions: Admissions
 ) -> Allowance | None:
     """Fails the submissions for which the application's bucket has no token."""
-    burst = max(1, int(float(rate.partition("/")[0])))
-    allowance = admissions.take_tokens(
-        f"{name}:{rate}", len(submissions), rate=parse_rate(rate), burst=burst
-    )
+    allowance = admissions.take_from_key(f"{name}:{rate}", len(submissions))
     if allowance is not None:
         for each in submissions[allowance.granted :]:
             each.error = RateExceeded(f"The rate is {rate}", retry_after=allowance.wait)

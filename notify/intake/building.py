@@ -15,6 +15,7 @@ from notify.core.notification import Notification, check_size
 from notify.core.runs import PERSON, RUN_LABEL
 from notify.errors import InvalidNotification
 from notify.intake.attachments import check_attached
+from notify.intake.broadcasts import broadcast_fields
 from notify.intake.push import check_device
 from notify.intake.request import FIELDS, RENDERED, SendRequest
 from notify.intake.runs import check_run, run_content, run_fields
@@ -43,6 +44,8 @@ def build(
     language = requested_language(request.language)
     if channel == PERSON:
         values |= run_fields(request, language, settings)
+        if request.broadcast:
+            values |= broadcast_fields(request)
     elif request.local_time is not None:
         raise InvalidNotification("zone", f"{PERSONS_ZONE} needs the channel person")
     elif request.tenant is not None:

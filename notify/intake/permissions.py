@@ -12,7 +12,13 @@ from notify.core.channels import RECIPIENT_CHECKS
 from notify.core.email_fields import COPY_FIELDS, read_mailbox
 from notify.core.message import check_id
 from notify.core.notification import ID_PATTERN, ID_REMEDY, MAX_ID, Notification, check_encodable
-from notify.core.runs import APPLICATION_LABEL, CATEGORY_LABEL, MESSAGE_LABELS, TENANT_LABEL
+from notify.core.runs import (
+    APPLICATION_LABEL,
+    BROADCAST_LABEL,
+    CATEGORY_LABEL,
+    MESSAGE_LABELS,
+    TENANT_LABEL,
+)
 from notify.core.tenant import Tenant, unknown_tenant_text
 from notify.errors import InvalidNotification, NotAllowed
 from notify.intake.request import SendRequest
@@ -44,7 +50,7 @@ def authorize(request: SendRequest, key: ApiKey, settings: Settings) -> SendRequ
         raise NotAllowed("to: the key needs the scope people")
     if request.provider_template is not None and key.templates is not None:
         raise NotAllowed("provider_template: a key that is limited to templates may not name one")
-    for name in (*_RESERVED_LABELS, *_RUN_LABELS, APPLICATION_LABEL, TENANT_LABEL):
+    for name in (*_RESERVED_LABELS, *_RUN_LABELS, APPLICATION_LABEL, TENANT_LABEL, BROADCAST_LABEL):
         if name in request.labels:
             raise InvalidNotification("labels", f"{name} is set by Notify; take another name")
     if key.templates is not None:

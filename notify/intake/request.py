@@ -55,6 +55,8 @@ class SendRequest:
     """For the channel ``person``: fields that replace the stored ones, such as ``email``."""
     tenant: str | None = None
     """For the channel ``person``: the id of a stored tenant."""
+    broadcast: Mapping[str, Any] = field(default_factory=dict)
+    """The audience of a broadcast; see ``addressed_to``."""
     template: str | None = None
     template_version: str | None = None
     variables: Mapping[str, Any] = field(default_factory=dict)

@@ -10,6 +10,7 @@ from notify.core.local_time import PERSONS_ZONE
 from notify.core.notification import Notification
 from notify.core.runs import (
     APPLICATION_LABEL,
+    BROADCAST_LABEL,
     DIGEST_LABEL,
     MAX_RUN_ID,
     MAX_RUN_LABELS,
@@ -88,9 +89,11 @@ def run_fields(
     fields: dict[str, Any] = {}
     if isinstance(labels := request.labels, Mapping):
         own = {} if request.tenant is None else {TENANT_LABEL: read_tenant_id(request.tenant)}
+        own |= {BROADCAST_LABEL: request.id} if request.broadcast else {}
         if len(labels.keys() - {APPLICATION_LABEL, *own}) > MAX_RUN_LABELS:
             raise InvalidNotification("labels", f"must be at most {MAX_RUN_LABELS} for person")
-        for name in labels.keys() & {*MESSAGE_LABELS, DIGEST_LABEL, TENANT_LABEL} - own.keys():
+        reserved = {*MESSAGE_LABELS, DIGEST_LABEL, TENANT_LABEL, BROADCAST_LABEL}
+        for name in labels.keys() & reserved - own.keys():
             raise InvalidNotification("labels", f"{name} is set by Notify; use another name")
         fields["labels"] = {**labels, **own}
     to = read_to(request.to, settings.texts.default_region if settings else None)

@@ -25,6 +25,7 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Any, Final
 
+from notify.config.limits import parse_rate
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
 from notify.ledger.cancellations import ID
@@ -173,6 +174,12 @@ class Admissions:
             wait=wait / 1000,
             reset=reset / 1000,
         )
+
+    def take_from_key(self, bucket: str, count: int) -> Allowance | None:
+        """Like ``take_tokens``, for an application's name and rate, such as "shop:100/m"."""
+        rate = bucket.partition(":")[2]
+        burst = max(1, int(float(rate.partition("/")[0])))
+        return self.take_tokens(bucket, count, rate=parse_rate(rate), burst=burst)
 
     def reserve(self, admissions: Sequence[tuple[Admission, bool]]) -> list[IdUse]:
         """Returns what is known of each id. A new one is reserved if its flag says so."""

@@ -31,7 +31,7 @@ IN_BATCH: Final = "notify.batch"
 class Cancellation:
     """Cancels the notifications whose ``kind`` has this ``value``, if accepted ``before`` then.
 
-    The value of a label is ``NAME=VALUE``.
+    The value of a label is ``NAME=VALUE``, or ``APPLICATION:NAME=VALUE`` for one application's.
     """
 
     kind: str
@@ -77,6 +77,11 @@ class Cancellation:
         values = json.loads(text)
         values["before"] = datetime.fromisoformat(values["before"])
         return cls(**{each.name: values[each.name] for each in fields(cls) if each.name in values})
+
+
+def is_own_label(name: str) -> bool:
+    """Whether an application can cancel by this label, because Notify does not set it."""
+    return name not in (BATCH, REPLAY, SCHEDULE, "planned", "callback") and name[:7] != "notify."
 
 
 def covering(entries: Iterable[str | None], envelope: Envelope) -> Cancellation | None:

@@ -72,6 +72,7 @@ class Member:
     labels: Mapping[str, str] = field(default_factory=dict)
     callback: str | None = None
     version: str | None = None
+    via: Mapping[str, Any] = field(default_factory=dict)
 
     @classmethod
     def of(cls, envelope: Envelope) -> Self:
@@ -85,6 +86,7 @@ class Member:
             labels=dict(item.labels),
             callback=item.callback,
             version=item.template_version,
+            via=item.via,
         )
 
     @classmethod

@@ -20,7 +20,7 @@ from notify.core.deadletter import DeadLetter
 from notify.core.message import Envelope
 from notify.core.outcomes import Reason, Receipt
 from notify.core.record import NotificationRecord, State
-from notify.core.runs import EVENT, PERSON, ROUTER, RUN_LABEL, EventKind
+from notify.core.runs import BROADCAST_LABEL, EVENT, PERSON, ROUTER, RUN_LABEL, EventKind
 from notify.core.status import Progress
 from notify.errors import LedgerUnavailable
 from notify.ledger import scripts
@@ -35,6 +35,7 @@ from notify.ledger.cancellations import (
     TEMPLATE,
     Cancellation,
     covering,
+    is_own_label,
 )
 from notify.ledger.commands import OnKey
 from notify.ledger.compaction import Compaction
@@ -837,6 +838,9 @@ def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[
     if RUN_LABEL in labels:  # cancelling a run cancels its messages
         id = labels[RUN_LABEL]
         found.append(f"{ID} {id}")
+    if labels.get(BROADCAST_LABEL, id) != id:
+        found.append(f"{ID} {labels[BROADCAST_LABEL]}")
+    application, _, own_id = id.partition(":")
     batch, _, row = id.rpartition(":")
     if batch and row.isdecimal():
         found.append(f"{BATCH} {batch}")
@@ -848,6 +852,8 @@ def selectors(id: str, template: str | None, labels: Mapping[str, str]) -> list[
             found.append(f"{name} {value}")
         elif name == IN_BATCH:
             found.append(f"{BATCH} {value}")
+        elif own_id and is_own_label(name):
+            found.append(f"{LABEL} {application}:{name}={value}")
     return found
 
 

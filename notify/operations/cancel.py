@@ -39,7 +39,7 @@ UNPUBLISHED: Final = "unpublished"
 _NAME: Final = re.compile(r".{1,256}"), "must be a name"
 _VALUES: Final = {
     ID: (ID_PATTERN, "must be 1 to 128 letters, digits, '_', ':' or '-'"),
-    LABEL: (re.compile(r"[\w.-]{1,64}=.{0,256}"), "must be NAME=VALUE"),
+    LABEL: (re.compile(r"([\w-]{1,32}:)?[\w.-]{1,64}=.{0,256}"), "must be NAME=VALUE"),
     **dict.fromkeys((BATCH, TEMPLATE, SCHEDULE), _NAME),
 }
 # In seconds: how far a cancellation may reach ahead, how long it outlasts what it covers, and how
@@ -158,7 +158,7 @@ def cancel(
         if request.keep_scheduled and report.earlier:
             restore_cancelled(schedules, cancellation.selector)
 
-    if request.kind != ID:
+    if request.kind == SCHEDULE or (search and request.kind != ID):
         _check_running_batches(stores, report)
     if search and (request.kind != ID or not report.counts):
         try:
@@ -185,12 +185,8 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
     # One that a label has cancelled is still stored, and must not come back if that is lifted.
     stored = [e for e in schedules.read([id]) if e.schedule and e.schedule.origin == "once"]
     if not dry_run and (stored or record is None or record.state in _CANCELLABLE):
-        now = datetime.now(UTC)
-        due = max(now, scheduled["at"]) if scheduled else now
-        until = int(due.timestamp() + _seconds_kept(schedules.settings))
-        cancellation = Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until)
-        ledger.cancel(cancellation)
-        end_cancelled(schedules, stored, cancellation)
+        due = scheduled["at"] if scheduled else None
+        end_cancelled(schedules, stored, cancel_id(id, ledger, schedules.settings, by=by, due=due))
         # A worker may have claimed it meanwhile. Every later claim meets the cancellation.
         record = ledger.record(id)
     if record is not None and (joined := ledger.digests.membership(id)):
@@ -203,6 +199,17 @@ def cancel_one(id: str, ledger: Ledger, schedules: Schedules, *, by: str, dry_ru
         # Even if it is being evaluated, because the cancellation covers its messages.
         return not joined_a_digest(record.attempts)
     return _is_stopped(record)
+
+
+def cancel_id(
+    id: str, ledger: Ledger, settings: Settings, *, by: str, due: datetime | None = None
+) -> Cancellation:
+    """Only stores the cancellation of an id, which outlasts the time at which that is ``due``."""
+    now = datetime.now(UTC)
+    until = int(max(now, due or now).timestamp() + _seconds_kept(settings))
+    cancellation = Cancellation(kind=ID, value=id, before=now, by=by, kept_until=until)
+    ledger.cancel(cancellation)
+    return cancellation
 
 
 def _leaves_its_digest(id: str, joined: Membership, ledger: Ledger, *, dry_run: bool) -> bool:

@@ -297,6 +297,11 @@ EXPLANATIONS: Final[dict[Reason, Explanation]] = {
         "nothing",
         _NOT_DELIVERED,
     ),
+    Reason.LEFT_TOPIC: Explanation(
+        "the person has left the broadcast's topic, so nothing more was sent",
+        "nothing",
+        _NOT_DELIVERED,
+    ),
 }
 ADDRESS_LEFT: Final = Explanation(
     "the address or device no longer belongs to the person",

@@ -13,6 +13,7 @@ from hashlib import blake2b
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from notify.core.email_fields import COPY_FIELDS, Mailbox
+from notify.core.person import person_key
 from notify.ledger.cancellations import LABEL, TEMPLATE
 from notify.ledger.connection import Script, SharedRedis, translated
 from notify.ledger.ledger import selectors
@@ -108,8 +109,8 @@ def selector_key(selector: str) -> str:
 
 
 def index_keys(schedule: Schedule | None) -> list[str]:
-    """The hashes of a schedule's recipient, copies, template and labels. Rows of files are not
-    among them."""
+    """The hashes of a schedule's recipient, copies, listed people, template and labels. Rows of
+    files are not among them."""
     if schedule is None:
         return []
     own = selectors(schedule.name, schedule.template, schedule.labels)
@@ -117,6 +118,7 @@ def index_keys(schedule: Schedule | None) -> list[str]:
     for copy in (each for name in COPY_FIELDS for each in getattr(schedule, name)):
         with suppress(ValueError):  # A stored schedule's copies are checked only when it fires.
             keys.append(hash_recipient("email", Mailbox.parse(copy).address))
+    keys += map(person_key, map(str, schedule.broadcast.get("people", ())))
     if schedule.recipient is not None:
         keys.append(hash_recipient(schedule.channel or "", schedule.recipient))
     return keys

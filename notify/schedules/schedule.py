@@ -22,6 +22,7 @@ from notify.compat.schedules.definitions import with_new_keys
 from notify.config import Settings
 from notify.config.types import Duration, Strict, Whole, parse_duration
 from notify.core.attachments import read_attachments
+from notify.core.broadcasts import MAX_BROADCAST_ID, read_topic
 from notify.core.channels import ChannelName
 from notify.core.email_fields import (
     COPY_FIELDS,
@@ -31,8 +32,10 @@ from notify.core.email_fields import (
 )
 from notify.core.notification import Notification
 from notify.core.provider_templates import read_provider_template, read_provider_variables
+from notify.core.runs import PERSON
 from notify.errors import ConfigError, InvalidInput, InvalidNotification, UsageError
 from notify.intake import SendRequest, build, prepare
+from notify.intake.broadcasts import addressed_to
 from notify.intake.building import check_callback, check_sender, occurrence_variables
 from notify.intake.person_fields import read_to
 from notify.intake.request import FIELDS
@@ -43,7 +46,7 @@ from notify.templates.languages import read_language
 
 ON_TIME: Final = 30.0
 """Lateness in seconds that is no misfire, because a takeover by another beat may cause it."""
-AUDIENCE: Final = ("recipient", "file", "python")
+AUDIENCE: Final = ("recipient", "topic", "file", "python")
 CONTENT: Final = ("subject", "body", "html", "link", "data", "collapse_key", "unsubscribe")
 _PRIVATE: Final = (
     *CONTENT,
@@ -53,9 +56,11 @@ _PRIVATE: Final = (
     "reply_to",
     "headers",
     "to",
+    "broadcast",
 )
 _LABELS: Final = ("schedule", "planned")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
+_MAX_NAME_WITH_TOPIC: Final = MAX_BROADCAST_ID - len("schedule::20270301T090000_000000Z")
 _KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 _FUNCTION: Final = r"[A-Za-z_][A-Za-z0-9_.]*:[A-Za-z_][A-Za-z0-9_]*"
 
@@ -101,12 +106,14 @@ class Rendering(Strict):
 class Schedule(Recurrence):
     """Built by ``read_schedule``, which checks everything; changed by copy.
 
-    The audience is exactly one of a ``recipient``, the rows of a ``file``, and the rows that a
-    ``python`` function (package.module:function) returns for a planned instant. Each firing is
-    delayed by up to ``jitter`` seconds, deterministically, and its rows are distributed over
-    ``spread`` seconds. Notifications expire ``expires_after`` seconds after the planned instant. A
-    schedule with the ``origin`` "once" is a single notification, whose id is the name. Its
-    template is ``rendered`` when it is accepted; other schedules render theirs for each firing.
+    The audience is exactly one of a ``recipient``, the subscribers of a ``topic``, the rows of a
+    ``file``, and the rows that a ``python`` function (package.module:function) returns for a
+    planned instant. A broadcast with ``send_at`` keeps its audience in ``broadcast``.
+
+    Each firing is delayed by up to ``jitter`` seconds, deterministically, and its rows are
+    distributed over ``spread`` seconds. Notifications expire ``expires_after`` seconds after the
+    planned instant. A schedule with the ``origin`` "once" is a single notification, whose id is the
+    name. Its template is ``rendered`` when it is accepted; others render theirs for each firing.
     """
 
     v: Literal[1] = 1
@@ -118,6 +125,8 @@ class Schedule(Recurrence):
     jitter: Delay = 0.0
     spread: Delay = 0.0
     recipient: str | None = None
+    topic: str | None = None
+    broadcast: dict[str, Any] = Field(default_factory=dict)
     file: str | None = None
     encoding: str = ""
     sheet: str = ""
@@ -176,17 +185,22 @@ class Schedule(Recurrence):
 
     @model_validator(mode="after")
     def _has_an_audience(self) -> Self:
-        if [getattr(self, key) for key in AUDIENCE].count(None) != 2:
-            raise ValueError("recipient, file, python: exactly one of them must be given")
+        if [getattr(self, key) for key in AUDIENCE].count(None) != len(AUDIENCE) - 1:
+            raise ValueError(f"{', '.join(AUDIENCE)}: exactly one of them must be given")
         return self
 
     @property
     def for_many(self) -> bool:
-        return self.recipient is None
+        """Whether a firing is a batch. A broadcast is one notification."""
+        return self.recipient is None and self.topic is None
 
     @property
     def audience(self) -> str:
         """Describes the audience without personal data."""
+        if self.topic is not None:
+            return f"topic {self.topic}"
+        if self.broadcast:
+            return "broadcast"
         if self.recipient is not None:
             return mask(self.recipient)
         return f"file {self.file}" if self.file is not None else f"python {self.python}"
@@ -287,6 +301,8 @@ def firing_request(schedule: Schedule, planned: datetime) -> SendRequest:
         "variables": _variables_as_text(schedule) if schedule.template is not None else {},
         "labels": firing_labels(schedule, planned),
     }
+    if schedule.topic is not None:
+        values |= addressed_to([read_topic(schedule.topic)])
     return SendRequest(
         id=schedule.name if schedule.origin == "once" else occurrence_id(schedule.name, planned),
         send_at=planned,
@@ -401,6 +417,15 @@ def _problems(
         return
     if schedule.local_time and schedule.origin != "once":
         yield "local_time: is set by a send_at in the person's zone"
+    if schedule.broadcast and schedule.origin != "once":
+        yield "broadcast: is set by a broadcast with send_at; use topic"
+    if schedule.topic is not None:
+        if schedule.channel != PERSON:
+            yield "topic: needs the channel person"
+            return
+        if schedule.origin != "once" and len(schedule.name) > _MAX_NAME_WITH_TOPIC:
+            yield f"name: must be at most {_MAX_NAME_WITH_TOPIC} characters with a topic"
+            return
     for name in _LABELS:
         if name in schedule.labels:
             yield f"labels: {name} is set by the firing itself"
@@ -434,7 +459,11 @@ def _problems(
         yield "channel: is required"
     else:
         if schedule.spread:
-            yield "spread: is for many recipients; for one, use jitter"
+            yield "spread: " + (
+                "cannot be used with a topic"
+                if schedule.topic
+                else "is for many recipients; for one, use jitter"
+            )
         # Build the notification once, to refuse now what could never be delivered.
         ready = notification(schedule, now, templates).evolve(expires_at=None)
         prepare(ready, settings, now)

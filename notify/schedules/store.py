@@ -367,7 +367,7 @@ class Schedules:
 
     def planned_time(self, schedule: Schedule) -> datetime | None:
         """When a ``send_at`` is sent; one in the person's zone, by the zone that they have now."""
-        if schedule.local_time is None or schedule.recipient is None:
+        if schedule.local_time is None or schedule.recipient is None or schedule.broadcast:
             return schedule.at
         people = PersonStore(self._shared, prefix=self.settings.redis.prefix)
         name = people.get(schedule.recipient).overlaid(schedule.to).zone

@@ -15,7 +15,9 @@ from notify.ledger.consent.people import PersonStore
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.consent.sync import ConsentSync
 from notify.ledger.consent.tenants import TenantStore
+from notify.ledger.consent.topics import TopicStore
 from notify.ledger.digests import DigestStore
+from notify.ledger.fan_outs import FanOuts
 from notify.ledger.inbox_changes import InboxChanges
 from notify.ledger.inbox_deletions import InboxDeletions
 from notify.ledger.runs import Runs
@@ -144,6 +146,15 @@ class Stores:
     def tenants(self) -> TenantStore:
         redis = self.settings.redis
         return TenantStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def topics(self) -> TopicStore:
+        redis = self.settings.redis
+        return TopicStore(self.redis, prefix=redis.prefix, replicas=redis.replicas)
+
+    @_Once
+    def fan_outs(self) -> FanOuts:
+        return FanOuts(self.redis, prefix=self.settings.redis.prefix)
 
     @_Once
     def erasures(self) -> ErasedAddresses:

@@ -1,4 +1,4 @@
-"""The demo's part about people: a fallback, a digest, and a push to two devices."""
+"""The demo's part about people: a fallback, a digest, a push to two devices, and a broadcast."""
 
 import shutil
 from collections import Counter
@@ -12,12 +12,16 @@ from notify.config.shipped import shipped_config
 from notify.core.person import person_key
 from notify.core.record import State
 from notify.operations.people.directory import People
+from notify.operations.people.topics import Topics
 from notify.stores import Stores
 from notify.testing.sandbox import Received, Sandbox
 from notify.testing.sandbox.push import example_device
 
 _LOGIN: Final = "people:login"
 _PARCEL: Final = "people:parcel"
+_EDIT: Final = "people:edit"
+_WATCHERS: Final = ("dora", "emil", "fatima")
+_AUTHOR: Final = "boris"
 _COMMENTERS: Final = ("Boris", "Chen", "Dora", "Emil", "Fatima")
 _COMMENTS: Final = [f"people:comment-{number}" for number, _ in enumerate(_COMMENTERS, 1)]
 # The sandbox reports every SMS to this number as undelivered.
@@ -50,6 +54,12 @@ steps = [{ send = ["push"], until = "read", wait = "20s" }, { send = ["email"] }
         "inbox.txt": "Your parcel is on its way.",
     },
 }
+_EDITED: Final[Mapping[str, str]] = {
+    "template.toml": 'description = "A document was edited."\n',
+    "workflow.toml": 'category = "demo"\nsteps = [{ send = ["email"] }]\n',
+    "subject.txt": "The plan was edited",
+    "text.txt": "Hello {{ person.name }}, Boris has edited a document that you watch.",
+}
 
 
 def write_people_config(source: Path, config: Path) -> None:
@@ -66,6 +76,9 @@ def write_people_config(source: Path, config: Path) -> None:
         folder = shutil.copytree(shipped / "templates" / name, templates / f"demo-{name}")
         for file, text in files.items():
             (folder / file).write_text(text, encoding="utf-8")
+    (templates / "demo-edited").mkdir()
+    for file, text in _EDITED.items():
+        (templates / "demo-edited" / file).write_text(text, encoding="utf-8")
     for path in source.absolute().glob("templates/*"):
         if not (templates / path.name).exists():
             (templates / path.name).symlink_to(path)
@@ -91,7 +104,11 @@ class PeopleStory:
         self._people.put("chen", email="chen@people.example.com")
         for device in (_LIVE_DEVICE, _DEAD_DEVICE):
             self._people.add_device("chen", device)
+        for id in (_AUTHOR, *_WATCHERS):
+            self._people.put(id, name=id.title(), email=f"{id}@people.example.com")
+        Topics.on(self._stores, by="demo").change("doc:7", add=[_AUTHOR, *_WATCHERS])
         with Client(self._stores.settings) as client:
+            client.broadcast("demo-edited", id=_EDIT, topics=["doc:7"], exclude=[_AUTHOR])
             client.send_to("chen", "demo-shipped", {"order": 7}, id=_PARCEL, priority="urgent")
             client.send_to("bo", "demo-login", {"code": "552 104"}, id=_LOGIN, priority="urgent")
             for id, author in zip(_COMMENTS, _COMMENTERS, strict=True):
@@ -109,6 +126,9 @@ class PeopleStory:
             self._announce(f"push: Apple answers {item.answered} for Chen's old tablet")
         elif item.id == f"{_LOGIN}:email":
             self._announce("fallback: Bo's SMS was not delivered, so the code went by email")
+        elif str(item.id).startswith(_EDIT):
+            watcher = item.recipient.partition("@")[0].title()
+            self._announce(f"broadcast: {watcher} watches doc:7, and hears of Boris's edit")
         elif item.recipient == _READER:
             self._announce(f'digest: Ada has one email, "{item.subject}"')
         elif item.id == f"{_PARCEL}:email":
@@ -118,6 +138,7 @@ class PeopleStory:
     def is_settled(self) -> bool:
         """Whether each person has their last message, and the archive knows the end of each run."""
         emailed = {each.id for each in self._accepted()} >= {f"{_LOGIN}:email", f"{_PARCEL}:email"}
+        emailed &= len(self._watchers()) >= len(_WATCHERS)
         return emailed and all(self._listings().values()) and self._routed() == len(_COMMENTS) + 2
 
     def account(self) -> tuple[dict[str, int], bool]:
@@ -127,8 +148,14 @@ class PeopleStory:
             "runs for people, finished": self._routed(),
             "their messages, at the sandbox": len(sends),
             "comments in a digest, each once": sum(times == 1 for times in listings.values()),
+            "watchers reached by one broadcast": len(self._watchers()),
         }
-        return rows, {*sends.values(), *listings.values()} == {1}
+        once = {*sends.values(), *listings.values()} == {1}
+        return rows, once and self._watchers() == {*_WATCHERS}
+
+    def _watchers(self) -> set[str]:
+        emails = (each for each in self._accepted() if str(each.id).startswith(_EDIT))
+        return {each.recipient.partition("@")[0] for each in emails}
 
     def _accepted(self) -> list[Received]:
         return [r for r in self._sandbox.received() if r.accepted and is_for_a_person(r.id)]

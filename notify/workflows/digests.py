@@ -8,8 +8,9 @@ Until then only Redis has the items, and a crash can take the last two seconds o
 nothing depends on a join or a close before an evaluation has found it to be ``SETTLED`` old, by
 Redis's clock. An evaluation that finds the write missing makes it again.
 
-Before its first step, a digest drops the items that were cancelled. If no version of the template
-can render all the others, it splits off a second digest, which settles like a close.
+Before its first step, a digest drops the items that were cancelled, or whose topics the person has
+left. If no version of the template can render all the others, it splits off a second digest, which
+settles like a close.
 """
 
 import hashlib
@@ -21,6 +22,7 @@ from itertools import chain
 from typing import Any, Final
 
 from notify.config import cron
+from notify.core.broadcasts import Via
 from notify.core.message import Envelope
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Skipped, Waiting
@@ -38,6 +40,7 @@ from notify.core.runs import (
     joined_a_digest,
 )
 from notify.core.tenant import Tenant
+from notify.errors import LedgerUnavailable
 from notify.intake.runs import check_digest_item, digest_obstacle, require_workflow
 from notify.ledger.digests import Digest, DigestItem, Member, Membership
 from notify.ledger.ledger import selectors
@@ -62,6 +65,7 @@ class Digests:
     ) -> None:
         self._renderer = renderer
         self._store = stores.digests
+        self._stores = stores
         self._ledger = stores.ledger
         self._publish = publish
 
@@ -74,7 +78,7 @@ class Digests:
         run, rule = evaluation.run, evaluation.workflow.digest
         if is_digest(run):
             return self._close(evaluation, retention)
-        if run.priority == "urgent" or evaluation.state.current:
+        if run.is_urgent or evaluation.state.current:
             return None
         if rule is None and not joined_a_digest(evaluation.history):
             return None
@@ -158,6 +162,7 @@ class Digests:
             template_version=like.template_version,
             to=like.to,
             tenant=like.tenant,
+            via=Via(due=digest.opened_at).to_dict() if like.via else {},
             **_passed(like),
             labels=_labels(like.tenant),
             callback=like.callback,
@@ -212,18 +217,31 @@ class Digests:
     def _drop_cancelled(
         self, evaluation: Evaluation, digest: Digest, items: Sequence[DigestItem]
     ) -> bool:
-        """Withdraws the items that a cancellation covers, and returns whether there were any."""
+        """Withdraws the items that are no longer wanted, and returns whether there were any."""
         # An earlier release has kept nothing of its items that could tell more.
         opened = digest.opened_at.timestamp()
         unknown = {each.id: Member(created_at=opened, first_queued=opened) for each in items}
         cancelled = set[str]()
         for page in self._store.members(digest.id):
             unknown = {id: each for id, each in unknown.items() if id not in page}
-            cancelled.update(self._cancelled(evaluation.run, page))
+            cancelled.update(self._cancelled(evaluation.run, page), self._left(evaluation, page))
         cancelled.update(self._cancelled(evaluation.run, unknown))
         for id in cancelled:
             self._ledger.withdraw(id, digest, even_if_closed=True)
         return bool(cancelled)
+
+    def _left(self, evaluation: Evaluation, members: Mapping[str, Member]) -> list[str]:
+        """The items that came only through topics which the person has left."""
+        origins = {id: Via.from_dict(each.via) for id, each in members.items() if each.via}
+        topics, person = {t for via in origins.values() for t in via.topics}, evaluation.person
+        if not topics:
+            return []
+        times = self._stores.topics.times_command(person.key, [*topics])
+        self._stores.redis.execute(times)
+        left = [id for id, via in origins.items() if not via.still_leads_to(person, times.reply)]
+        if left and self._ledger.consent.waiting:
+            raise LedgerUnavailable("Redis has lost subscriptions, and is not restored yet")
+        return left
 
     def _cancelled(self, run: Notification, members: Mapping[str, Member]) -> Iterator[str]:
         own = {id: selectors(id, run.template, each.labels) for id, each in members.items()}

@@ -64,7 +64,7 @@ class Evaluation:
     @property
     def quiet(self) -> tuple[str, ...]:
         """The quiet hours that apply to this run."""
-        return () if self.run.priority == "urgent" else self.person.quiet or self.workflow.quiet
+        return () if self.run.is_urgent else self.person.quiet or self.workflow.quiet
 
     def note(self, kind: str, detail: str, code: str = "") -> None:
         """Adds an event to the history, unless this generation of the run has it already."""

@@ -88,6 +88,7 @@ class MessageBuilder:
             **{name: getattr(content, name) for name in RENDERED},
             **self._passed(channel),
             tenant=run.tenant,
+            via=run.via,
             unsubscribe=self._url if channel == "email" and self._is_optional else None,
             template=content.name,
             template_version=content.version,
@@ -165,7 +166,7 @@ class MessageBuilder:
             optional=evaluation.is_demoted,
             of_tenant=self._of_tenant(channel),
         )
-        if step.number == ALWAYS or run.priority == "urgent":
+        if step.number == ALWAYS or run.is_urgent:
             return conditions
         return replace(
             conditions,

@@ -3,6 +3,8 @@
 An evaluation is safe to repeat at any point. A step is fixed in Redis before its messages are
 published, and the history names a message only after RabbitMQ has confirmed it. An evaluation that
 finds a fixed step whose messages are not in the history publishes them again, with the same ids.
+
+A broadcast is evaluated like a run, and publishes its next page of runs instead: see ``fan_out``.
 """
 
 import threading
@@ -18,7 +20,7 @@ from notify.core.local_time import PLANNED_TEXT, instant_in
 from notify.core.message import Envelope, encode
 from notify.core.notification import Notification
 from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
-from notify.core.person import Person
+from notify.core.person import Person, person_key
 from notify.core.record import State
 from notify.core.runs import PERSON, EventKind, joined_a_digest, message_id
 from notify.core.status import StatusEvidence, derive_state
@@ -30,8 +32,10 @@ from notify.ledger import AttemptRecord, Command
 from notify.ledger.runs import ALWAYS, FixedStep, RunState
 from notify.recipients import hash_recipient
 from notify.stores import Stores
+from notify.workflows.audiences import PeopleAudience, TopicCheck
 from notify.workflows.digests import Digests, is_digest
 from notify.workflows.evaluation import Evaluation
+from notify.workflows.fan_out import Continuing, FanOut
 from notify.workflows.reach import reach_on
 from notify.workflows.rendering import Renderer
 from notify.workflows.routing import (
@@ -48,7 +52,7 @@ from notify.workflows.workflows import Workflows
 if TYPE_CHECKING:
     from notify.telemetry.metrics import WorkerMetrics
 
-RunOutcome = Waiting | Routed | PermanentFailure
+RunOutcome = Continuing | Waiting | Routed | PermanentFailure
 _NOT_STARTED: Final = RunState()
 # How often, and how long, a run waits for its files, which may come with another run.
 _WAITS_FOR_FILES: Final = 2
@@ -66,9 +70,21 @@ class Reads:
         self._tenant = stores.tenants.get_command(run.tenant) if run.tenant else None
         self._state = None if is_new else stores.runs.get_command(run.id)
         self._history = None if is_new else stores.ledger.attempts_command(run.id)
-        self.commands: Sequence[Command[Any]] = [
+        self.commands: list[Command[Any]] = [
             each for each in (self._person, self._tenant, self._state, self._history) if each
         ]
+        self._topics = None
+        if "topics" in run.via:
+            self._topics = TopicCheck(run, person_key(run.recipient), stores.topics)
+            self.commands.append(self._topics.command)
+
+    def obstacle(self, run: Notification) -> PermanentFailure | None:
+        """Why the run ends here: its tenant is missing, or its person has left its topics."""
+        if self.tenant and (failure := tenant_failure(self.tenant, run.created_at)):
+            return failure
+        if self._topics and not joined_a_digest(self.history):  # a digest checks its own items
+            return self._topics.failure(self.person)
+        return None
 
     @property
     def person(self) -> Person:
@@ -121,6 +137,7 @@ class Router:
         )
         self._renderer = Renderer(self.workflows, settings)
         self.digests = Digests(stores, self._renderer, self._publish)
+        self.fan_out = FanOut(stores)
         self._now = now or (lambda: datetime.now(UTC))
 
     @property
@@ -153,12 +170,13 @@ class Router:
         Raises ``Unavailable`` and ``PublishError``, after which the call may be repeated.
         """
         events: list[AttemptRecord] = []
-        created_at = envelope.notification.created_at
-        if reads.tenant and (failure := tenant_failure(reads.tenant, created_at)):
+        if failure := reads.obstacle(envelope.notification):
             return (Waiting(self._now()) if self._ledger.consent.waiting else failure), ()
         try:
             if self._lacks_its_version(envelope):
                 return Waiting(self._now() + _WAIT_FOR_FILES), ()
+            if envelope.notification.broadcast:
+                return self._fan_out(envelope), ()
             evaluation = self._begin(envelope, reads, events)
             if waiting := _until_local_time(evaluation):
                 return waiting, events
@@ -172,6 +190,17 @@ class Router:
         if unreachable and self._ledger.consent.waiting:  # Redis has lost the person, for now
             return Waiting(evaluation.now), ()
         return outcome, events
+
+    def _fan_out(self, envelope: Envelope) -> RunOutcome:
+        broadcast = envelope.notification
+        # Without its workflow it fails once, and not once for each person.
+        versions = self.workflows.versions(broadcast.template or "", [broadcast.template_version])
+        require_workflow(next(versions))
+        audience = PeopleAudience(broadcast, self._stores.topics)
+        rate = broadcast.broadcast.get("rate")
+        return self.fan_out.step(
+            envelope, audience, self._now(), retention=self._retention, rate=rate
+        )
 
     def preview(self, run: Notification) -> Plan:
         """Builds every message that the run could send now. Stores and publishes nothing."""

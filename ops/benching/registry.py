@@ -7,6 +7,7 @@ from typing import Final
 from benching.against import Own
 from benching.scenarios import (
     api,
+    broadcast,
     console,
     cost,
     delivering,
@@ -45,6 +46,7 @@ SCENARIOS: Final = (
     Scenario("email", "Email", emailing.run, own=emailing.own),
     Scenario("publish", "Publishing", publishing.run),
     Scenario("people", "Runs for people", people.run, by_default=False, own=people.own),
+    Scenario("broadcast", "A large broadcast", broadcast.run, by_default=False),
     Scenario("memory", "Memory", memory.run, by_default=False),
     Scenario("storage", "Storage", storage.run, by_default=False),
     Scenario("growth", "A hundred times the data", growth.run, by_default=False),

@@ -32,8 +32,9 @@ class Sizes:
     runs: int
     waiting_runs: int
     """Runs that wait while urgent ones are timed."""
+    subscribers: int
     imported: int
-    """People in the larger of two imports; the smaller has a hundredth of them."""
+    """People in the larger of two imports or topics; the smaller has a hundredth of them."""
     records: int
     """In the archives behind the console."""
     archives: Path | None = None
@@ -69,6 +70,7 @@ SHORT: Final = Sizes(
     urgent_seconds=0.5,
     runs=120,
     waiting_runs=200,
+    subscribers=300,
     imported=1_000,
     records=2_000,
     inbox_items=20_000,
@@ -97,6 +99,7 @@ USUAL: Final = Sizes(
     urgent_seconds=6.0,
     runs=4_000,
     waiting_runs=100_000,
+    subscribers=100_000,
     imported=1_000_000,
     records=200_000,
     inbox_items=10_000_000,

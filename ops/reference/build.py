@@ -25,6 +25,7 @@ from notify.cli.main import cli
 from notify.config.reference import reference
 from notify.core import (
     attachments,
+    broadcasts,
     devices,
     email_fields,
     inbox,
@@ -74,6 +75,7 @@ _METHODS_FOR_APPLICATIONS: Final = {
     ),
     "Tenant": (),
     "Tenants": ("put", "get", "delete", "page", "close"),
+    "Topics": ("change", "delete", "count", "subscribers", "of_person", "close"),
     "Settings": ("problems", "channel"),
 }
 
@@ -287,6 +289,13 @@ def _limits() -> dict[str, list[tuple[str, float, str]]]:
         "People": [
             ("Id of a run", runs.MAX_RUN_ID, "characters"),
             ("Labels of a run", runs.MAX_RUN_LABELS, ""),
+            ("Id of a broadcast", broadcasts.MAX_BROADCAST_ID, "characters"),
+            ("Topics of a broadcast", broadcasts.MAX_TOPICS, ""),
+            (
+                "Ids in `people`, in `exclude`, or in one change of a topic",
+                broadcasts.MAX_LISTED,
+                "",
+            ),
             ("Properties of a person or a tenant", properties.MAX_PROPERTIES, ""),
             ("Text of a property", properties.MAX_PROPERTY_LENGTH, "characters"),
             ("Devices of a person", person.MAX_DEVICES, ""),

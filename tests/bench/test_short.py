@@ -15,6 +15,7 @@ ROOT = Path(__file__).parents[2]
 GROUPS = {
     "publishing": ("publish", "api", "email"),
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
+    "broadcasting": ("broadcast",),
     "storing": ("schedules", "console", "inbox", "people"),
     "sizes": ("memory", "storage", "growth", "streams"),
 }

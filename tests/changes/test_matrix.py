@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
+from notify import Tenants, Topics
 from notify.core.replies import Reply
 from tests.changes.waiting import PLACES, SMS_ONLY, Cell, quiet_now, wake
 from tests.people.site import CATEGORIES, people_site
@@ -36,6 +37,7 @@ class Change(NamedTuple):
     later: list = OLD
     before: list = OLD
     reason: str = ""
+    uses: str = ""
 
 
 def cli(cell, *arguments):
@@ -73,6 +75,14 @@ def move_to_a_new_category(cell):
 def opt_in_and_remove_category(cell):
     cell.site.people.set_preferences(cell.who.id, {cell.name: {"*": True}})
     edit_categories(cell, remove=cell.name)
+
+
+def tenants(cell):
+    return Tenants.on(cell.site.stores, by="test")
+
+
+def leave_topic(cell):
+    Topics.on(cell.site.stores, by="test").change(cell.name, remove=[cell.who.id])
 
 
 def category(name):
@@ -117,13 +127,27 @@ CHANGES = {
         lambda cell: edit_categories(cell, remove=cell.name), NOTHING, NOTHING, "invalid"
     ),
     "category removed after an opt-in": Change(opt_in_and_remove_category),
+    "topic left": Change(leave_topic, NOTHING, NOTHING, "left_topic or cancelled", "topic"),
+    "tenant renamed": Change(
+        lambda cell: tenants(cell).put(cell.name, name="B"), [("former", "Old 7B")], uses="tenant"
+    ),
+    "tenant switches the category off": Change(
+        lambda cell: tenants(cell).put(cell.name, preferences={cell.name: {"*": False}}),
+        *(NOTHING, NOTHING, "opted_out", "tenant"),
+    ),
+    "tenant deleted": Change(
+        lambda cell: tenants(cell).delete(cell.name), NOTHING, NOTHING, "tenant_deleted", "tenant"
+    ),
 }
 DOES_NOT_APPLY = {
     ("quiet hours begin", "quiet hours"): "they have begun already",
     ("cancellation", "dead letter"): "it has ended; a later replay is a new decision to send it",
+    ("topic left", "paused batch"): "a batch has no broadcasts",
 }
 # These never reach a worker again, so no record gives the change as its reason.
 NEVER_PUBLISHED = {
+    ("topic left", "run in a queue"): "the broadcast finds no subscriber",
+    ("topic left", "send_at"): "the broadcast finds no subscriber",
     ("cancellation", "paused batch"): "a cancelled batch publishes no further row",
     ("erasure", "send_at"): "the schedule is deleted",
     ("erasure", "dead letter"): "the letter has lost its content",
@@ -138,7 +162,7 @@ APPLYING = [each for each in CELLS if each not in DOES_NOT_APPLY]
 def matrix(tmp_path_factory, servers):
     """Runs all cells to their end. Returns them, and what had arrived during the quiet hours."""
     with people_site(tmp_path_factory.mktemp("matrix"), servers, give_up_after="1h") as site:
-        cells = {key: Cell(site, PLACES[key[1]]) for key in APPLYING}
+        cells = {key: Cell(site, PLACES[key[1]], CHANGES[key[0]].uses) for key in APPLYING}
         tables = "".join(category(cell.name) for cell in cells.values())
         (site.config / "categories.toml").write_text(CATEGORIES + tables)
         site.reload()
@@ -169,6 +193,8 @@ def matrix(tmp_path_factory, servers):
         for cell in asleep:
             wake(cell)
         for key, cell in cells.items():
+            if cell.uses == "topic":
+                site.until_state(cell.who.run, "routed")
             if key in NEVER_PUBLISHED:
                 continue
             if key[0] == "erasure":  # it has deleted the records, so only the ledger knows

@@ -7,8 +7,11 @@ import threading
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
-from notify import Schedules, run_batch
+from notify import Schedules, Tenants, Topics, run_batch
 from notify.batches.engine import Options
+from notify.core.broadcasts import run_id
+from notify.core.person import person_key
+from notify.intake.broadcasts import addressed_to
 from notify.testing.sandbox import Answer
 from tests.people.site import Someone, events, write_workflow
 from tests.waiting import eventually
@@ -26,19 +29,31 @@ def quiet_now():
 
 
 class Cell:
-    """One notification. ``run`` is the id of the run that sends its SMS."""
+    """One notification. ``run`` is the id of the run that sends its SMS.
 
-    def __init__(self, site, place):
-        self.site, self.place = site, place
+    ``uses`` may be "tenant" or "topic", which then has the cell's name.
+    """
+
+    def __init__(self, site, place, uses=""):
+        self.site, self.place, self.uses = site, place, uses
         self.who, self.other = site.someone(), Someone()
         self.id = self.run = self.who.run
         self.name = f"w{self.who.id}"
         self.folder = site.config / "templates" / self.name
         self.write(place.steps)
+        self.fields = {"channel": "person", "recipient": self.who.id, "id": self.id}
+        if uses == "tenant":
+            Tenants.on(site.stores, by="test").put(self.name)
+            self.fields["tenant"] = self.name
+        elif uses == "topic":
+            Topics.on(site.stores, by="test").change(self.name, add=[self.who.id])
+            self.fields |= addressed_to([self.name])
+            self.id = self.run = run_id(self.id, person_key(self.who.id))
 
     def write(self, steps, category=None):
         text = f"{self.place.rule}\n{steps}"
         files = {"sms.txt": "Old {{ code }}", "de/sms.txt": "Alt {{ code }}"}
+        files["sms.txt"] += "{{ tenant.name }}" if self.uses == "tenant" else ""
         write_workflow(self.site.config, self.name, text, category or self.name, files)
 
     @property
@@ -46,11 +61,10 @@ class Cell:
         return f"{self.run}:sms"
 
     def send(self):
-        self.site.send(self.who, self.name)
+        self.site.client.send(self.build())
 
     def build(self):
-        fields = {"channel": "person", "recipient": self.who.id, "id": self.id}
-        return self.site.client.render(self.name, {"code": "7"}, **fields)
+        return self.site.client.render(self.name, {"code": "7"}, **self.fields)
 
     def until_event(self, id, text):
         def noted():

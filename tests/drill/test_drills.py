@@ -162,6 +162,15 @@ def test_they_also_survive_failovers_of_a_redis_without_files(tmp_path: Path) ->
     assert not [*tmp_path.glob("servers/**/*.aof")]
 
 
+@drill
+@on_own_servers
+def test_a_broadcast_reaches_each_person_once_when_everything_is_killed(tmp_path: Path) -> None:
+    facts = run("broadcast", tmp_path, "--count", "600")
+    account = facts["account"]
+    assert (account["emails wanted"], account["emails received"]) == (4 * 540, 4 * 540)
+    assert (len(facts["recovery"]), facts["wrong ids"]) == (4, {})
+
+
 def test_an_outage_is_stated_for_one_drill_only(tmp_path: Path) -> None:
     arguments = ["worker-kill", "--outage", "60", "--data", str(tmp_path)]
     done = invoke_drill(arguments)

@@ -31,7 +31,7 @@ def test_repeated_faults_come_at_the_rate_that_was_asked_for(name: str) -> None:
 
 def test_a_broker_is_restarted_in_order_before_it_is_killed() -> None:
     """So that its queues are on the disk by then."""
-    for name in ("broker-restart", "people", "mixed"):
+    for name in ("broker-restart", "people", "broadcast", "mixed"):
         wanted = [*plan(name).once(), *islice(plan(name).recurring(), 10)]
         kinds = [each.kind for each in wanted]
         assert kinds.index(FaultKind.BROKER_RESTART) < kinds.index(FaultKind.BROKER_KILL)
@@ -71,6 +71,7 @@ def test_the_first_provider_is_away_in_the_middle_of_publishing(
 
 def test_the_outage_slows_no_other_drill() -> None:
     own_rate = ("provider-outage", "outage-replay", "host-loss", "people", "people-failover")
+    own_rate += ("broadcast",)
     others = [d for n, d in DRILLS.items() if n not in own_rate]
     assert {drill.rate(100, 600.0) for drill in others} == {RATE}
 
@@ -81,7 +82,14 @@ def test_a_second_provider_is_there_where_providers_fail_and_nowhere_else() -> N
 
 def test_only_what_restarts_servers_needs_its_own() -> None:
     needing = {name for name in DRILLS if plan(name).restarts_servers}
-    assert needing == {"broker-restart", "redis-restart", "people", "people-failover", "mixed"}
+    assert needing == {
+        "broker-restart",
+        "redis-restart",
+        "people",
+        "people-failover",
+        "broadcast",
+        "mixed",
+    }
 
 
 def test_the_traffic_uses_all_queues_and_has_the_asked_for_fates() -> None:

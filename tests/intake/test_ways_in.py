@@ -308,9 +308,10 @@ def test_each_way_in_publishes_the_same_notifications(site, shop, name):
 def test_the_cases_use_every_field_of_a_request():
     """A new field fails this until a case has it, and then shows the ways that lack it."""
     elsewhere = {"id", "created_at", "template_version", "send_at", "zone", "local_time"}
+    elsewhere.add("broadcast")  # it has its own ways in: see tests/topics
     assert {name for request, _ in CASES for name in request} | elsewhere == set(FIELDS)
     public = {each.name for each in fields(Notification) if each.init}
-    assert public <= {each.name for each in fields(SendRequest)}
+    assert public - {"via"} <= {each.name for each in fields(SendRequest)}
 
 
 def test_a_client_may_set_what_an_api_key_may_not(site, shop):

@@ -11,6 +11,7 @@ import pytest
 import notify
 from notify.config import BreakerSettings, LimitSettings, RedisSettings, load_settings
 from notify.config.limits import ThrottleSettings, Window
+from notify.core.broadcasts import FanOutProgress
 from notify.core.message import Envelope
 from notify.core.notification import ID_PATTERN, Notification
 from notify.core.outcomes import Reason, TemporaryFailure
@@ -25,7 +26,9 @@ from notify.ledger.consent.erasures import ErasedAddresses
 from notify.ledger.consent.people import PersonStore, PersonUpdate
 from notify.ledger.consent.suppressions import SuppressionList
 from notify.ledger.consent.tenants import TenantStore
+from notify.ledger.consent.topics import TopicStore
 from notify.ledger.digests import DigestStore
+from notify.ledger.fan_outs import FanOuts
 from notify.ledger.inbox_deletions import InboxDeletions
 from notify.ledger.key_uses import KeyUses
 from notify.ledger.runs import FixedStep, Runs, RunState
@@ -43,7 +46,7 @@ ACCOUNT = ProviderAccount(channel="email", provider="relay")
 URL = "https://shop.example/hook"
 OWNER = "owner"
 """The id or name under which the existing keys were written."""
-SHARED = {"marker", "probe", "cancelled", "beat::schedule", "beat::recipients"}
+SHARED = {"marker", "probe", "cancelled", "beat::schedule", "beat::recipients", "consent:log"}
 """Keys to which every caller adds."""
 
 
@@ -62,6 +65,8 @@ def stores(driver, redis_url):
             people=PersonStore(redis, prefix=prefix),
             erasures=ErasedAddresses(redis, prefix=prefix),
             tenants=TenantStore(redis, prefix=prefix),
+            topics=TopicStore(redis, prefix=prefix),
+            fan_outs=FanOuts(redis, prefix=prefix),
             runs=Runs(redis, prefix=prefix),
             digests=DigestStore(redis, prefix=prefix),
             versions=TemplateVersions(redis, prefix=prefix),
@@ -128,6 +133,8 @@ def fill_every_family(stores, driver):
     schedule(stores, OWNER)
     stores.erasures.mark([OWNER], people=[OWNER])
     stores.tenants.put(Tenant(id=OWNER), by="ada")
+    stores.topics.change([(OWNER, OWNER, True)], by="ada")
+    stores.fan_outs.advance(OWNER, FanOutProgress(), keep=600)
     stores.people.update(PersonUpdate(key=OWNER, fields={"sms": sms().recipient}), by="ada")
     driver.raw.set(f"{stores.schedules.prefix}:lock", "a beat")
     driver.raw.hset(f"{stores.schedules.prefix}:copies", "host:path", "a stamp")
@@ -179,6 +186,8 @@ def use_everywhere(text, stores, driver):
     stores.digests.mark_published(text)
     stores.digests.close(text, retention=600)
     stores.tenants.delete(text, by="ada")
+    stores.topics.change([(text, "u1", True), (text, "u1", False)], by="ada")
+    stores.fan_outs.advance(text, FanOutProgress(), keep=600)
     stores.sessions.end(text)
     stores.sessions.forget_guesses(text)
 
@@ -190,7 +199,7 @@ def dump(driver):
         "hash": driver.raw.hgetall,
         "zset": lambda key: driver.raw.zrange(key, 0, -1),
         "set": driver.raw.smembers,
-        "stream": driver.raw.xrange,
+        "stream": lambda key: [*map(str, driver.raw.xrange(key))],
     }
     return {key.partition(":")[2]: read[driver.raw.type(key)](key) for key in keys}
 
@@ -227,7 +236,7 @@ def test_no_text_of_a_caller_reaches_a_key_of_another_family(stores, driver):
     assert [key for key in before.keys() - SHARED if after.get(key) != before[key]] == []
     for key in SHARED:
         assert set(before[key]) <= set(after[key])
-    assert families(after.keys() - before.keys()) <= {"n", "api-rate", "alerts"}
+    assert families(after.keys() - before.keys()) <= {"n", "api-rate", "alerts", "fan-out"}
     assert stores.limits.states("email", ["relay"])["relay"].mode == "disabled"
 
 

@@ -48,7 +48,7 @@ def shell(
         providers["push"] = shipped[shipped.index("[[providers]]") :]
     if page.stem == "inbox":
         providers["inbox"] = "\n"
-    if page.stem in ("people", "everyday"):
+    if page.stem in ("people", "everyday", "tenants", "topics"):
         providers["person"] = "\n"
     deployment = deploy(providers=providers)
     config = Path(deployment.environ["NOTIFY_CONFIG"])

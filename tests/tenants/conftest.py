@@ -14,7 +14,7 @@ from tests.people.site import CATEGORIES, people_site
 from tests.waiting import eventually
 from tests.web.calling import Application
 
-EVERYTHING = ["send", "read", "reveal", "people", "tenants"]
+EVERYTHING = ["send", "read", "reveal", "people", "tenants", "topics", "broadcast"]
 KEYS = {
     "shop": {
         "scopes": EVERYTHING,
@@ -23,6 +23,7 @@ KEYS = {
     },
     "other": {"scopes": EVERYTHING},
     "old": {"scopes": ["send", "read", "people"]},
+    "rated": {"scopes": EVERYTHING, "rate": "10/h", "priorities": ["normal"]},
     "trial": {"scopes": EVERYTHING, "test": True, "isolated": True},
 }
 MORE_CATEGORIES = """

@@ -8,8 +8,9 @@ import requests
 from notify_client import Category, InvalidRequest, NotFound
 from notify_client.testing import FakeClient
 
-from notify import InvalidNotification, Tenants
+from notify import InvalidNotification, Tenant, Tenants
 from notify.core.person import person_key
+from notify.operations.doctor import consent
 from notify.operations.downgrade import generalise_opt_outs
 from notify.operations.people.consent import restore
 from notify.testing.sandbox import Answer
@@ -243,3 +244,10 @@ def test_the_command_line_manages_tenants_and_the_archive_restores_them(site, te
     assert shown in json.loads(cli(site, "tenant", "list", "--limit", "500", "--json"))["tenants"]
     cli(site, "tenant", "delete", tenant, "--yes")
     assert site.deployment.cli("tenant", "show", tenant).returncode == 1
+
+
+def test_the_doctor_names_a_tenant_whose_sender_is_no_longer_allowed(site, tenant):
+    site.stores.tenants.put(Tenant(id=tenant, sender="acme@elsewhere.example"), by="test")
+    findings = consent.check(consent.gather(site.settings))
+    (finding,) = (each for each in findings if "senders.allowed" in str(each))
+    assert f"tenants: {tenant}" in str(finding)

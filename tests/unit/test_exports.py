@@ -37,6 +37,7 @@ PUBLIC = [
     "Templates",
     "Tenant",
     "Tenants",
+    "Topics",
     "Unavailable",
     "Unconfirmed",
     "Unroutable",

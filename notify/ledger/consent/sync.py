@@ -12,15 +12,25 @@ from datetime import datetime
 from typing import Any, Final
 
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.consent import DEVICES, PEOPLE, SUPPRESSIONS, TENANTS, Change, Mode, SubjectState
+from notify.core.consent import (
+    DEVICES,
+    FOLLOWING,
+    PEOPLE,
+    SUPPRESSIONS,
+    TENANTS,
+    Change,
+    Mode,
+    SubjectState,
+)
 from notify.ledger.connection import Command, Script, SharedRedis, translated
 from notify.ledger.consent.addresses import AddressIndex
 from notify.ledger.consent.changes import CHANGE_FUNCTIONS, log_key, read_change, state_key
 from notify.ledger.consent.tenants import TENANT_INDEX_FUNCTIONS
+from notify.ledger.consent.topics import TOPIC_INDEX_FUNCTIONS
 
 PAGE: Final = 1000
 """So many entries or subjects block the server for a few milliseconds."""
-INDEXED: Final = (TENANTS,)
+INDEXED: Final = (TENANTS, FOLLOWING)
 """How the subjects begin whose lists are derived from them, and are rebuilt with them."""
 
 
@@ -161,6 +171,8 @@ def _encode(states: Sequence[SubjectState]) -> str:
 _PRELUDE: Final = (
     CHANGE_FUNCTIONS
     + TENANT_INDEX_FUNCTIONS
+    + TOPIC_INDEX_FUNCTIONS
+    + f"local FOLLOWING = '{FOLLOWING}'\n"
     + f"local PAGE, SUPPRESSIONS, TENANTS = {PAGE}, '{SUPPRESSIONS}', '{TENANTS}'"
     + """
 local log, state = KEYS[1], KEYS[2]
@@ -175,6 +187,7 @@ end
 local function reindex(subject)
   local family, name = string.match(subject, '^([^:]+:)(.+)$')
   if family == TENANTS then index_tenant(prefix, name) end
+  if family == FOLLOWING then index_subscriptions(prefix, name) end
 end
 """
 )

@@ -344,6 +344,11 @@ ALL_CHECKS: Final = (
         causes=("archive-answers", "archive-schema", "units"),
     ),
     Check(
+        "tenant-senders",
+        "not-delivered",
+        "the runs of these tenants send no email, unless they name another sender",
+    ),
+    Check(
         "archive-same",
         "move-to-postgresql",
         "records, dead letters and inbox items that one process stores are missing for the others",

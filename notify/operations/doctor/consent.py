@@ -1,12 +1,13 @@
-"""Checks that Redis has the people and suppressions of the archive. The check itself is pure."""
+"""Checks that Redis has the archive's people, tenants, subscriptions and suppressions, and that
+the tenants' senders are allowed. The check itself is pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from notify.archive import SCHEMA
-from notify.config import Settings
+from notify.config import EmailSettings, Settings
 from notify.config.platform import sqlite_file
 from notify.core.times import utc
 from notify.errors import StoreUnavailable
@@ -16,6 +17,7 @@ from notify.operations.people.consent import needs_restore
 from notify.stores import Stores
 
 _MAX_BACKLOG: Final = 10_000
+_PAGE: Final = 500
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -26,6 +28,8 @@ class ConsentFacts:
     state: ConsentState
     lacking: bool | None
     backlog: int
+    refused_tenants: Sequence[str] = ()
+    """Those whose sender the email channel does not allow."""
 
 
 def gather(settings: Settings) -> ConsentFacts:
@@ -38,7 +42,17 @@ def gather(settings: Settings) -> ConsentFacts:
             elif (version := stores.dead_letters.version()) in (None, SCHEMA):
                 lacking = version is not None and needs_restore(stores)
         state = stores.ledger.consent.state()
-        return ConsentFacts(state=state, lacking=lacking, backlog=len(stores.changes))
+        backlog, refused = len(stores.changes), [*_with_refused_senders(stores)]
+        return ConsentFacts(state=state, lacking=lacking, backlog=backlog, refused_tenants=refused)
+
+
+def _with_refused_senders(stores: Stores) -> Iterator[str]:
+    email, after = stores.settings.channels.get("email"), None
+    while isinstance(email, EmailSettings):
+        tenants, after = stores.tenants.page(after, _PAGE)
+        yield from (each.id for each in tenants if email.senders.problem(each.sender))
+        if after is None:
+            return
 
 
 def check(facts: ConsentFacts) -> Iterator[Finding]:
@@ -58,3 +72,8 @@ def check(facts: ConsentFacts) -> Iterator[Finding]:
         yield fine("consent-restored", "Redis has every archived change to people and suppressions")
     backlog = f"{facts.backlog} changes to people and suppressions wait for the archiver"
     yield (warning if facts.backlog > _MAX_BACKLOG else fine)("consent-backlog", backlog)
+    if refused := facts.refused_tenants:
+        names = ", ".join(refused[:10]) + (", …" if refused[10:] else "")
+        yield warning(
+            "tenant-senders", f"senders.allowed lacks the sender of these tenants: {names}"
+        )

@@ -34,7 +34,8 @@ def run_wait(run: Story) -> Wait | None:
 
 def routed_headline(run: Story) -> str:
     """Such as "routed: its workflow has finished; email skipped: no address"."""
-    parts = [*map(_digest_state, run.digests)] or ["its workflow has finished"]
+    parts = [each.text for each in run.run if each.kind == EventKind.BROADCAST][-1:]
+    parts = parts or [*map(_digest_state, run.digests)] or ["its workflow has finished"]
     if len(run.digests) > 1:
         parts = [f"its digest was split, and one of these has it: {parts[0]}", *parts[1:]]
     for event in run.run:

@@ -46,8 +46,9 @@ from notify.operations.spreadsheets import id_cell, original_text, possible_text
 from notify.tables import NULLS, Columns, Notation, Table, TableRow, cell_text, plain_name
 
 COLUMNS: Final = ("id", "key", *PERSON_FIELDS, "devices", "preferences", "name", "properties")
+ID_HEADINGS: Final = ("person", "person_id", "user_id")
 _OTHER_HEADINGS: Final = {
-    "id": ("person", "person_id", "user_id"),
+    "id": ID_HEADINGS,
     "email": ("e_mail", "email_address", "e_mail_address", "e_mail_1_value"),
     "sms": ("phone", "phone_number", "mobile", "mobile_number", "mobile_phone_number"),
     "name": ("full_name", "display_name"),
@@ -135,7 +136,7 @@ def _is_empty(column: str, text: str) -> bool:
 
 def _update(row: TableRow, settings: Settings) -> PersonUpdate:
     cells = _filled_cells(row)
-    id, key = _identity(row, cells.get("key"))
+    id, key = identity_of(row, cells.get("key"))
     fields = {name: cells[name] for name in ("name", *PERSON_FIELDS) if cells.get(name)}
     for channel in ADDRESS_CHANNELS:
         check_single(channel, fields.get(channel), channel)
@@ -169,7 +170,7 @@ def _update(row: TableRow, settings: Settings) -> PersonUpdate:
     )
 
 
-def _identity(row: TableRow, key: Any) -> tuple[str | None, str]:
+def identity_of(row: TableRow, key: Any) -> tuple[str | None, str]:
     """A key identifies a person whose id is unknown, and reveals an id that was changed."""
     if key is not None and not (isinstance(key, str) and _KEY.fullmatch(key)):
         raise InvalidNotification("key", "must be a key from notify person export, or empty")

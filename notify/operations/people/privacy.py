@@ -15,7 +15,7 @@ from notify.archiver.mover import move_batch
 from notify.broker.management import Management
 from notify.config import Settings
 from notify.core.channels import ADDRESS_CHANNELS
-from notify.core.consent import ERASED, Change, person_subject, suppression_subject
+from notify.core.consent import ERASED, FOLLOWING, Change, person_subject, suppression_subject
 from notify.core.deadletter import DeadLetter
 from notify.core.outcomes import Reason
 from notify.core.receipts import AppliedReceipt
@@ -255,6 +255,7 @@ class PersonalData:
 
     def _history(self, person: DataSubject, recipients: Iterable[tuple[str, str]]) -> list[Change]:
         subjects = [*map(person_subject, person.people), *starmap(suppression_subject, recipients)]
+        subjects += [FOLLOWING + key for key in person.people]
         return [change for each in subjects for change in history(self._stores, each)]
 
     def _copied(self, person: DataSubject) -> list[NotificationRecord]:

@@ -9,6 +9,7 @@ from notify.core.inbox import InboxItem
 from notify.core.person import Person
 from notify.core.runs import PERSON, PERSON_LABEL, RUN_LABEL
 from notify.ledger.consent.people import PersonUpdate
+from notify.ledger.consent.topics import Subscription
 from notify.ledger.digests import Digest
 from notify.ledger.runs import RunState
 from notify.operations.people.consent import erase_history, require_restored
@@ -37,6 +38,7 @@ class PeopleReport:
     """Other runs belong to somebody else, and only sent a message to the address."""
     digests: Sequence[Digest]
     inbox: Sequence[InboxItem]
+    subscriptions: Sequence[Subscription]
 
     @property
     def facts(self) -> dict[str, int]:
@@ -49,6 +51,7 @@ class PeopleReport:
             "steps": len(self.steps),
             "digests": len(self.digests),
             "inbox": len(self.inbox),
+            "subscriptions": len(self.subscriptions),
         }
 
 
@@ -135,6 +138,7 @@ class PeopleData:
             own_runs=own_runs(subject, labels),
             digests=[each for key in keys for each in stores.digests.of_person(key)],
             inbox=[each for key in keys for each in stores.inbox.all_items(key)],
+            subscriptions=[each for key in keys for each in stores.topics.topics_of(key)],
         )
 
     def export(self, subject: DataSubject, report: PeopleReport) -> dict[str, Any]:
@@ -156,6 +160,7 @@ class PeopleData:
                 for variables in read(each.id)
             ],
             "inbox_items": [each.to_json() for each in report.inbox],
+            "subscriptions": [each._asdict() for each in report.subscriptions],
         }
 
     def begin_erasure(
@@ -181,6 +186,7 @@ class PeopleData:
             "steps": stores.runs.erase(report.steps),
             "digests": sum(map(stores.digests.erase, keys)),
             "inbox": items,
+            "subscriptions": sum(stores.topics.erase(key, by=actor) for key in keys),
         }
 
     def finish_erasure(self, subject: DataSubject, actor: str) -> None:

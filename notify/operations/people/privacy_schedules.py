@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 from typing import Final
 
+from notify.core.broadcasts import without_people
 from notify.core.email_fields import COPY_FIELDS
 from notify.operations.people.subject import DataSubject
 from notify.recipients import hash_recipient
@@ -50,6 +51,8 @@ def schedule_remark(person: DataSubject, entry: Entry) -> str:
     if _is_only_to(person, entry):
         return "has no other recipient: erasing removes it"
     if _without_copy(person, entry):
+        if entry.schedule and entry.schedule.broadcast:
+            return "is a broadcast that lists them: erasing removes their id"
         return "sends them a copy: erasing removes that copy"
     if entry.schedule is None:
         finding = "names them" if entry.definition else "was not searched"
@@ -60,8 +63,11 @@ def schedule_remark(person: DataSubject, entry: Entry) -> str:
 
 
 def _without_copy(person: DataSubject, entry: Entry) -> Schedule | None:
-    """Returns the schedule without the person's copy, if it has one that erasing may remove."""
+    """Returns the schedule without the person's copy or listed id, if erasing may remove one."""
     schedule = entry.schedule
+    if schedule is not None and schedule.broadcast:
+        others = without_people(schedule.broadcast, person.keys)
+        return None if others == schedule.broadcast else schedule.evolve(broadcast=others)
     if schedule is None or schedule.origin == "file" or not (schedule.cc or schedule.bcc):
         return None
     copies = {name: getattr(schedule, name) for name in COPY_FIELDS}

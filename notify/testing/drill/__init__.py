@@ -4,5 +4,5 @@
 injects the ``faults``. Then ``account`` judges what arrived, and ``report`` shows the result.
 ``disk``, ``hosts``, ``replay`` and ``receipts`` each serve one drill: full-disk, host-loss,
 outage-replay and receipts. The drill people counts runs, so it has its own ``people_run``,
-``people_traffic`` and ``people_account``.
+``people_traffic`` and ``people_account``, on which ``broadcast_run`` builds.
 """

@@ -45,7 +45,7 @@ _MISDIRECTED: Final = "sent to another person"
 _FORMER_DEVICE: Final = "sent to a former device"
 _ARCHIVED: Final = "archived"
 # A send begins at most so many seconds after its claim: the drill's lease.
-_LEASE: Final = 8.0
+LEASE: Final = 8.0
 _SWITCHED_OFF: Final[Mapping[RunCase, tuple[str, ...]]] = {
     RunCase.SMS_OFF: ("sms",),
     RunCase.STOPPED: ("sms",),
@@ -116,7 +116,7 @@ def run_problems(run: PlannedRun, evidence: PeopleEvidence) -> Iterator[str]:
     if any(addresses[channel] in evidence.contacted for channel in unwanted):
         yield _UNWANTED
     if run.id in evidence.moved and (
-        evidence.contacted.get(run.device, 0) > evidence.moved[run.id] + _LEASE
+        evidence.contacted.get(run.device, 0) > evidence.moved[run.id] + LEASE
     ):
         yield _FORMER_DEVICE
 
@@ -169,7 +169,7 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
     erased = {message_id(r.id, "email") for r in evidence.runs if r.run_case is RunCase.ERASED}
     for id, copies in evidence.deliveries.items():
         is_unrecorded = id in erased and id not in evidence.records
-        if not is_unrecorded and len(copies) - 1 > _excused_repeats(id, copies, evidence):
+        if not is_unrecorded and len(copies) - 1 > excused_repeats(id, copies, evidence):
             wrong[_REPEATED].append(id)
     refused = {message_id(r.id, "sms") for r in evidence.runs if r.run_case is RunCase.REFUSED}
     for letter in evidence.letters:
@@ -198,11 +198,11 @@ def take_people_account(evidence: PeopleEvidence) -> RecordAccount:
     return RecordAccount(counts=counts, wrong=dict(wrong))
 
 
-def _excused_repeats(id: str, copies: Sequence[Received], evidence: PeopleEvidence) -> int:
+def excused_repeats(id: str, copies: Sequence[Received], evidence: PeopleEvidence) -> int:
     """Returns how often a message may be repeated, because nobody knew that it had been sent."""
     claims_lost = sum(
         any(
-            kill.at - LATE_LOG <= first.at <= kill.struck + _LEASE and kill.at <= second.at
+            kill.at - LATE_LOG <= first.at <= kill.struck + LEASE and kill.at <= second.at
             for kill in evidence.redis_kills
         )
         for first, second in pairwise(copies)

@@ -19,6 +19,8 @@ from notify.testing.sandbox.push import example_device
 STEP_SECONDS: Final = 10
 """How long a run waits for the receipt of its SMS."""
 CATEGORY: Final = "drill"
+ANNOUNCEMENT: Final = "announcement"
+"""The workflow of the drill ``broadcast``."""
 _FALLBACK: Final = "fallback"
 _DIGEST: Final = "digest"
 _PUSH: Final = "push"
@@ -59,6 +61,12 @@ steps = [{{ send = ["push"], wait = "{3 * STEP_SECONDS}s" }}, {{ send = ["email"
     f"templates/{_PUSH}/push.txt": "This is run {{ number }} of a drill.",
     f"templates/{_PUSH}/subject.txt": "Drill {{ number }}",
     f"templates/{_PUSH}/text.txt": "This is run {{ number }} of a drill.",
+    f"templates/{ANNOUNCEMENT}/template.toml": 'description = "An email to everybody."\n',
+    f"templates/{ANNOUNCEMENT}/workflow.toml": (
+        f'category = "{CATEGORY}"\nsteps = [{{ send = ["email"] }}]\n'
+    ),
+    f"templates/{ANNOUNCEMENT}/subject.txt": "Drill",
+    f"templates/{ANNOUNCEMENT}/text.txt": "This is a broadcast of a drill.",
 }
 """The files that the drill adds to its configuration, by their paths."""
 _REQUIRED: Final = '[variables.added]\ntype = "line"\nsample = "a"\n'

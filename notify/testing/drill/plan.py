@@ -111,6 +111,8 @@ class Drill:
     """All are texts that come through the HTTP API, and get receipts and callbacks."""
     people: bool = False
     """All are runs: fallbacks from SMS to email, and digest items."""
+    broadcast: bool = False
+    """The runs come from broadcasts, one for each fault. ``count`` is the number of people."""
     max_p99: float = 1.0
     """Seconds within which 99 of 100 must arrive, of those that nothing should hold up."""
     count: int = 5000
@@ -209,6 +211,17 @@ DRILLS: Final[Mapping[str, Drill]] = {
     ),
     "people": _people(FaultKind.REDIS_KILL),
     "people-failover": _people(FaultKind.REDIS_FAILOVER),
+    "broadcast": Drill(
+        once={
+            0.1: FaultKind.WORKER_KILL,
+            0.3: FaultKind.BROKER_RESTART,
+            0.5: FaultKind.REDIS_KILL,
+            0.7: FaultKind.BROKER_KILL,
+        },
+        people=True,
+        broadcast=True,
+        count=2000,
+    ),
     "mixed": Drill(
         recurring=(
             FaultKind.WORKER_KILL,

@@ -7,6 +7,7 @@ from fastapi import FastAPI
 from notify.telemetry.tracing import span_source
 from notify.web.api import (
     alertmanager,
+    broadcasts,
     browser_scripts,
     callback_schema,
     categories,
@@ -20,6 +21,7 @@ from notify.web.api import (
     suppressions,
     templates,
     tenants,
+    topics,
     tracking,
 )
 from notify.web.api.grouping import GroupCommit
@@ -67,6 +69,8 @@ def build_api(services: Services) -> FastAPI:
     app.include_router(people.router)
     app.include_router(categories.router)
     app.include_router(tenants.router)
+    app.include_router(topics.router)
+    app.include_router(broadcasts.router)
     app.include_router(links.router)
     app.include_router(inbox.router)
     app.include_router(health_router())

@@ -7,6 +7,7 @@ from pydantic import BaseModel
 from notify.config import Settings
 from notify.web.api.alert_texts import MAX_ALERTS, AlertGroup
 from notify.web.api.bodies import BodyLimits, RowLimits
+from notify.web.api.broadcast_models import NewBroadcast, SubscriberChanges
 from notify.web.api.inbox_models import ItemsToArchive, ItemsToDelete, ItemsToRead
 from notify.web.api.models import MAX_BATCH, NewBatch, NewNotification, PreviewRequest
 from notify.web.api.people_models import (
@@ -20,6 +21,7 @@ MAX_BODY: Final = 10_000_000
 RECEIPT_LIMITS: Final = BodyLimits(size=1_000_000, values=200_000)
 _SMALL: Final = BodyLimits(size=65_536, values=100)
 _SMALL_LISTS: Final = BodyLimits(size=65_536, values=2_000)
+_IDS: Final = BodyLimits(size=1_048_576, values=5_000)
 _ALERT_VALUES: Final = 500_000
 # Lowering ``send.max_bytes`` does not lower the limits, because a request may be larger than its
 # notification: it can be indented, and hold variables that only another channel's text uses.
@@ -28,7 +30,7 @@ _MIN_BASE: Final = 1_048_576
 
 def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     """Returns the limits of the route whose body is ``model``."""
-    if model in (NewNotification, PreviewRequest):
+    if model in (NewNotification, NewBroadcast, PreviewRequest):
         return _notification_limits(settings)
     if model is NewBatch:
         rows = RowLimits(
@@ -38,6 +40,8 @@ def limits_for(model: type[BaseModel], settings: Settings) -> BodyLimits:
     if model is AlertGroup:
         rows = RowLimits(field="alerts", count=MAX_ALERTS, each=_notification_limits(settings))
         return BodyLimits(size=MAX_BODY, values=_ALERT_VALUES, rows=rows)
+    if model is SubscriberChanges:
+        return _IDS
     with_lists = (PreferenceChanges, ItemsToRead, ItemsToArchive, ItemsToDelete)
     with_maps = (PersonFields, PersonChanges, TenantFields)
     return _SMALL_LISTS if model in (*with_lists, *with_maps) else _SMALL

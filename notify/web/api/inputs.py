@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Annotated, Any, Final
 
 from pydantic import (
+    AfterValidator,
     AwareDatetime,
     BeforeValidator,
     ValidationInfo,
@@ -13,6 +14,7 @@ from pydantic import (
     WrapValidator,
 )
 
+from notify.core.broadcasts import read_topic
 from notify.core.channels import PERSON_ID, recipient_kind
 from notify.core.tenant import read_tenant_id
 from notify.errors import InvalidNotification
@@ -86,6 +88,14 @@ def _tenant_id(value: Any) -> str:
         raise ValueError(error.problem) from None
 
 
+def _topic_name(value: str) -> str:
+    try:
+        return read_topic(value)
+    except InvalidNotification as error:
+        raise ValueError(error.problem) from None
+
+
+TopicName = Annotated[str, AfterValidator(_topic_name)]
 TenantId = Annotated[str, BeforeValidator(_tenant_id)]
 RecipientText = Annotated[str, BeforeValidator(_person_id_as_text)]
 """It must follow the field ``channel``."""

@@ -37,7 +37,7 @@ from notify.web.services import ServicesDep
 
 router = APIRouter(prefix="/v1/notifications", tags=["notifications"], route_class=KeyedRoute)
 
-_PROBLEMS: Final = (
+SEND_PROBLEMS: Final = (
     *BODY_PROBLEMS,
     *("too-fast", "queue-full", "broker-unavailable", "not-declared", "misconfigured"),
     *("ledger-unavailable", "unconfirmed"),
@@ -54,6 +54,7 @@ _TRACEPARENT: Final = {
     "description": "W3C Trace Context. The trace follows the notification into logs and callbacks.",
     "schema": {"type": "string"},
 }
+SEND_PARAMETERS: Final = [_IDEMPOTENCY_KEY, _TRACEPARENT]
 
 
 def _id_from_header(request: Request) -> str | None:
@@ -67,7 +68,15 @@ def _id_from_header(request: Request) -> str | None:
     return id_from_text(request.auth, text)
 
 
-def _report_rate(request: Request, allowance: Allowance | None) -> dict[str, str]:
+def given_id(id: str | None, request: Request) -> str | None:
+    """Returns the id from the body or from ``Idempotency-Key``, which must agree."""
+    header = _id_from_header(request)
+    if header and id is not None and full_id(request.auth, id) != header:
+        raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
+    return header or id
+
+
+def report_rate(request: Request, allowance: Allowance | None) -> dict[str, str]:
     """Returns the ``RateLimit`` headers, and keeps them in case the response is a problem."""
     if headers := rate_headers(allowance):
         request.state.problem_headers = headers
@@ -80,9 +89,7 @@ async def send_notification(new: NewNotification, request: Request) -> Response:
     Give an id, and retry the request after a timeout or a retryable problem: it is delivered once.
     """
     key, state = request.auth, request.app.state
-    if id := _id_from_header(request):
-        if new.id is not None and full_id(key, new.id) != id:
-            raise ProblemError("malformed", "Idempotency-Key and id differ; one of them is enough")
+    if id := given_id(new.id, request):
         new.id = id
     with accepting(request) as acceptance:
         arguments = state.services, key, new, acceptance.trace
@@ -95,7 +102,7 @@ async def send_notification(new: NewNotification, request: Request) -> Response:
         # for normal ones, and a queue in trouble holds up no other.
         note, commit = submission.admission, partial(accept_all, state.services, key)
         kind = key, note.channel, note.priority, submission.schedule is None
-        headers = _report_rate(request, await state.group_commit.join(kind, submission, commit))
+        headers = report_rate(request, await state.group_commit.join(kind, submission, commit))
         accepted = single_answer(submission)
     return Response(
         accepted.model_dump_json(),
@@ -114,12 +121,12 @@ router.add_api_route(
     response_model=AcceptedNotification,
     response_description="Accepted. `Location` is where to look it up.",
     openapi_extra={
-        "parameters": [_IDEMPOTENCY_KEY, _TRACEPARENT],
+        "parameters": SEND_PARAMETERS,
         "security": [{"ApiKey": ["send"]}],
     },
     responses={
         200: {"model": AcceptedNotification, "description": "It was accepted before."},
-        **documented([*_PROBLEMS, "id-reused"]),
+        **documented([*SEND_PROBLEMS, "id-reused"]),
     },
 )
 
@@ -128,7 +135,7 @@ router.add_api_route(
     "/batch",
     status_code=202,
     response_description="All were accepted.",
-    openapi_extra={"parameters": [_IDEMPOTENCY_KEY, _TRACEPARENT]},
+    openapi_extra={"parameters": SEND_PARAMETERS},
     response_model_exclude_none=True,
     responses=documented([*BODY_PROBLEMS, "too-fast"])
     | {
@@ -166,7 +173,7 @@ def send_batch(
             services, key, ((submit_row(number, row), memory_to_read(row)) for number, row in rows)
         )
     submissions = [each for each in items if isinstance(each, Submission)]
-    response.headers.update(_report_rate(request, allowance))
+    response.headers.update(report_rate(request, allowance))
 
     answer = batch_answer(items)
     too_fast = next((e.error for e in submissions if isinstance(e.error, RateExceeded)), None)

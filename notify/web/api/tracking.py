@@ -16,7 +16,8 @@ from notify.core.runs import TENANT_LABEL
 from notify.core.status import DEAD_STATES
 from notify.errors import InvalidInput, NotFound
 from notify.intake.permissions import checked_recipient, id_from_text
-from notify.operations.cancel import cancel_one
+from notify.ledger.cancellations import LABEL, is_own_label
+from notify.operations.cancel import CancelRequest, cancel, cancel_one
 from notify.operations.lookup import listing
 from notify.operations.lookup.find import record_facts
 from notify.operations.lookup.status import look_up
@@ -153,6 +154,31 @@ def get_notification(
             archive.note_reveal(f"API key {key.name}", f"look up {story.id}", 1)
             status.recipient = letter.recipient
     return status
+
+
+@router.delete(
+    "",
+    status_code=204,
+    response_description="What has not been sent yet will not be.",
+    responses=documented(["ledger-unavailable"]),
+)
+def cancel_labelled(
+    label: Annotated[list[str], Query(description="One `NAME=VALUE`.", examples=[["trial=42"]])],
+    key: SendKey,
+    services: ServicesDep,
+    request: Request,
+) -> None:
+    """Cancels the application's notifications with this label that are scheduled, queued or
+    waiting, or are in an open digest. Those that it sends afterwards are not affected."""
+    name, has_value, _ = label[0].partition("=")
+    # An ignored filter would cancel more than was meant.
+    if len(request.query_params.multi_items()) != 1 or not has_value or ":" in name:
+        raise InvalidInput("label: must be NAME=VALUE, and the only parameter")
+    if not is_own_label(name):
+        raise InvalidInput(f"label: {name} is set by Notify; cancel by a label of your own")
+    wanted = CancelRequest(kind=LABEL, value=f"{key.name}:{label[0]}", by=f"API key {key.name}")
+    if not (key.test or key.isolated):
+        cancel(services.stores, services.schedules, wanted, dry_run=False, search=False)
 
 
 @router.delete(

@@ -11,6 +11,7 @@ from notify.archive import RecordFilter
 from notify.core.channels import CHANNELS, channel_title
 from notify.core.notification import MAX_LABELS
 from notify.core.record import State
+from notify.core.runs import TENANT_LABEL
 from notify.errors import InvalidInput, StoreUnavailable
 from notify.operations.lookup.listing import UNLISTED_STATES, list_notifications
 from notify.operations.lookup.waits import waits_of
@@ -50,6 +51,7 @@ class ActivityQuery(BaseModel):
     period: str = ""
     template: str = ""
     provider: str = ""
+    tenant: str = ""
     label: list[str] = Field(default=[], max_length=MAX_LABELS)
     since: str = ""
     until: str = ""
@@ -79,6 +81,7 @@ class ActivityQuery(BaseModel):
         labels = dict(each.split("=", 1) for each in self.label)
         if len(labels) < len(set(self.label)):
             raise InvalidInput("label: must have only one value for each name")
+        labels |= {TENANT_LABEL: self.tenant} if self.tenant else {}
         since, until = self._bounds()
         asks_for_internal = self.internal or self.application or self.provider
         return RecordFilter(

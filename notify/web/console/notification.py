@@ -29,6 +29,7 @@ from notify.errors import (
     UsageError,
 )
 from notify.ledger.cancellations import ID
+from notify.operations.broadcasts import BroadcastStatus, describe_broadcast, is_broadcast
 from notify.operations.cancel import CancelRequest, cancel
 from notify.operations.lookup.advice import advise
 from notify.operations.lookup.find import how_long_kept
@@ -86,6 +87,7 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
             raise
         return redirect(url("/notifications", *ids))
     record, stored = story.record, services.stores.suppressions
+    broadcast = _broadcast(services, story)
     return render(
         request,
         "notification.html",
@@ -96,7 +98,8 @@ def notification(request: Request, services: ServicesDep, user: Viewer, id: str)
         suppression=record and stored.get_by_key(record.channel, record.recipient_key),
         interrupted=_interrupted_replay(services, story),
         failed=failures(story),
-        cancellable=story.cancellable,
+        broadcast=broadcast,
+        cancellable=_is_cancellable(story, broadcast),
     )
 
 
@@ -183,7 +186,7 @@ def ask_to_cancel(request: Request, services: ServicesDep, user: Support, id: st
 @router.post("/cancel")
 def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) -> Response:
     story = _story(services, id)
-    if story.cancellable:
+    if _is_cancellable(story, _broadcast(services, story)):
         record_action(request, "cancel", id)
         cancel(
             services.stores,
@@ -193,7 +196,7 @@ def cancel_one(request: Request, services: ServicesDep, user: Support, id: str) 
             search=False,
         )
         story = _story(services, id)
-    if story.state is not State.CANCELLED:
+    if (_broadcast(services, story) or story).state is not State.CANCELLED:
         raise UsageError(f"it is too late to cancel it: {story.headline}")
     return redirect(url("/notifications", id), "Cancelled. It will not be sent.")
 
@@ -204,6 +207,15 @@ def _story(services: Services, id: str) -> Story:
         kept = how_long_kept(services.settings)
         raise NotFound(f"No notification has this id. It may still be in a queue. {kept}")
     return story
+
+
+def _broadcast(services: Services, story: Story) -> BroadcastStatus | None:
+    return describe_broadcast(story, services.stores) if is_broadcast(story) else None
+
+
+def _is_cancellable(story: Story, broadcast: BroadcastStatus | None) -> bool:
+    """A broadcast that has published all its runs may still have some that wait."""
+    return story.cancellable or (broadcast is not None and broadcast.state is State.ROUTED)
 
 
 def _callback_states(services: Services, story: Story) -> dict[str, State]:

@@ -1,4 +1,4 @@
-"""The page of one person: masked addresses, devices, preferences, and scheduled and recent runs.
+"""The page of one person: masked addresses, devices, preferences, topics, and runs.
 
 A person is found by the hash of their id, which the records of runs have too. The id itself is not
 shown, because an application may use an address as the id.
@@ -33,6 +33,7 @@ router = APIRouter(prefix="/people/{key}")
 PersonSegment = Annotated[str, Path(max_length=32)]
 # Each run is looked up with its messages and its digest.
 _RUNS_ON_A_PAGE: Final = 20
+_TOPICS_ON_A_PAGE: Final = 100
 
 
 class PreferenceForm(BaseModel):
@@ -66,6 +67,9 @@ def person(
         request,
         "person.html",
         person=found,
+        tenant_preferences=stores.people.get_whole(key).tenant_preferences,
+        topics=stores.topics.topics_of(key, limit=_TOPICS_ON_A_PAGE + 1),
+        max_topics=_TOPICS_ON_A_PAGE,
         suppressions=[*filter(None, stores.suppressions.get_many(addresses))],
         scheduled=look_up_many((each.name for each in once), stores, schedules),
         recurring=[] if after else recurring_for(key, schedules, PAGE_SIZE),
@@ -123,7 +127,12 @@ def _find(services: Services, segment: str, after: str | None = None) -> tuple[P
     found = services.stores.people.get_by_key(key)
     wanted = RecordFilter(recipient_key=key, channel=PERSON, limit=_RUNS_ON_A_PAGE, cursor=after)
     page = services.stores.records.find(wanted)
-    if found.exists or found.erased_at or page.records:
+    if (
+        found.exists
+        or found.erased_at
+        or page.records
+        or services.stores.topics.topics_of(key, limit=1)
+    ):
         return found, page
     entries = services.schedules.by_recipient.entries(key, 1)
     if any(each.schedule and each.schedule.channel == PERSON for each in entries):

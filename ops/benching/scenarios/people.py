@@ -31,16 +31,16 @@ AIMS: Final = (
     Aim(of=f"{MANY_WAITING}: Median", to=f"{NONE_WAITING}: Median", most=1.5),
     Aim(of=MANY_WAITING, to=NONE_WAITING, most=2),
 )
-_KEYS: Final = "people"
+KEYS: Final = "people"
 _AWAKE, _ASLEEP = "awake", "asleep"
-_WORKFLOW: Final = "parcel"
+WORKFLOW: Final = "parcel"
 _FILES: Final = {
     "channels/person.toml": "queues.urgent.concurrency = {0}\nqueues.normal.concurrency = {0}\n",
-    f"templates/{_WORKFLOW}/workflow.toml": 'category = "orders"\nsteps = [{{ send = ["sms"] }}]\n',
-    f"templates/{_WORKFLOW}/template.toml": (
+    f"templates/{WORKFLOW}/workflow.toml": 'category = "orders"\nsteps = [{{ send = ["sms"] }}]\n',
+    f"templates/{WORKFLOW}/template.toml": (
         'description = "One SMS."\n[variables.text]\ntype = "line"\nsample = "Hello"\n'
     ),
-    f"templates/{_WORKFLOW}/sms.txt": "{{{{ text }}}}",
+    f"templates/{WORKFLOW}/sms.txt": "{{{{ text }}}}",
 }
 # The slowest rate, per second, at which the waiting runs are expected to reach their delay queue.
 _SLOWEST: Final = 50
@@ -49,7 +49,7 @@ _MORE_ROUNDS: Final = 3
 
 
 def run(stage: Stage) -> Findings:
-    ours = _with_people(stage)
+    ours = with_people(stage)
     contestants = _contestants(stage, ours)
     runs = alternate(contestants, _MORE_ROUNDS * stage.sizes.rounds) | _latencies(stage, ours)
     note = f"Quiet hours hold {stage.sizes.waiting_runs:,} runs while many are waiting."
@@ -57,7 +57,7 @@ def run(stage: Stage) -> Findings:
 
 
 def own(stage: Stage) -> list[Contestant]:
-    return _contestants(stage, _with_people(stage))
+    return _contestants(stage, with_people(stage))
 
 
 def _contestants(stage: Stage, ours: Ours) -> list[Contestant]:
@@ -74,12 +74,12 @@ def _run(id: str, priority: str = "normal", person: str = _AWAKE) -> Notificatio
         recipient=person,
         id=id,
         priority=priority,
-        template=_WORKFLOW,
+        template=WORKFLOW,
         data={"text": TEXT.strip()},
     )
 
 
-def _with_people(stage: Stage) -> Ours:
+def with_people(stage: Stage) -> Ours:
     """Returns a configuration with the channel ``person``, and stores two people."""
     concurrency = stage.sizes.concurrencies[0]
     ours = stage.ours(concurrency=concurrency)
@@ -87,7 +87,7 @@ def _with_people(stage: Stage) -> Ours:
         path = ours.config / name
         path.parent.mkdir(exist_ok=True)
         path.write_text(content.format(concurrency), encoding="utf-8")
-    ours.environ["NOTIFY_REDIS_PREFIX"] = _KEYS
+    ours.environ["NOTIFY_REDIS_PREFIX"] = KEYS
     ours.declare()
     now = datetime.now(UTC)
     night = f"{now - timedelta(hours=1):%H:%M}-{now + timedelta(hours=9):%H:%M}"
@@ -111,7 +111,7 @@ def _throughput(stage: Stage, ours: Ours, make: Callable[[str], Notification], n
     wanted = list(ids(count, f"{make.__name__.strip('_')}-{number}-"))
     _publish(ours, map(make, wanted))
     watch = stage.gateway.begin()
-    with ending([ours.worker("normal", prefix=_KEYS)]) as (worker,):
+    with ending([ours.worker("normal", prefix=KEYS)]) as (worker,):
         worker.until_said(READY)
         before = cpu_seconds(worker.pids)
         until(lambda: watch.count() >= count, f"{count} SMS at the gateway", SECONDS, every=0.1)
@@ -135,7 +135,7 @@ def _latencies(stage: Stage, ours: Ours) -> dict[str, tuple[Run, ...]]:
         found = measure_latency(stage, ours, stage.gateway.begin(), prefix, _run)
         return (Run(figures=found.figures[:2]),)
 
-    with ending(ours.worker(name, prefix=_KEYS) for name in ("urgent", "normal")) as workers:
+    with ending(ours.worker(name, prefix=KEYS) for name in ("urgent", "normal")) as workers:
         for worker in workers:
             worker.until_said(READY)
         measure("warm-up-")  # or the first figures would include loading the workflow

@@ -30,7 +30,12 @@ export interface paths {
          *     Give an id, and retry the request after a timeout or a retryable problem: it is delivered once.
          */
         post: operations["send_notification"];
-        delete?: never;
+        /**
+         * Cancel Labelled
+         * @description Cancels the application's notifications with this label that are scheduled, queued or
+         *     waiting, or are in an open digest. Those that it sends afterwards are not affected.
+         */
+        delete: operations["cancel_labelled"];
         options?: never;
         head?: never;
         patch?: never;
@@ -390,6 +395,123 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/topics/{topic}/subscribers": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List Subscribers
+         * @description Lists a topic's subscribers. A topic that nobody follows has an empty list.
+         */
+        get: operations["list_subscribers"];
+        put?: never;
+        /**
+         * Change Subscribers
+         * @description Subscribes and unsubscribes people, who need not be stored. It is safe to repeat.
+         *
+         *     What waits for somebody only because of this topic is dropped when they leave it.
+         */
+        post: operations["change_subscribers"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/topics/{topic}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Delete Topic
+         * @description Removes all subscriptions. For a very large topic this takes a while: after a timeout, repeat
+         *     the request.
+         */
+        delete: operations["delete_topic"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/people/{id}/topics": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List Topics Of Person
+         * @description Lists the topics that a person follows.
+         */
+        get: operations["list_topics_of_person"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/broadcasts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Send Broadcast
+         * @description Sends a workflow to many people, each of whom gets one run. It returns after one confirm from
+         *     RabbitMQ, however many they are.
+         *
+         *     Give an id, and retry the request after a timeout or a retryable problem. If the key has a rate,
+         *     each run counts towards it, and the runs are published no faster.
+         */
+        post: operations["send_broadcast"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/broadcasts/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get Broadcast
+         * @description Returns a broadcast's progress, and counts its runs and messages by state.
+         */
+        get: operations["get_broadcast"];
+        put?: never;
+        post?: never;
+        /**
+         * Stop Broadcast
+         * @description Cancels a broadcast, with its runs, digest items and messages that have not been sent.
+         *
+         *     Its id stays used.
+         */
+        delete: operations["stop_broadcast"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/people/{id}/links": {
         parameters: {
             query?: never;
@@ -688,6 +810,67 @@ export interface components {
             problem?: components["schemas"]["Problem"] | null;
         };
         /**
+         * BroadcastSummary
+         * @description The progress of a broadcast, and what has become of its runs.
+         */
+        BroadcastSummary: {
+            /** Id */
+            id: string;
+            /** @description `sending` until all its runs are published, and then `routed`. */
+            state: components["schemas"]["State"];
+            /**
+             * Explanation
+             * @description The state in words, for people.
+             */
+            explanation: string;
+            /** Template */
+            template: string | null;
+            /** Tenant */
+            tenant: string | null;
+            /**
+             * Send At
+             * @description Set while it is scheduled.
+             */
+            send_at: string | null;
+            /**
+             * Audience
+             * @description The subscriptions and listed people when it began. Somebody in two topics counts twice.
+             */
+            audience: number | null;
+            /**
+             * Published
+             * @description How many runs it has published, one for each person.
+             */
+            published: number;
+            /** Excluded */
+            excluded: number;
+            /**
+             * Runs
+             * @description The runs that have a record, by state.
+             * @example {
+             *       "routed": 198,
+             *       "skipped": 1
+             *     }
+             */
+            runs: {
+                [key: string]: number;
+            };
+            /**
+             * Messages
+             * @description The same for their messages, by channel. Those of digests are not counted.
+             * @example {
+             *       "email": {
+             *         "sent": 198
+             *       }
+             *     }
+             */
+            messages: {
+                [key: string]: {
+                    [key: string]: number;
+                };
+            };
+        };
+        /**
          * CallbackBody
          * @description An event in the format of Standard Webhooks.
          */
@@ -751,6 +934,16 @@ export interface components {
             channels: {
                 [key: string]: boolean;
             };
+        };
+        /** ChangedSubscribers */
+        ChangedSubscribers: {
+            /**
+             * Added
+             * @description How many were not subscribed before.
+             */
+            added: number;
+            /** Removed */
+            removed: number;
         };
         /**
          * Channel
@@ -837,6 +1030,16 @@ export interface components {
             parameter?: string | null;
             /** Detail */
             detail: string;
+        };
+        /** FollowedTopic */
+        FollowedTopic: {
+            /** Topic */
+            topic: string;
+            /**
+             * Since
+             * Format: date-time
+             */
+            since: string;
         };
         /** InboxChange */
         InboxChange: {
@@ -1160,6 +1363,90 @@ export interface components {
                  */
                 callback?: string | null;
             }[];
+        };
+        /**
+         * NewBroadcast
+         * @description One workflow for many people. The fields after `exclude` are those of a run.
+         * @example {
+         *       "exclude": [
+         *         "u42"
+         *       ],
+         *       "id": "order-7-shipped",
+         *       "template": "shipped",
+         *       "topics": [
+         *         "order:7"
+         *       ],
+         *       "variables": {
+         *         "order": 7
+         *       }
+         *     }
+         */
+        NewBroadcast: {
+            /**
+             * Id
+             * @description The idempotency key, like a notification's. With its prefix it may have 80 characters.
+             */
+            id?: string | null;
+            /**
+             * Template
+             * @description The name of a workflow.
+             */
+            template: string;
+            /** Variables */
+            variables?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Topics
+             * @description Whoever follows one of these when the broadcast is due gets one run.
+             */
+            topics?: string[];
+            /**
+             * People
+             * @description The ids of further people.
+             */
+            people?: string[];
+            /**
+             * Exclude
+             * @description The ids of people who get nothing, even if they are in `people`.
+             */
+            exclude?: string[];
+            /** @description A broadcast to more than 500 people uses the `bulk` queues, whatever this says. */
+            priority?: components["schemas"]["Priority"] | null;
+            /** Tenant */
+            tenant?: string | null;
+            /**
+             * Language
+             * @description Replaces each person's own language.
+             */
+            language?: string | null;
+            /** Sender */
+            sender?: string | null;
+            /** Reply To */
+            reply_to?: string | null;
+            /** Headers */
+            headers?: {
+                [key: string]: string;
+            };
+            /** Collapse Key */
+            collapse_key?: string | null;
+            /** Labels */
+            labels?: {
+                [key: string]: string;
+            };
+            /** Expires At */
+            expires_at?: string | null;
+            /** Send At */
+            send_at?: string | null;
+            /**
+             * Zone
+             * @description The zone of `send_at`. `person` stands for each person's own.
+             * @example Europe/Berlin
+             * @example person
+             */
+            zone?: string | null;
+            /** Callback */
+            callback?: string | null;
         };
         /**
          * NewNotification
@@ -2068,6 +2355,47 @@ export interface components {
             /** Tenant */
             tenant: string;
         };
+        /** Subscriber */
+        Subscriber: {
+            /** Id */
+            id: string;
+            /**
+             * Since
+             * Format: date-time
+             */
+            since: string;
+        };
+        /**
+         * SubscriberChanges
+         * @description People's ids, up to 1,000 in all.
+         */
+        SubscriberChanges: {
+            /**
+             * Add
+             * @example [
+             *       "u42",
+             *       "u43"
+             *     ]
+             */
+            add?: string[];
+            /** Remove */
+            remove?: string[];
+        };
+        /** SubscriberPage */
+        SubscriberPage: {
+            /**
+             * Subscribers
+             * @description In a fixed order that has no meaning.
+             */
+            subscribers: components["schemas"]["Subscriber"][];
+            /** Total */
+            total: number;
+            /**
+             * Next
+             * @description The `cursor` of the next page, or null on the last one.
+             */
+            next: string | null;
+        };
         /** SuppressedRecipient */
         SuppressedRecipient: {
             channel: components["schemas"]["Channel"];
@@ -2269,6 +2597,19 @@ export interface components {
              * @description In the order of their ids.
              */
             tenants: components["schemas"]["StoredTenant"][];
+            /**
+             * Next
+             * @description The `cursor` of the next page, or null on the last one.
+             */
+            next: string | null;
+        };
+        /** TopicPage */
+        TopicPage: {
+            /**
+             * Topics
+             * @description In the order of their names.
+             */
+            topics: components["schemas"]["FollowedTopic"][];
             /**
              * Next
              * @description The `cursor` of the next page, or null on the last one.
@@ -2511,6 +2852,72 @@ export interface operations {
             };
             /** @description `/problems/unconfirmed`: RabbitMQ did not confirm the notification in time. */
             504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    cancel_labelled: {
+        parameters: {
+            query: {
+                /** @description One `NAME=VALUE`. */
+                label: string[];
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description What has not been sent yet will not be. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -4604,6 +5011,595 @@ export interface operations {
                 };
             };
             /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_subscribers: {
+        parameters: {
+            query?: {
+                limit?: number;
+                /** @description The previous page's `next`. */
+                cursor?: string | null;
+            };
+            header?: never;
+            path: {
+                /** @description All applications share it. */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SubscriberPage"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    change_subscribers: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description All applications share it. */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SubscriberChanges"];
+            };
+        };
+        responses: {
+            /** @description The changes are stored. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ChangedSubscribers"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    delete_topic: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description All applications share it. */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The topic has no subscribers. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    list_topics_of_person: {
+        parameters: {
+            query?: {
+                limit?: number;
+                /** @description The previous page's `next`. */
+                cursor?: string | null;
+            };
+            header?: never;
+            path: {
+                /** @description The person's id, which all applications share. Percent-encode it once, with its slashes: `org/7` is `org%2F7`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TopicPage"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    send_broadcast: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Another way to give the id. It may be any string. */
+                "Idempotency-Key"?: string;
+                /** @description W3C Trace Context. The trace follows the notification into logs and callbacks. */
+                traceparent?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewBroadcast"];
+            };
+        };
+        responses: {
+            /** @description It was accepted before. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AcceptedNotification"];
+                };
+            };
+            /** @description Accepted. `Location` is where to look it up. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AcceptedNotification"];
+                };
+            };
+            /** @description `/problems/malformed`: The request cannot be parsed. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-large`: The request is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unsupported-encoding`: The body must be JSON in UTF-8. */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. `/problems/id-reused`: The id belongs to another notification. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/too-fast`: The API key's rate limit is exceeded. */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/queue-full`: The queue is full. `/problems/broker-unavailable`: RabbitMQ is not accepting messages. `/problems/not-declared`: The queue does not exist. `/problems/misconfigured`: The channel or template is misconfigured. `/problems/ledger-unavailable`: Redis cannot serve the request. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/unconfirmed`: RabbitMQ did not confirm the notification in time. */
+            504: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_broadcast: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, with or without the application's name, or the `Idempotency-Key`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The broadcast. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BroadcastSummary"];
+                };
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    stop_broadcast: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id, with or without the application's name, or the `Idempotency-Key`. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Nothing more of it will be sent. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description `/problems/no-key`: A valid API key is required. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-allowed`: The API key lacks permission. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/not-found`: The resource was not found. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/invalid`: The request is not valid. */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/internal`: Notify had an internal error. */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `/problems/ledger-unavailable`: Redis cannot serve the request. `/problems/archive-unavailable`: The archive is not available. */
             503: {
                 headers: {
                     [name: string]: unknown;

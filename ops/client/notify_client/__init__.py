@@ -19,10 +19,12 @@ from notify_client.preferences import Category, CategoryPreferences, ChannelPref
 from notify_client.request import Attachment, Fields, Notification
 from notify_client.results import Accepted, CallbackEvent, Status, Suppression
 from notify_client.tenants import Tenant
+from notify_client.topics import BroadcastStatus
 
 __all__ = [
     "Accepted",
     "Attachment",
+    "BroadcastStatus",
     "CallbackEvent",
     "Category",
     "CategoryPreferences",

@@ -9,11 +9,12 @@ from urllib.parse import quote
 from notify_client.batches import send_all
 from notify_client.errors import InvalidRequest, NotFound, NotifyError
 from notify_client.inbox import Inbox
-from notify_client.people import Person, PersonFields, person_path, recipient_text
+from notify_client.people import Person, PersonFields, person_id, person_path, recipient_text
 from notify_client.preferences import Category, CategoryPreferences, Links
 from notify_client.request import Encoded, Fields, Notification, encode
 from notify_client.results import Accepted, Status, Suppression
 from notify_client.tenants import Tenants
+from notify_client.topics import BroadcastFields, BroadcastStatus, Topics, as_list
 from notify_client.transport import Transport, all_items
 
 
@@ -48,17 +49,19 @@ class Client:
         """Stores, lists and deletes tenants."""
         return Tenants(self._transport)
 
+    @property
+    def topics(self) -> Topics:
+        """Subscribes people to topics, and lists the subscriptions."""
+        return Topics(self._transport)
+
     def send(self, channel: str, recipient: str | int, **fields: Unpack[Fields]) -> Accepted:
         """Returns once Notify has stored the notification.
 
         Without an ``id`` it gets a random one, which every retry uses. An error has it as ``id``.
         """
-        encoded = encode({"channel": channel, "recipient": recipient, **fields})
-        try:
-            return Accepted.from_json(self._call("POST", "/notifications", body=encoded.json))
-        except NotifyError as error:
-            error.id = encoded.id
-            raise
+        return self._submit(
+            "/notifications", {"channel": channel, "recipient": recipient, **fields}
+        )
 
     def send_to(
         self,
@@ -77,6 +80,31 @@ class Client:
             fields["variables"] = values
         return self.send("person", person, **fields)
 
+    def broadcast(
+        self,
+        workflow: str,
+        values: Mapping[str, Any] | None = None,
+        /,
+        **fields: Unpack[BroadcastFields],
+    ) -> Accepted:
+        """Sends a workflow to the subscribers of ``topics`` and to ``people``, one run each.
+
+        Those in ``exclude`` get nothing. The key needs the scope ``broadcast``.
+        """
+        new: dict[str, Any] = {**fields, "template": workflow, "variables": values or {}}
+        new["topics"] = as_list(new.get("topics", ()))
+        for name in ("people", "exclude"):
+            new[name] = [person_id(each, name) for each in as_list(new.get(name, ()))]
+        return self._submit("/broadcasts", new)
+
+    def broadcast_status(self, id: str) -> BroadcastStatus:
+        """Returns a broadcast's progress, and counts its runs and messages. Raises ``NotFound``."""
+        return BroadcastStatus.from_json(self._call("GET", _path(id, "broadcasts")))
+
+    def cancel_broadcast(self, id: str) -> None:
+        """Stops a broadcast, and whatever of it has not been sent. Raises ``NotFound``."""
+        self._call("DELETE", _path(id, "broadcasts"))
+
     def send_many(self, notifications: Iterable[Notification]) -> list[Accepted | NotifyError]:
         """Sends any number of notifications; returns a result or an error for each, in order."""
         return send_all(self._transport, map(_encode_or_error, notifications))
@@ -91,6 +119,10 @@ class Client:
         ``withdraw`` also deletes its inbox item, for which it is never too late.
         """
         self._call("DELETE", _path(id), query={"withdraw": "true"} if withdraw else None)
+
+    def cancel_labelled(self, name: str, value: str | int) -> None:
+        """Cancels what has this label and has not been sent. Later notifications are sent."""
+        self._call("DELETE", "/notifications", query={"label": f"{name}={value}"})
 
     def notifications(
         self,
@@ -262,6 +294,14 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def _submit(self, path: str, new: Mapping[str, Any]) -> Accepted:
+        encoded = encode(new)
+        try:
+            return Accepted.from_json(self._call("POST", path, body=encoded.json))
+        except NotifyError as error:
+            error.id = encoded.id
+            raise
+
     def _post(self, path: str, content: Mapping[str, Any]) -> Any:
         return self._send("POST", path, content)
 
@@ -280,11 +320,11 @@ def _encode_or_error(notification: Notification) -> Encoded | NotifyError:
         return error
 
 
-def _path(id: str) -> str:
+def _path(id: str, kind: str = "notifications") -> str:
     # These would address the list of notifications, or its parent.
     if id in ("", ".", ".."):
         raise InvalidRequest("id: must not be empty or only full stops", id=id)
-    return f"/notifications/{quote(id, safe=':')}"
+    return f"/{kind}/{quote(id, safe=':')}"
 
 
 def _pages(fetch: Callable[[dict[str, Any]], Any]) -> Iterator[Status]:

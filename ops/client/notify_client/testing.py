@@ -3,9 +3,11 @@
 import json
 import re
 import time
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
+from hashlib import sha256
 from typing import Any, Final, Unpack
 from urllib.parse import unquote
 from uuid import uuid4
@@ -16,12 +18,15 @@ from notify_client.errors import InvalidRequest, NotifyError, from_problem
 from notify_client.fake_inbox import FakeInbox
 from notify_client.fake_people import FakePeople
 from notify_client.fake_tenants import FakeTenants
+from notify_client.fake_topics import FakeTopics
 from notify_client.people import PERSON_CHANNELS, Person, PersonFields, person_id
 from notify_client.preferences import Category
 from notify_client.request import Notification
+from notify_client.topics import BroadcastFields
 from notify_client.transport import Reply, Transport
 
 _STOP_OR_COMPLAINT: Final = re.compile(r"(?i)^opted_out$|(?<![a-z])stop|complain|spam|abuse")
+_BROADCAST: Final = "notify.broadcast"
 _CANCELLABLE: Final = ("queued", "scheduled", "waiting", "cancelled")
 
 
@@ -37,8 +42,16 @@ class FakeClient(Client):
 
     @property
     def sent(self) -> list[dict[str, Any]]:
-        """The JSON of each accepted notification, in order and without duplicates."""
+        """The JSON of each accepted notification, in order and without duplicates.
+
+        A broadcast adds one run for each person whom it reaches at that moment.
+        """
         return list(self._server.accepted.values())
+
+    @property
+    def broadcasts(self) -> list[dict[str, Any]]:
+        """The JSON of each accepted broadcast."""
+        return list(self._server.broadcasts.values())
 
     @property
     def suppressed(self) -> list[tuple[str, str]]:
@@ -99,6 +112,9 @@ class _FakeServer(Transport):
         self._sequence = 0
         self.people = FakePeople(f"api:{application}")
         self._tenants = FakeTenants()
+        self._topics = FakeTopics()
+        self.broadcasts: dict[str, dict[str, Any]] = {}
+        self._summaries: dict[str, dict[str, Any]] = {}
         self._categories = [*categories]
         self._inbox = FakeInbox(self._full)
         self.accepted: dict[str, dict[str, Any]] = {}
@@ -132,6 +148,16 @@ class _FakeServer(Transport):
                 result = self.find(unquote(id))
             case "DELETE", ["notifications", id]:
                 self._cancel(self.find(unquote(id)), withdraw="withdraw" in (query or {}))
+            case "DELETE", ["notifications"]:
+                self._cancel_labelled((query or {})["label"])
+            case "POST", ["broadcasts"]:
+                result = self._broadcast(content)
+            case _, ["broadcasts", id]:
+                result = self._summary(self._full(unquote(id)), cancel=method == "DELETE")
+            case _, ["topics", topic, *_]:
+                result = self._topics.respond(method, unquote(topic), content)
+            case "GET", ["people", id, "topics"]:
+                result = self._topics.of_person(unquote(id))
             case "POST", ["suppressions"]:
                 self._suppress(content)
             case ("POST", ["suppressions", "search"]) | ("GET", ["suppressions"]):
@@ -159,6 +185,7 @@ class _FakeServer(Transport):
             case _, ["people", id, *below]:
                 if (method, below) == ("DELETE", []):
                     self._inbox.erase(unquote(id))
+                    self._topics.erase(unquote(id))
                 result = self.people.respond(method, unquote(id), below, content, tenant)
         return Reply(result, 0.0)
 
@@ -228,6 +255,56 @@ class _FakeServer(Transport):
         elif self._statuses[id]["state"] == "cancelled":
             state = "cancelled"
         return {"id": id, "state": state, "duplicate": earlier is not None}
+
+    def _broadcast(self, new: dict[str, Any]) -> dict[str, Any]:
+        id, tenant = self._full(new["id"]), new.get("tenant")
+        if wrong := new.keys() - {"template", "variables", *BroadcastFields.__annotations__}:
+            raise from_problem(_problem(422, "invalid", f"Unknown: {sorted(wrong)}"))
+        if not (new["topics"] or new["people"]):
+            raise from_problem(_problem(422, "invalid", "topics: or people must name somebody"))
+        state = "scheduled" if new.get("send_at") else "queued"
+        if earlier := self.broadcasts.get(id):
+            if earlier | {"id": id} != new | {"id": id}:
+                raise from_problem(_problem(422, "id-reused", "The id has another broadcast"))
+            cancelled = self._summaries[id]["state"] == "cancelled"
+            return {"id": id, "state": "cancelled" if cancelled else state, "duplicate": True}
+        if tenant is not None and str(tenant) not in self._tenants.stored:
+            raise from_problem(_problem(422, "invalid", f"tenant: there is no tenant {tenant}"))
+        audience = self._topics.audience(new)
+        reached = sorted(audience - {*new["exclude"]})
+        run = {name: new[name] for name in new.keys() - {"topics", "people", "exclude"}}
+        run |= {"channel": "person", "labels": new.get("labels", {}) | {_BROADCAST: id}}
+        for person in reached:
+            own_id = f"{id}:p{sha256(person.encode()).hexdigest()[:24]}"
+            self._accept(run | {"id": own_id, "recipient": person})
+        self.broadcasts[id] = new
+        self._summaries[id] = {
+            **{name: new.get(name) for name in ("template", "send_at")},
+            "id": id,
+            "state": "routed" if state == "queued" else state,
+            "tenant": None if tenant is None else str(tenant),
+            "audience": len(audience),
+            "published": len(reached),
+            "excluded": len(audience) - len(reached),
+        }
+        return {"id": id, "state": state, "duplicate": False}
+
+    def _summary(self, id: str, *, cancel: bool) -> dict[str, Any]:
+        if id not in self._summaries:
+            raise from_problem(_problem(404, "not-found", "There is no broadcast with this id"))
+        if cancel:
+            self._summaries[id]["state"] = "cancelled"
+            self._cancel_labelled(f"{_BROADCAST}={id}")
+        runs = Counter(each["state"] for each in self._labelled(f"{_BROADCAST}={id}"))
+        return self._summaries[id] | {"runs": dict(runs)}
+
+    def _labelled(self, label: str) -> list[dict[str, Any]]:
+        return [each for each in self._statuses.values() if _matches(each, {"label": [label]})]
+
+    def _cancel_labelled(self, label: str) -> None:
+        for each in self._labelled(label):
+            if each["state"] in _CANCELLABLE:
+                self.change(each["id"], state="cancelled")
 
     def _suppress(self, new: Mapping[str, Any]) -> None:
         key, scope = (new["channel"], new["recipient"]), new.get("scope", "all")

@@ -1,0 +1,36 @@
+"""Checks what only a broadcast restricts. Otherwise it is accepted like a run."""
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from typing import Any
+
+from notify.config.api_keys import ApiKey
+from notify.core.broadcasts import AUDIENCE_RECIPIENT, Via, read_audience
+from notify.core.notification import Notification
+from notify.core.runs import PERSON
+from notify.errors import InvalidNotification
+from notify.intake.request import SendRequest
+
+
+def addressed_to(
+    topics: Iterable[str] = (), people: Iterable[str | int] = (), exclude: Iterable[str | int] = ()
+) -> dict[str, Any]:
+    """Returns the fields that make a request a broadcast. Raises ``InvalidNotification``."""
+    audience = read_audience({"topics": topics, "people": people, "exclude": exclude})
+    if not audience["topics"] and not audience["people"]:
+        raise InvalidNotification("topics", "or people must name somebody")
+    return {"channel": PERSON, "recipient": AUDIENCE_RECIPIENT, "broadcast": audience}
+
+
+def broadcast_fields(request: SendRequest) -> dict[str, Any]:
+    """Returns the ``via`` that says when the broadcast is due."""
+    due = request.send_at or request.created_at or datetime.now(UTC)
+    return {"via": Via(due=due).to_dict()}
+
+
+def accepted_from(key: ApiKey, broadcast: Notification, now: datetime) -> Notification:
+    """Ties a broadcast to its key's rate. One whose time has just passed is due now."""
+    rate = {"rate": f"{key.name}:{key.rate}"} if key.rate else {}
+    via = Via(due=max(now, broadcast.origin.due))
+    changed = broadcast.evolve(broadcast={**broadcast.broadcast, **rate}, via=via.to_dict())
+    return changed.for_request(broadcast.request_hash)

@@ -1,0 +1,43 @@
+"""``PREFIX:fan-out:ID``: the progress of a broadcast, as JSON.
+
+The broadcast's own message carries its progress too, which survives a loss of Redis. This copy is
+for lookups, and is the newer one if a worker has died before it published that message.
+"""
+
+import json
+from dataclasses import asdict
+from typing import Final
+
+from notify.core.broadcasts import FanOutProgress
+from notify.ledger.commands import Command, Script
+from notify.ledger.connection import SharedRedis
+from notify.ledger.scripts import RecordField
+
+# A broadcast that advances is no poison, however many workers have died during its earlier pages.
+# KEYS: the progress and the broadcast's record. ARGV: the JSON, and the seconds to keep it.
+_ADVANCE: Final = Script(f"""
+redis.call('SET', KEYS[1], ARGV[1], 'EX', ARGV[2])
+if redis.call('TYPE', KEYS[2])['ok'] == 'hash' then
+  redis.call('HDEL', KEYS[2], '{RecordField.WORKER_DEATHS}')
+end
+""")
+
+
+class FanOuts:
+    """Thread-safe. Methods raise ``LedgerUnavailable``."""
+
+    def __init__(self, redis: SharedRedis, *, prefix: str) -> None:
+        self._redis = redis
+        self._prefix = prefix
+
+    def get(self, id: str) -> FanOutProgress | None:
+        stored: Command[str | None] = Command("GET", self._key(id), read_only=True)
+        self._redis.execute(stored)
+        return FanOutProgress.from_dict(json.loads(stored.reply)) if stored.reply else None
+
+    def advance(self, id: str, progress: FanOutProgress, *, keep: float) -> None:
+        keys = self._key(id), f"{self._prefix}:n:{id}"
+        self._redis.run(_ADVANCE, keys, (json.dumps(asdict(progress)), max(1, int(keep))))
+
+    def _key(self, id: str) -> str:
+        return f"{self._prefix}:fan-out:{id}"

@@ -1,0 +1,103 @@
+"""``/v1/broadcasts``: one request notifies the subscribers of topics, and listed people."""
+
+from dataclasses import asdict
+from typing import Annotated, Final
+
+from fastapi import APIRouter, Request, Response, Security
+
+from notify.config.api_keys import ApiKey
+from notify.errors import NotFound
+from notify.intake import SendRequest
+from notify.intake.broadcasts import addressed_to
+from notify.intake.permissions import id_from_text
+from notify.operations.broadcasts import broadcast_status, cancel_broadcast
+from notify.schedules.once import read_timing
+from notify.web.api.accepting import accept_all, single_answer, submit_request
+from notify.web.api.access import KeyedRoute, KeyWithScope
+from notify.web.api.broadcast_models import BroadcastSummary, NewBroadcast
+from notify.web.api.models import AcceptedNotification
+from notify.web.api.prefix import path_prefix
+from notify.web.api.problems import ProblemError, documented
+from notify.web.api.sending import SEND_PARAMETERS, SEND_PROBLEMS, given_id, report_rate
+from notify.web.api.tracing import accepting
+from notify.web.api.tracking import NotificationId
+from notify.web.services import ArchiveSlot, ServicesDep
+
+router = APIRouter(prefix="/v1/broadcasts", tags=["broadcasts"], route_class=KeyedRoute)
+
+_Key = Annotated[ApiKey, Security(KeyWithScope("broadcast"), scopes=["broadcast"])]
+_ReaderKey = Annotated[ApiKey, Security(KeyWithScope("broadcast", "read"))]
+_PROBLEMS: Final = documented(["not-found", "ledger-unavailable", "archive-unavailable"])
+_UNKNOWN: Final = "There is no broadcast with this id"
+
+
+@router.post(
+    "",
+    status_code=202,
+    response_description="Accepted. `Location` is where to look it up.",
+    openapi_extra={"parameters": SEND_PARAMETERS},
+    responses={
+        200: {"model": AcceptedNotification, "description": "It was accepted before."},
+        **documented([*SEND_PROBLEMS, "id-reused"]),
+    },
+)
+def send_broadcast(
+    new: NewBroadcast, key: _Key, services: ServicesDep, request: Request, response: Response
+) -> AcceptedNotification:
+    """Sends a workflow to many people, each of whom gets one run. It returns after one confirm from
+    RabbitMQ, however many they are.
+
+    Give an id, and retry the request after a timeout or a retryable problem. If the key has a rate,
+    each run counts towards it, and the runs are published no faster.
+    """
+    new.id = given_id(new.id, request)
+    values = {name: value for name, value in new if value is not None}
+    values |= addressed_to(*map(values.pop, ("topics", "people", "exclude")))
+    wanted = SendRequest(**values | read_timing(new.send_at, new.zone))
+    with accepting(request) as acceptance:
+        submission = submit_request(services, key, wanted, acceptance.trace)
+        acceptance.id = submission.id
+        response.headers.update(report_rate(request, accept_all(services, key, [submission])))
+        accepted = single_answer(submission)
+    response.status_code = 200 if accepted.duplicate else 202
+    response.headers["Location"] = f"{path_prefix(request)}{router.prefix}/{accepted.id}"
+    return accepted
+
+
+@router.get(
+    "/{id:notification_id}",
+    response_description="The broadcast.",
+    dependencies=[ArchiveSlot],
+    responses=_PROBLEMS,
+)
+def get_broadcast(id: NotificationId, key: _ReaderKey, services: ServicesDep) -> BroadcastSummary:
+    """Returns a broadcast's progress, and counts its runs and messages by state."""
+    try:
+        status = broadcast_status(_own_id(key, id), services.stores, services.schedules)
+    except NotFound:
+        raise ProblemError("not-found", _UNKNOWN) from None
+    return BroadcastSummary(**asdict(status))
+
+
+@router.delete(
+    "/{id:notification_id}",
+    status_code=204,
+    response_description="Nothing more of it will be sent.",
+    responses=_PROBLEMS,
+)
+def stop_broadcast(id: NotificationId, key: _Key, services: ServicesDep) -> None:
+    """Cancels a broadcast, with its runs, digest items and messages that have not been sent.
+
+    Its id stays used.
+    """
+    stores, by = services.stores, f"API key {key.name}"
+    try:
+        cancel_broadcast(_own_id(key, id), stores, services.schedules, by=by, dry_run=key.test)
+    except NotFound:
+        raise ProblemError("not-found", _UNKNOWN) from None
+
+
+def _own_id(key: ApiKey, id: str) -> str:
+    if key.isolated:
+        raise ProblemError("not-found", "A test key stores nothing and sees no live broadcasts")
+    return id_from_text(key, id)

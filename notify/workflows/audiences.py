@@ -1,0 +1,87 @@
+"""The people of a broadcast: the subscribers of its topics, and those whom it lists."""
+
+from collections import defaultdict
+from dataclasses import replace
+from datetime import datetime
+from functools import cached_property, partial
+from typing import Final
+
+from notify.core.broadcasts import LEFT_TEXT, Via, run_id
+from notify.core.notification import Notification
+from notify.core.outcomes import Reason, Skipped
+from notify.core.person import Person, person_key
+from notify.ledger import Command
+from notify.ledger.consent.topics import TopicStore
+from notify.workflows.fan_out import AudienceMember, AudiencePage
+
+# So many more of each topic are read than its share of a page, which chance makes uneven.
+_MARGIN: Final = 10
+
+
+class TopicCheck:
+    """Whether a broadcast's run or message still has a topic that leads to its person.
+
+    ``command`` must be executed first, in the round trip of the claim.
+    """
+
+    def __init__(self, notification: Notification, key: str, topics: TopicStore) -> None:
+        self._via = notification.origin
+        self.command: Command[dict[str, datetime]] = topics.times_command(key, self._via.topics)
+
+    def failure(self, person: Person) -> Skipped | None:
+        is_wanted = self._via.still_leads_to(person, self.command.reply)
+        return None if is_wanted else Skipped(Reason.LEFT_TOPIC, LEFT_TEXT)
+
+
+class PeopleAudience:
+    """A member's key is the hash of their id. Each person is one member, however many of the topics
+    they follow."""
+
+    def __init__(self, broadcast: Notification, topics: TopicStore) -> None:
+        self._broadcast = broadcast
+        self._store = topics
+        self._topics: list[str] = broadcast.broadcast["topics"]
+        self._listed: list[str] = broadcast.broadcast["people"]
+
+    @cached_property
+    def _sizes(self) -> dict[str, int]:
+        return dict(zip(self._topics, self._store.sizes(self._topics), strict=True))
+
+    @property
+    def size(self) -> int:
+        return sum(self._sizes.values()) + len(self._listed)
+
+    def page(self, after: str, limit: int, due: datetime) -> AudiencePage:
+        # Hashes are spread evenly, so these shares reach about equally far.
+        total = self.size
+        limits = {topic: limit * n // total + _MARGIN for topic, n in self._sizes.items() if n}
+        found = self._store.subscribers(limits, after)
+        listed = {key: id for id in self._listed if (key := person_key(id)) > after}
+        ids, topics = dict(listed), defaultdict[str, list[str]](list)
+        for key, subscription in (each for subscribers in found for each in subscribers.items()):
+            if subscription.since <= due and key not in listed:
+                ids[key] = subscription.id
+                topics[key].append(subscription.topic)
+
+        # Beyond the end of a list that was cut short, somebody may be missing.
+        ends = [max(each) for each, n in zip(found, limits.values(), strict=True) if len(each) == n]
+        keys = sorted(ids)
+        ends += keys[limit - 1 : limit] if len(keys) > limit else []
+        end, excluded = min(ends, default=None), set(self._broadcast.broadcast["excluded"])
+        members = [
+            AudienceMember(
+                key, None if key in excluded else partial(self._run, key, ids[key], topics[key])
+            )
+            for key in keys
+            if end is None or key <= end
+        ]
+        return AudiencePage(members, end)
+
+    def _run(self, key: str, id: str, topics: list[str], priority: str, via: Via) -> Notification:
+        return self._broadcast.evolve(
+            id=run_id(self._broadcast.id, key),
+            recipient=id,
+            priority=priority,
+            broadcast={},
+            via=replace(via, topics=tuple(topics)).to_dict(),
+        )

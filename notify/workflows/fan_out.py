@@ -1,0 +1,172 @@
+"""Turns one notification into one for each member of an audience, a page at a time.
+
+Each evaluation publishes a page, and then the parent again with its cursor. The parent so queues up
+behind its own page: no queue holds more than about a page of it, and others get their turn. Any
+evaluation can be repeated, because a member's notification always has the same id. That holds for
+as long as the ledger remembers these ids, after which the parent fails.
+
+Nothing here knows who the members are; ``audiences`` has the people of a broadcast.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final, NamedTuple, Protocol
+
+from notify.broker import Outgoing
+from notify.broker.topology import direct_to_queue
+from notify.core.broadcasts import LARGE_AUDIENCE, TOO_OLD, FanOutProgress, Via
+from notify.core.message import Envelope, encode
+from notify.core.notification import Notification
+from notify.core.outcomes import PermanentFailure, Reason, Routed, Waiting
+from notify.core.runs import EVENT, ROUTER, EventKind
+from notify.core.times import read_time
+from notify.ledger import AttemptRecord
+from notify.loop import in_thread
+from notify.stores import Stores
+
+PAGE: Final = 250
+# A broadcast leaves this share of its key's burst to the key's other requests.
+_SPARED: Final = 0.2
+
+
+class AudienceMember(NamedTuple):
+    """``key`` orders the members. ``build`` makes their notification from the parent's priority
+    and ``via``, and is None if they are excluded."""
+
+    key: str
+    build: Callable[[str, Via], Notification] | None
+
+
+class AudiencePage(NamedTuple):
+    """The members after a cursor. ``end`` is the next cursor, or None if no member follows."""
+
+    members: Sequence[AudienceMember]
+    end: str | None
+
+
+class FanOutAudience(Protocol):
+    """Methods raise ``LedgerUnavailable``."""
+
+    @property
+    def size(self) -> int:
+        """An upper bound of the number of members."""
+
+    def page(self, after: str, limit: int, due: datetime) -> AudiencePage:
+        """Returns up to ``limit`` of the members at ``due`` whose keys follow ``after``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Continuing:
+    """The parent goes on as ``notification``: at once, or after a short delay if ``slowly``."""
+
+    notification: Notification
+    slowly: bool = False
+
+
+FanOutOutcome = Continuing | Waiting | Routed | PermanentFailure
+
+
+class FanOut:
+    """Thread-safe. Methods raise ``Unavailable`` and ``PublishError``, and can be repeated."""
+
+    def __init__(self, stores: Stores) -> None:
+        self._stores = stores
+
+    def step(
+        self,
+        envelope: Envelope,
+        audience: FanOutAudience,
+        now: datetime,
+        *,
+        retention: float,
+        rate: str | None = None,
+    ) -> FanOutOutcome:
+        """Publishes the next page. Its members count towards the API key's ``rate``, if given."""
+        parent = envelope.notification
+        via = parent.origin
+        progress = self._progress(envelope, via)
+        progress = progress or FanOutProgress(audience=audience.size, due=via.due.isoformat())
+        via = replace(via, due=read_time(progress.due) or via.due)
+        if parent.expired(now):
+            return PermanentFailure(Reason.EXPIRED, "expires_at passed before it ended")
+        if (now - via.due).total_seconds() > retention:
+            return PermanentFailure(Reason.EXPIRED, TOO_OLD)
+        if self._stores.ledger.consent.waiting:  # Redis has lost the audience, for now
+            return Waiting(now)
+
+        priority = "bulk" if progress.audience > LARGE_AUDIENCE else parent.priority
+        via = replace(via, urgent=via.urgent or parent.priority == "urgent" != priority)
+        whole = audience.page(progress.after, PAGE, via.due)
+        page = self._within_rate(whole, rate, progress.after) if rate else whole
+        builders = [each.build for each in page.members if each.build]
+        self._publish(envelope, builders, priority, replace(via, progress=None), now)
+        progress = replace(
+            progress,
+            after=page.end or (page.members[-1].key if page.members else progress.after),
+            published=progress.published + len(builders),
+            excluded=progress.excluded + len(page.members) - len(builders),
+        )
+        self._stores.fan_outs.advance(parent.id, progress, keep=retention)
+        if page.end is None:
+            return Routed()
+        following = parent.evolve(priority=priority, via=replace(via, progress=progress).to_dict())
+        return Continuing(following, slowly=page is not whole)
+
+    def last_event(self, envelope: Envelope, now: datetime) -> AttemptRecord:
+        """Says how far a parent has got when it ends. Its record keeps this longer than Redis."""
+        progress = self._progress(envelope, envelope.notification.origin) or FanOutProgress()
+        return AttemptRecord(
+            generation=envelope.generation,
+            attempt=envelope.attempt,
+            at=now.isoformat(timespec="milliseconds"),
+            provider=ROUTER,
+            outcome=EVENT,
+            reason=EventKind.BROADCAST,
+            detail=f"published: {progress.published}; excluded: {progress.excluded}",
+            code=f"{progress.published},{progress.excluded},{progress.audience}",
+        )
+
+    def _progress(self, envelope: Envelope, via: Via) -> FanOutProgress | None:
+        """The later of the message's and Redis's. That of an earlier use of the id has expired."""
+        known = filter(None, (via.progress, self._stores.fan_outs.get(envelope.notification.id)))
+        return max(known, key=lambda each: each.after, default=None)
+
+    def _within_rate(self, page: AudiencePage, rate: str, after: str) -> AudiencePage:
+        """Cuts a page to the members for whom the key's bucket has tokens."""
+        wanted = [number for number, each in enumerate(page.members) if each.build]
+        admissions, granted = self._stores.admissions, 0
+        if wanted and (bucket := admissions.take_from_key(rate, 0)):
+            available = max(0, bucket.remaining - int(bucket.limit * _SPARED))
+            taken = admissions.take_from_key(rate, min(len(wanted), available))
+            granted = taken.granted if taken else 0
+        if granted == len(wanted):
+            return page
+        members = page.members[: wanted[granted]]
+        return AudiencePage(members, members[-1].key if members else after)
+
+    def _publish(
+        self,
+        parent: Envelope,
+        builders: Sequence[Callable[[str, Via], Notification]],
+        priority: str,
+        via: Via,
+        now: datetime,
+    ) -> None:
+        """Returns when RabbitMQ has confirmed all of them."""
+
+        def messages() -> Iterator[Outgoing]:
+            for build in builders:
+                member = build(priority, via).with_trace(parent.notification.trace)
+                # With the parent's time, whatever has cancelled the parent covers the member too.
+                envelope = Envelope(notification=member, first_queued=parent.first_queued)
+                exchange, message = direct_to_queue(encode(envelope, now=now))
+                yield Outgoing(key=member.id, exchange=exchange, message=message)
+
+        def publish() -> None:
+            for result in self._stores.publisher.publish_many(messages()):
+                if result.error is not None:
+                    raise result.error
+
+        if builders:
+            in_thread(publish)

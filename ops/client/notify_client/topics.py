@@ -1,0 +1,102 @@
+"""Topics, and the broadcasts that are sent to them."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import islice
+from typing import Any, Final, Literal, TypedDict
+
+from notify_client.people import path_segment, person_id, person_path
+from notify_client.results import JsonValue
+from notify_client.transport import Transport
+
+_IDS_PER_REQUEST: Final = 1000
+
+
+class BroadcastFields(TypedDict, total=False):
+    """The optional fields of a broadcast. The API reference at ``/v1/docs`` explains each."""
+
+    id: str | None
+    topics: Iterable[str]
+    people: Iterable[str | int]
+    exclude: Iterable[str | int]
+    priority: Literal["urgent", "normal", "bulk"]
+    tenant: str | int
+    language: str
+    sender: str
+    reply_to: str
+    headers: Mapping[str, str]
+    collapse_key: str
+    labels: Mapping[str, str]
+    expires_at: datetime
+    send_at: datetime
+    zone: str
+    callback: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class BroadcastStatus(JsonValue):
+    """``state`` is "sending" until all its runs are ``published``, and then "routed".
+
+    ``runs`` are counted by state, and ``messages`` by channel and state.
+    """
+
+    id: str
+    state: str
+    explanation: str | None = None
+    template: str | None = None
+    tenant: str | None = None
+    send_at: datetime | None = None
+    audience: int | None = None
+    published: int = 0
+    excluded: int = 0
+    runs: Mapping[str, int] = field(default_factory=dict)
+    messages: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+
+
+class Topics:
+    """``Client.topics``. The key needs the scope ``topics``."""
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+
+    def add(self, topic: str, people: Iterable[str | int]) -> int:
+        """Subscribes any number of people, and returns how many of them are new."""
+        return self._change(topic, "add", people, "added")
+
+    def remove(self, topic: str, people: Iterable[str | int]) -> int:
+        """Unsubscribes people, and returns how many were subscribed.
+
+        What waits for them only because of this topic is dropped.
+        """
+        return self._change(topic, "remove", people, "removed")
+
+    def delete(self, topic: str) -> None:
+        """Unsubscribes everybody."""
+        self._transport.call("DELETE", _path(topic))
+
+    def subscribers(self, topic: str, *, page_size: int = 1000) -> Iterator[str]:
+        """Iterates over the ids of a topic's subscribers, and fetches pages as needed."""
+        found = self._transport.items(f"{_path(topic)}/subscribers", "subscribers", limit=page_size)
+        return (each["id"] for each in found)
+
+    def of_person(self, id: str | int, *, page_size: int = 1000) -> Iterator[str]:
+        """Iterates over the topics that a person follows, in the order of their names."""
+        found = self._transport.items(f"{person_path(id)}/topics", "topics", limit=page_size)
+        return (each["topic"] for each in found)
+
+    def _change(self, topic: str, action: str, people: Iterable[str | int], counted: str) -> int:
+        rest, changed = iter(as_list(people)), 0
+        while ids := [person_id(each, action) for each in islice(rest, _IDS_PER_REQUEST)]:
+            reply = self._transport.call("POST", f"{_path(topic)}/subscribers", {action: ids})
+            changed += reply[counted]
+        return changed
+
+
+def as_list(items: Any) -> list[Any]:
+    """One text or integer is a list of one, and not of its characters."""
+    return [items] if isinstance(items, str | int) else [*items]
+
+
+def _path(topic: str) -> str:
+    return f"/topics/{path_segment(topic, 'topic')}"

@@ -267,6 +267,39 @@ const cases: Record<string, () => Promise<void>> = {
     await eventually(async () => (await all(client.notifications({ tenant, channel: "inbox" }))).length === 1);
   },
 
+  async broadcastsToATopic() {
+    const [{ topics }, topic, [ada, bo, cy]] = [client, "doc:7", [unique(), unique(), unique()]];
+    const crowd = Array.from({ length: 1001 }, (_, n) => `crowd-${n}`);
+    assert.equal(await topics.add(topic, new Set([ada, bo, ...crowd])), 1003);
+    assert.equal(await topics.remove(topic, crowd), 1001);
+    assert.deepEqual((await all(topics.subscribers(topic, { pageSize: 1 }))).sort(), [ada, bo].sort());
+    assert.equal(await topics.add("doc:8", ada), 1);
+    assert.deepEqual(await all(topics.ofPerson(ada, { pageSize: 1 })), [topic, "doc:8"]);
+    await topics.delete("doc:8");
+    assert.deepEqual(await all(topics.ofPerson(ada)), [topic]);
+
+    const lossy = observed(async (number, real) => {
+      const response = await real();
+      return number === 1 ? new Response("", { status: 502 }) : response;
+    });
+    const { id, duplicate } = await lossy.client.broadcast("shipped", { order: "7" }, { topics: topic, people: [cy], exclude: bo });
+    assert.equal(duplicate, true);
+    for (const each of [ada, cy]) await eventually(() => client.inbox.unreadCount(each));
+    await eventually(async () => (await client.broadcastStatus(id)).published === 2);
+    assert.equal(await client.inbox.unreadCount(bo), 0);
+
+    const later = await client.broadcast("shipped", { order: "8" }, { topics: [topic], send_at: tomorrow() });
+    await client.cancelBroadcast(later.id);
+    assert.equal((await client.broadcastStatus(later.id)).state, "cancelled");
+  },
+
+  async cancelsByLabel() {
+    const order = unique();
+    const { id } = await client.send("sms", NUMBER, { body: "Later", labels: { order }, send_at: tomorrow() });
+    await client.cancelLabelled("order", order);
+    await eventually(async () => (await client.status(id)).state === "cancelled");
+  },
+
   async usesAnInbox() {
     const [person, { inbox }] = [4711, client];
     for (const id of ["a", "b", "c", "d"]) await client.send("inbox", person, { id: `item-${id}`, body: id });

@@ -1,13 +1,16 @@
 // The client.
 
 import { type Notifications, type Result, sendAll } from "./batches.js";
-import { encode, personPath, recipientText, segment } from "./encoding.js";
+import { encode, personIds, personPath, recipientText, segment } from "./encoding.js";
 import { NotFound } from "./errors.js";
 import { Inbox } from "./inbox.js";
 import { Tenants } from "./tenants.js";
+import { Topics } from "./topics.js";
 import { type ClientOptions, PAGE_SIZE, Transport, paged } from "./transport.js";
 import type {
   Accepted,
+  BroadcastFields,
+  BroadcastStatus,
   Category,
   CategoryPreferences,
   Channel,
@@ -45,12 +48,15 @@ export class Client {
   readonly inbox: Inbox;
   /** Stores, lists and deletes tenants. */
   readonly tenants: Tenants;
+  /** Subscribes people to topics, and lists the subscriptions. */
+  readonly topics: Topics;
 
   constructor(options: ClientOptions = {}) {
     if (typeof options !== "object") throw new TypeError("The argument must be an object, such as { url, key }");
     this.#transport = new Transport(options);
     this.inbox = new Inbox(this.#transport);
     this.tenants = new Tenants(this.#transport);
+    this.topics = new Topics(this.#transport);
   }
 
   /** Resolves once Notify has stored the notification. An error has the notification's `id`. */
@@ -61,6 +67,30 @@ export class Client {
   /** Sends a workflow, with these values for its variables, to the person with this id. */
   async sendTo(person: Id, workflow: string, values?: Fields["variables"], fields: Fields = {}): Promise<Accepted> {
     return this.send("person", person, { ...fields, template: workflow, variables: values ?? fields.variables });
+  }
+
+  /** Sends a workflow to the subscribers of `topics` and to `people`, one run each. Needs the scope `broadcast`. */
+  async broadcast(workflow: string, values: Fields["variables"], fields: BroadcastFields): Promise<Accepted> {
+    const { topics = [], people = [], exclude = [] } = fields;
+    const broadcast = {
+      ...fields,
+      template: workflow,
+      variables: values,
+      topics: typeof topics === "string" ? [topics] : [...topics],
+      people: personIds(people, "people"),
+      exclude: personIds(exclude, "exclude"),
+    };
+    return this.#transport.submit("/broadcasts", encode(broadcast));
+  }
+
+  /** Returns a broadcast's progress, and counts its runs and messages. Rejects with `NotFound`. */
+  async broadcastStatus(id: Id): Promise<BroadcastStatus> {
+    return this.#transport.call("GET", `/broadcasts/${segment(id)}`);
+  }
+
+  /** Stops a broadcast, and whatever of it has not been sent. Rejects with `NotFound`. */
+  async cancelBroadcast(id: Id): Promise<void> {
+    await this.#transport.call("DELETE", `/broadcasts/${segment(id)}`);
   }
 
   /** Sends any number of notifications. Resolves to a result or an error for each, in order. */
@@ -79,6 +109,11 @@ export class Client {
    */
   async cancel(id: Id, { withdraw }: { withdraw?: boolean } = {}): Promise<void> {
     await this.#transport.call("DELETE", `/notifications/${segment(id)}`, { query: { withdraw } });
+  }
+
+  /** Cancels what has this label and has not been sent. Later notifications are sent. */
+  async cancelLabelled(name: string, value: string | number): Promise<void> {
+    await this.#transport.call("DELETE", "/notifications", { query: { label: `${name}=${value}` } });
   }
 
   /** Iterates over the matching notifications, newest first, and fetches pages as needed. */

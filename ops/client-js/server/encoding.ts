@@ -1,7 +1,7 @@
 // Turns arguments into JSON and into paths, and refuses what would change its meaning on the way.
 
 import { InvalidRequest, invalidField } from "./errors.js";
-import type { Id } from "./types.js";
+import type { Id, People } from "./types.js";
 
 const PERSON_ID = /^[^\p{Cc}\p{Cs}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]{1,128}$/u;
 const BASE64_CHUNK = 8192;
@@ -24,6 +24,10 @@ export function personId(id: Id, field = "id"): string {
       " unpaired surrogates or a space at either end",
   );
 }
+
+/** One id is a list of one, and not of its characters. */
+export const personIds = (people: People, field: string) =>
+  (typeof people === "object" && people ? [...people] : [people]).map((each) => personId(each, field));
 
 /** Encodes the id of a person, a tenant or a topic. */
 export const idSegment = (id: Id, field = "id") => segment(personId(id, field));

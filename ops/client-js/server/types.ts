@@ -37,6 +37,22 @@ export interface Converted {
 export type Fields = Omit<Schemas["NewNotification"], "channel" | "recipient" | keyof Converted> & Converted;
 export type Notification = Fields & { channel: Channel; recipient: Id };
 
+/** One person's id, or any number of them. */
+export type People = Id | Iterable<Id>;
+
+interface Audience {
+  topics?: string | Iterable<string>;
+  people?: People;
+  /** They get nothing, such as the author of a comment. */
+  exclude?: People;
+}
+
+/** The optional fields of a broadcast. */
+export type BroadcastFields = Omit<Schemas["NewBroadcast"], "template" | "variables" | keyof (Converted & Audience)> &
+  Omit<Converted, "attachments"> &
+  Audience;
+
+export type BroadcastStatus = Schemas["BroadcastSummary"];
 export type Accepted = Schemas["AcceptedNotification"];
 export type Status = Schemas["NotificationStatus"];
 export type StatusSummary = Schemas["NotificationSummary"];

@@ -183,7 +183,10 @@ def test_apply_makes_what_came_from_files_what_they_say(
     [
         ("x = 1", "x: schedule: must be a table"),
         ("[a", "is not valid TOML: "),
-        ('[a]\nevery = "1h"', "a: recipient, file, python: exactly one of them must be given"),
+        (
+            '[a]\nevery = "1h"',
+            "a: recipient, topic, file, python: exactly one of them must be given",
+        ),
         (FILE.replace("Berlin", "Berlim"), "a: zone: is not a known time zone"),
         (FILE.replace("[a]", "[A]"), "A: name: must be 1 to 64 lower-case letters"),
         (FILE.replace("body", "boddy"), "a: boddy: unknown key"),

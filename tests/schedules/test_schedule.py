@@ -117,8 +117,8 @@ TIMES: list[tuple[dict[str, Any], str]] = [
 ]
 CONTENT: list[tuple[dict[str, Any], str]] = [
     ({"chanel": "sms"}, "chanel: unknown key"),
-    ({"recipient": None}, "recipient, file, python: exactly one"),
-    ({"python": "a:b"}, "recipient, file, python: exactly one"),
+    ({"recipient": None}, "recipient, topic, file, python: exactly one"),
+    ({"python": "a:b"}, "recipient, topic, file, python: exactly one"),
     ({"recipient": "Ada"}, "recipient: must "),
     ({"channel": None}, "channel: is required"),
     (

@@ -520,7 +520,7 @@ def test_errors_use_our_words(shop: Application, path: str, body: Any, detail: s
 @pytest.mark.parametrize(
     ("path", "allowed"),
     [
-        ("notifications", "GET, POST"),
+        ("notifications", "DELETE, GET, POST"),
         ("notifications/7", "DELETE, GET"),
         ("notifications/batch", "POST"),
         ("openapi.json", "GET, HEAD"),

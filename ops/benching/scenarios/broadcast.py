@@ -74,15 +74,15 @@ def _subscribe(stores: Stores, topic: str, people: Iterable[str]) -> None:
 
 
 def _cost(stage: Stage, ours: Ours, people: list[str], name: str, number: int) -> Run:
-    """The CPU time of one worker with all channels. That of the publisher is left out."""
-    count = len(people)
+    """The CPU time of the application and one worker with all channels, and of the latter alone."""
+    count, begun = len(people), time.process_time()
     with ours.client() as client:
         if name == BROADCAST:
             client.broadcast(WORKFLOW, _VARIABLES, topics=["all"], priority="bulk")
         else:
             render = partial(client.render, WORKFLOW, _VARIABLES, channel="person", priority="bulk")
             publish_all(client, (render(recipient=id) for id in people))
-    watch = stage.gateway.begin()
+    sending, watch = time.process_time() - begun, stage.gateway.begin()
     with ending([ours.worker("normal", prefix=KEYS)]) as (worker,):
         worker.until_said(READY)
         before = cpu_seconds(worker.pids)
@@ -90,7 +90,12 @@ def _cost(stage: Stage, ours: Ours, people: list[str], name: str, number: int) -
         used = cpu_seconds(worker.pids) - before
     if len({hit.id for hit in watch.hits()}) != watch.count() or watch.count() != count:
         raise Broken(f"{name}: not everybody has got one SMS")
-    return Run(figures=(Figure(name="CPU", unit="µs each", value=used / count * 1e6),))
+    return Run(
+        figures=(
+            Figure(name="CPU", unit="µs each", value=(sending + used) / count * 1e6),
+            Figure(name="Worker's CPU", unit="µs each", value=used / count * 1e6),
+        )
+    )
 
 
 def _memory(stage: Stage, ours: Ours, stores: Stores, count: int) -> Run:

@@ -10,13 +10,14 @@ _HIDDEN: Final = re.compile(r"(?:^|[;\s])display\s*:\s*none", re.IGNORECASE)
 _VOID: Final = frozenset(
     "area base br col embed hr img input link meta source track wbr".split()  # noqa: SIM905
 )
-# The number of line breaks around an element. Tables are mostly layout, so a row is a line.
+# The line breaks around an element. Tables are mostly layout, so a row is a line.
 _BREAKS: Final = {
-    **dict.fromkeys(("article", "center", "dd", "div", "dt", "footer", "header", "li"), 1),
-    **dict.fromkeys(("address", "caption", "main", "section", "table", "tr"), 1),
-    **dict.fromkeys(("blockquote", "dl", "hr", "ol", "p", "pre", "ul"), 2),
-    **dict.fromkeys(("h1", "h2", "h3", "h4", "h5", "h6"), 2),
+    **dict.fromkeys(("article", "center", "dd", "div", "dt", "footer", "header", "li"), "\n"),
+    **dict.fromkeys(("address", "caption", "main", "section", "table", "tr"), "\n"),
+    **dict.fromkeys(("blockquote", "dl", "hr", "ol", "p", "pre", "ul"), "\n\n"),
+    **dict.fromkeys(("h1", "h2", "h3", "h4", "h5", "h6"), "\n\n"),
 }
+_SPACES: Final = " \t\r\n\f\u00a0"
 _EMPTY_LINES: Final = re.compile(r"\n\n\n+")
 _SCHEME: Final = re.compile(r"(?:mailto|tel):([^?]*)")
 
@@ -27,11 +28,13 @@ def html_to_text(html: str) -> str:
     for text, tag, source in tokens(html):
         if text:
             writer.text(text)
-        if tag.startswith("/"):
+        if not tag:
+            continue
+        if tag[0] == "/":
             writer.end(tag[1:])
-        elif tag:
+        else:
             writer.start(tag, source)
-            if source == "/" or source.endswith((" /", '"/', "'/")):
+            if source[-1:] == "/" and source[-2:-1] in ("", " ", '"', "'"):
                 writer.end(tag)
     return _EMPTY_LINES.sub("\n\n", "".join(writer.parts)).strip()
 
@@ -43,6 +46,16 @@ def _is_hidden(source: str) -> bool:
         return False
     values = attributes(source)
     return "hidden" in values or _HIDDEN.search(values.get("style", "")) is not None
+
+
+def _with_single_spaces(text: str) -> str:
+    """Replacing is many times as fast as a regular expression."""
+    for space in _SPACES[1:]:
+        if space in text:
+            text = text.replace(space, " ")
+    while "  " in text:
+        text = text.replace("  ", " ")
+    return text
 
 
 class _TextWriter:
@@ -61,7 +74,7 @@ class _TextWriter:
     def start(self, tag: str, source: str) -> None:
         if self._hidden:
             self._hidden += [tag] if tag == self._hidden[0] else []
-        elif tag in _NOT_SHOWN or _is_hidden(source):
+        elif tag in _NOT_SHOWN or (source and _is_hidden(source)):
             self._hidden += [] if tag in _VOID else [tag]
         else:
             self._separate(tag)
@@ -107,26 +120,24 @@ class _TextWriter:
         if self._preformatted:
             self._write(data)
             return
-        # Replacing is many times as fast as a regular expression.
-        for space in "\t\r\n\f\u00a0":
-            data = data.replace(space, " ")
-        if data.startswith(" "):
+        if words := data.strip(_SPACES):
+            if data[0] in _SPACES:
+                self._pending = self._pending or " "
+            self._write(_with_single_spaces(words))
+        if data[-1] in _SPACES:
             self._pending = self._pending or " "
-        if words := data.strip(" "):
-            while "  " in words:
-                words = words.replace("  ", " ")
-            self._write(words)
-            self._pending = " " if data.endswith(" ") else ""
 
     def _separate(self, tag: str) -> None:
-        if tag in ("td", "th"):
+        if breaks := _BREAKS.get(tag):
+            if breaks not in self._pending:
+                self._pending = breaks
+        elif tag in ("td", "th"):
             self._pending = self._pending or " "
-        elif breaks := _BREAKS.get(tag):
-            self._pending = "\n" * max(breaks, self._pending.count("\n"))
 
     def _write(self, text: str) -> None:
-        indent = "  " * (len(self._lists) - 1) if self._bullet else ""
-        self.parts.append(f"{self._pending}{indent}{self._bullet}{text}")
+        if self._bullet:
+            text = f"{'  ' * (len(self._lists) - 1)}{self._bullet}{text}"
+        self.parts.append(self._pending + text)
         self._pending = self._bullet = ""
 
     def _write_target(self, href: str, start: int) -> None:

@@ -34,16 +34,20 @@ def tokens(html: str) -> Iterator[tuple[str, str, str]]:
     comment, a declaration, a script or a style sheet, the tag is "".
     """
     pieces = iter([*_MARKUP.split(html), "", "", "", ""])
-    for text, _, tag, source, is_complete in zip(*[pieces] * 5, strict=True):
-        yield unescape(text), tag.lower() if is_complete else "", source or ""
+    for raw, _, tag, source, is_complete in zip(*[pieces] * 5, strict=True):
+        text = unescape(raw) if "&" in raw else raw
+        yield text, tag.lower() if is_complete else "", source or ""
 
 
 def attributes(source: str) -> dict[str, str]:
     """The attributes of a tag. Of several with one name, the first counts."""
-    return {
-        name.lower(): _REFERENCE.sub(_character, "".join(value))
-        for name, *value in reversed(_ATTRIBUTE.findall(source))
-    }
+    values: dict[str, str] = {}
+    for name, double_quoted, single_quoted, bare in _ATTRIBUTE.findall(source):
+        value = double_quoted or single_quoted or bare
+        values.setdefault(
+            name.lower(), _REFERENCE.sub(_character, value) if "&" in value else value
+        )
+    return values
 
 
 def _character(reference: re.Match[str]) -> str:

@@ -33,6 +33,8 @@ _get_identity: Final = attrgetter(*_IDENTITY)
 _get_fields: Final = attrgetter(*_FIELDS)
 _get_texts: Final = attrgetter(*_TEXTS)
 _MAX_TEXT: Final = 256
+_UNMATCHED: Final = select(RECEIPTS).where(RECEIPTS.c.unmatched)
+_ANY_UNMATCHED: Final = _UNMATCHED.limit(1)
 # Records by id and generation.
 _Known = Mapping[str, Mapping[int, NotificationRecord]]
 
@@ -110,14 +112,14 @@ def match_receipts(connection: Connection, known: _Known) -> list[NotificationRe
     Returns the records that the receipts change, which the caller must save.
     """
     columns = RECEIPTS.c
-    unmatched = select(RECEIPTS).where(columns.unmatched)
-    if connection.execute(unmatched.limit(1)).first() is None:
+    if connection.execute(_ANY_UNMATCHED).first() is None:
         return []
     provider_ids = [provider_id for _, _, provider_id in _ids_by_provider(known)]
     waiting = {
         row.identity: receipt_from_row(row)
         for keys, values in ((columns.id, [*known]), (columns.provider_id, provider_ids))
-        for row in connection.execute(unmatched.where(among(connection, keys, values)))
+        if values
+        for row in connection.execute(_UNMATCHED.where(among(connection, keys, values)))
     }
     changed, matches = _settle_all(connection, waiting, known)
     if matches:
@@ -143,7 +145,7 @@ def _settle_all(
 
     The dead letter of a notification that has arrived after all is closed.
     """
-    ids = _ids_by_provider(known)
+    ids = {} if all(each.id for each in unmatched.values()) else _ids_by_provider(known)
     found: dict[tuple[str, int], dict[str, DeliveryReceipt]] = defaultdict(dict)
     for identity, receipt in unmatched.items():
         named = receipt.channel, receipt.provider, receipt.provider_id or ""
@@ -157,7 +159,7 @@ def _settle_all(
         in_parts = any(each.part for each in receipts.values())
         earlier = _matched_receipts(connection, before) if in_parts else []
         after = settle(before, [*earlier, *receipts.values()])
-        if after != before:
+        if after is not before:
             changed.append(after)
         closes = after.state is State.DELIVERED and after.sent_at is None
         if closes:

@@ -82,3 +82,11 @@ def test_no_callback_is_stored_for_what_the_application_has_not_asked_for(record
     )
     stored = {id: [each.state for each in records.callbacks(id)] for id in ("sms", "email", "new")}
     assert stored == {"sms": ["delivered"], "email": [], "new": ["sent", "delivered"]}
+
+
+def test_a_receipt_that_tells_the_providers_id_brings_in_those_that_name_only_that(records):
+    records.add([sent(provider_id=None)])
+    records.add_receipts([receipt("pending", 5, id=None, provider_id="p")])
+    records.add_receipts([receipt(provider_id="p")])
+    found = records.receipts(["n-1"])["n-1"]
+    assert [each.receipt.state for each in found] == ["pending", "delivered"]

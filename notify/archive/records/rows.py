@@ -39,6 +39,7 @@ _PLAIN: Final = (*_TEXTS, "generation", "parts")
 _ENCODED: Final = ("labels", "attempts", "copies", "state", "created_at", "changed_at", "sent_at")
 _get_plain: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _PLAIN))
 _get_encoded: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, _ENCODED))
+get_bookkeeping: Final = itemgetter(*map(NOTIFICATIONS.c.keys().index, ("seq", "change", "latest")))
 _OUTCOME: Final = ("state", "changed_at", "reason", "code")
 _get_rest: Final = attrgetter(
     *(each.name for each in fields(NotificationRecord) if each.name not in _OUTCOME)

@@ -5,10 +5,10 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import cache
 from typing import Any, Final
 
-from sqlalchemy import Connection, Table, delete, func, select
-from sqlalchemy.dialects import postgresql, sqlite
+from sqlalchemy import Connection, Table, TextClause, delete, func, select, text
 
 from notify.archive.columns import clean, instant, micros
 from notify.archive.records.rows import MAX_TEXT, QUARTER_HOUR
@@ -211,12 +211,19 @@ def _add(connection: Connection, table: Table, sums: Mapping[Any, Sequence[float
     """Adds to the rows with these primary keys. The values are those of the remaining columns."""
     if not sums:
         return
-    insert = (sqlite if connection.dialect.name == "sqlite" else postgresql).insert(table)
-    added = {
-        each.name: each + insert.excluded[each.name] for each in table.c if not each.primary_key
-    }
     names = table.c.keys()
-    connection.execute(
-        insert.on_conflict_do_update(index_elements=table.primary_key, set_=added),
-        [dict(zip(names, (*key, *values), strict=True)) for key, values in sums.items()],
+    rows = [dict(zip(names, (*key, *values), strict=True)) for key, values in sums.items()]
+    connection.execute(_upsert(table), rows)
+
+
+@cache
+def _upsert(table: Table) -> TextClause:
+    """SQLAlchemy would compile its own form anew for each transaction."""
+    names = table.c.keys()
+    keys = ", ".join(each.name for each in table.primary_key)
+    sums = (each.name for each in table.c if not each.primary_key)
+    added = ", ".join(f"{name} = {table.name}.{name} + excluded.{name}" for name in sums)
+    return text(
+        f"INSERT INTO {table.name} ({', '.join(names)}) VALUES (:{', :'.join(names)})"
+        f" ON CONFLICT ({keys}) DO UPDATE SET {added}"
     )

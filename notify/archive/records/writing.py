@@ -36,6 +36,7 @@ from notify.archive.records.rows import (
     CHANGES,
     STATES,
     differ_in_outcome_only,
+    get_bookkeeping,
     label_row,
     outcome_row,
     record_from_row,
@@ -80,8 +81,9 @@ class _StoredRecords:
         for row in connection.execute(query).all():
             record = record_from_row(row)
             self.known[record.id][record.generation] = record
-            self.numbers[record.id, record.generation] = row.seq, row.change
-            if row.latest and record.generation == 1:
+            seq, change, latest = get_bookkeeping(row)
+            self.numbers[record.id, record.generation] = seq, change
+            if latest and record.generation == 1:
                 self.without_replay[record.id] = record
 
 
@@ -99,7 +101,9 @@ def save_records(
         return []
     change = lock_records(connection)
     stored = _StoredRecords(connection, {record.id for record in records})
-    return _merge(connection, records, stored, change, subscriptions)
+    news = _merge(connection, records, stored, change, subscriptions)
+    save_records(connection, match_receipts(connection, stored.known), subscriptions)
+    return news
 
 
 def save_receipts(
@@ -114,8 +118,16 @@ def save_receipts(
         ids.update(connection.scalars(select(columns.id).where(*theirs)))
     stored = _StoredRecords(connection, ids)
     if settled := insert_receipts(connection, new, stored.known):
+        # A record that learns its provider's id may have receipts that name only that.
+        learned = [e.id for e in settled if _lacks_provider(stored.known[e.id][e.generation])]
         _merge(connection, settled, stored, change, subscriptions)
+        if known := {id: stored.known[id] for id in learned}:
+            save_records(connection, match_receipts(connection, known), subscriptions)
     return len(new)
+
+
+def _lacks_provider(record: NotificationRecord) -> bool:
+    return not (record.provider and record.provider_id)
 
 
 def _merge(
@@ -125,7 +137,7 @@ def _merge(
     change: int,
     subscriptions: Subscriptions,
 ) -> list[NotificationRecord]:
-    """``before`` and the last ``change`` were read under the lock. This uses ``before`` up."""
+    """``before`` and the last ``change`` were read under the lock. ``before.known`` is updated."""
     columns, known, numbers = NOTIFICATIONS.c, before.known, dict(before.numbers)
     news, counted, failures = [], [], []
     for record in records:
@@ -162,7 +174,6 @@ def _merge(
     connection.execute(update(META).where(CHANGES).values(value=change))
     named = filter(subscriptions.include, counted)
     insert_callbacks(connection, [e for e in named if e.generation == max(known[e.id])])
-    save_records(connection, match_receipts(connection, known), subscriptions)
     return news
 
 

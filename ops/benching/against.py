@@ -29,8 +29,9 @@ def compare(own: Own | None, here: Stage, there: Stage) -> Findings:
     for one, counterpart in zip(ours, theirs, strict=True):
         other = replace(counterpart, name=f"{counterpart.name} at {commit}")
         runs |= alternate([one, other], here.sizes.rounds)
+        most = one.targets.get(commit)
         aims += [
-            Aim(of=f"{one.name}: {figure.name}", to=f"{other.name}: {figure.name}")
+            Aim(of=f"{one.name}: {figure.name}", to=f"{other.name}: {figure.name}", most=most)
             for figure in runs[one.name][0].figures
             if figure.name.startswith("CPU")
         ]

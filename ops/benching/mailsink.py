@@ -94,8 +94,8 @@ class Post:
             before = now
             time.sleep(_SETTLE)
 
-    def letters(self) -> Iterator[tuple[str, int]]:
-        """The id and the size of each, as it left its sender."""
+    def contents(self) -> Iterator[bytes]:
+        """Each letter as it left its sender, but with bare line feeds."""
         with self._file.open("rb") as file:
             file.seek(self._start)
             text = file.read()
@@ -103,7 +103,11 @@ class Post:
         for start, end in zip(starts, [*starts[1:], len(text)], strict=True):
             content = text[start:end]
             received = _RECEIVED.search(content)
-            sent = content[received.end() :] if received else content
+            yield content[received.end() :] if received else content
+
+    def letters(self) -> Iterator[tuple[str, int]]:
+        """The id and the size of each."""
+        for sent in self.contents():
             id = _ID.search(sent)
             yield (id["id"].decode() if id else ""), len(sent)
 

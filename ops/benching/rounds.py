@@ -1,7 +1,7 @@
 """Contestants that take turns."""
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from benching.comparing import check_alike
 from benching.saying import say
@@ -18,6 +18,8 @@ class Contestant:
     name: str
     run: Callable[[int], Run]
     compared: bool = True
+    targets: Mapping[str, float] = field(default_factory=dict)
+    """By commit, the highest wanted ratio of this contestant's CPU time to its time there."""
 
 
 def alternate(contestants: Sequence[Contestant], rounds: int) -> dict[str, tuple[Run, ...]]:

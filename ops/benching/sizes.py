@@ -23,6 +23,8 @@ class Sizes:
     """They are slower, so they get fewer."""
     recorded: int
     mails: int
+    signed_mails: int
+    rendered: int
     end_to_end: int
     """The scenario also runs with ten times as many."""
     queued: int
@@ -64,6 +66,8 @@ SHORT: Final = Sizes(
     delivered_by_baselines=120,
     recorded=9_000,
     mails=60,
+    signed_mails=30,
+    rendered=10,
     end_to_end=40,
     queued=8_000,
     urgent_rate=20.0,
@@ -93,6 +97,8 @@ USUAL: Final = Sizes(
     delivered_by_baselines=1_200,
     recorded=20_000,
     mails=2_000,
+    signed_mails=500,
+    rendered=300,
     end_to_end=1_000,
     queued=30_000,
     urgent_rate=50.0,

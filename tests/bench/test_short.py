@@ -17,6 +17,8 @@ GROUPS = {
     "delivering": ("deliver", "cost", "urgent", "end-to-end"),
     "broadcasting": ("broadcast",),
     "storing": ("schedules", "console", "inbox", "people"),
+    "mailing": ("signed", "render"),
+    "settling": ("receipts", "archive"),
     "sizes": ("memory", "storage", "growth", "streams"),
 }
 
@@ -57,7 +59,10 @@ def test_the_short_form_compares_with_a_commit(tmp_path: Path, monkeypatch) -> N
     done = bench("--short", "--against", "HEAD")
     assert done.returncode == 0, done.stderr
     compared = re.findall(r"^\| (.+): CPU.* ÷ \1 at \w{8}: CPU", done.stdout, re.MULTILINE)
-    assert compared == ["Worker", "`notify api`", "Worker", "Plain SMS", "One-step run"]
+    assert compared == [
+        *("Worker", "`notify api`", "End to end", *["Worker with a replica"] * 2),
+        *("Worker", "Worker, signed HTML", "HTML and derived text", "Plain SMS", "One-step run"),
+    ]
     assert done.stdout.count("Not compared") == sum(each.own is None for each in SCENARIOS)
 
 

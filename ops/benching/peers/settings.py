@@ -7,6 +7,7 @@ from typing import Final
 
 BROKER, REDIS, PREFIX = "PEER_BROKER", "PEER_REDIS", "PEER_PREFIX"
 URL, HEADERS, CONFIRM = "PEER_URL", "PEER_HEADERS", "PEER_CONFIRM"
+SMTP_PORT, DKIM_KEY = "PEER_SMTP_PORT", "PEER_DKIM_KEY"
 # How long what became of an id is kept, as ours is.
 KEEP: Final = 7 * 24 * 3600
 LOCK_SECONDS: Final = 30

@@ -2,7 +2,7 @@
 
 import json
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from benching.children import ROOT, Child, python
 from benching.ours import Ours
@@ -47,15 +47,18 @@ class Peers:
 
     def celery(self, threads: int) -> Child:
         """Its retries have confirms, as everything that Notify publishes has."""
-        app = "benching.peers.celeryapp"
-        return self._start("celery", "-A", app, "worker", "-Pthreads", f"-c{threads}", "-lINFO")
+        return self._start("celery", "-A", "benching.peers.celeryapp", *_worker(threads))
+
+    def celery_mail(self, threads: int, told: Mapping[str, str]) -> Child:
+        app = "benching.peers.celerymail"
+        return self._start("celery", "-A", app, *_worker(threads), **told)
 
     def dramatiq(self, threads: int) -> Child:
         app = "benching.peers.dramatiqapp"
         return self._start("dramatiq", app, "--processes", "1", "--threads", str(threads))
 
-    def _start(self, name: str, *arguments: str) -> Child:
-        environ = self._environ | {settings.PREFIX: name, settings.CONFIRM: "1"}
+    def _start(self, name: str, *arguments: str, **told: str) -> Child:
+        environ = self._environ | {settings.PREFIX: name, settings.CONFIRM: "1"} | told
         return Child(python(name, *arguments), environ, self._stage.new_file(f"{name}.log"))
 
     def fill_dramatiq(self, count: int) -> str:
@@ -67,6 +70,10 @@ class Peers:
         if done.returncode:
             raise Broken(f"dramatiq's queue: {done.stderr}")
         return done.stdout.strip()
+
+
+def _worker(threads: int) -> tuple[str, ...]:
+    return "worker", "-Pthreads", f"-c{threads}", "-lINFO"
 
 
 def _dramatiq_messages(count: int, queue: str) -> Iterator[Raw]:

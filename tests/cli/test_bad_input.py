@@ -103,7 +103,7 @@ SCHEDULES = [
         ("a", "sms", *TO, "--every", "5s", "--encoding", "utf-8"),
         "--encoding: applies only to --file",
     ),
-    (("a", "sms", "--every", "5s"), "recipient, file, python: exactly one of them"),
+    (("a", "sms", "--every", "5s"), "recipient, topic, file, python: exactly one of them"),
     (("a", "webhook", "https://a.b/c", "--data", "{", "--every", "5s"), "--data: is not valid"),
 ]
 LATER = [

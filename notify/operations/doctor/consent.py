@@ -77,3 +77,5 @@ def check(facts: ConsentFacts) -> Iterator[Finding]:
         yield warning(
             "tenant-senders", f"senders.allowed lacks the sender of these tenants: {names}"
         )
+    else:
+        yield fine("tenant-senders", "no tenant has a sender that is not allowed")

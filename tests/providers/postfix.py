@@ -59,7 +59,7 @@ class Postfix:
 
     def run(self, program: str, *arguments: str) -> str:
         command = [f"/usr/sbin/{program}", "-c", self.folder, *arguments]
-        return subprocess.check_output(command, text=True, timeout=60)
+        return subprocess.check_output(command, text=True, timeout=60, umask=0o022)
 
     def queued(self) -> set[str]:
         """The ids of the complete messages, which Postfix marks as executable."""
@@ -72,12 +72,15 @@ def running() -> Iterator[Postfix]:
     """Needs root."""
     with tempfile.TemporaryDirectory(prefix="notify-postfix-") as name:
         folder = Path(name)
-        folder.chmod(0o755)
         (folder / "queue").mkdir()
+        # Its daemons are not root, and a command that ran in this process has narrowed the umask.
+        for each in (folder, folder / "queue"):
+            each.chmod(0o755)
         postfix = Postfix(folder, ports.choose(["pipelining", "lock_step"]))
         (folder / "main.cf").write_text(MAIN.format(folder=folder))
         (folder / "master.cf").write_text(MASTER.format(**postfix.ports))
         for file in folder.glob("*.cf"):
+            file.chmod(0o644)
             os.utime(file, (0, 0))  # Postfix waits for a file that is new, in case it is growing.
         postfix.run("postfix", "post-install", "create-missing")
         master = Path(postfix.run("postconf", "-h", "daemon_directory").strip(), "master")

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from notify.core.outcomes import PermanentFailure, Reason, TemporaryFailure, UnknownOutcome
-from notify.providers import build_provider
+from notify.providers import build_provider, smtp
 
 from . import postfix as private_postfix
 from .mailpeers import mail_server, say_nothing
@@ -99,8 +99,9 @@ def test_commands_travel_together_only_if_the_server_offers_it(offered):
 @pytest.mark.parametrize("after", [MORE, b"421 closing\r\n", b""])
 def test_no_content_follows_a_refusal_whatever_the_reply_to_data(word, after):
     heard = []
-    replies = OFFER | {word: once(NO, then=OK), "DATA": once(after, then=MORE)}
-    with Peer(mail_server(replies, heard=heard)) as peer:
+    # The client may hang up before DATA is answered, so the connections share no replies.
+    scripts = iter([OFFER | {word: NO, "DATA": after}, OFFER])
+    with Peer(lambda connection: mail_server(next(scripts), heard=heard)(connection)) as peer:
         provider = build_provider(mail_settings(peer.port))
         error = failure(provider, mail(), 30)
         refused = {"MAIL": TemporaryFailure, "RCPT": PermanentFailure}
@@ -119,13 +120,20 @@ def test_a_refusal_does_not_cost_the_connection():
         assert peer.connections == 1
 
 
-@pytest.mark.parametrize(("reply", "deadline"), [(b"", 30), (b"421 bye\r\n", 30), (say_nothing, 6)])
-def test_a_stale_connection_is_replaced_and_the_mail_sent_once(reply, deadline):
-    heard = []
+@pytest.mark.parametrize("reply", [b"", b"421 bye\r\n", say_nothing])
+def test_a_stale_connection_is_replaced_and_the_mail_sent_once(reply, monkeypatch):
+    heard, remaining = [], smtp._remaining
+
+    def impatient(ends):
+        """Only the probe has half of the deadline. Its wait is cut short, and no other."""
+        seconds = remaining(ends)
+        return seconds if seconds > 300 or reply is not say_nothing else 0.2
+
+    monkeypatch.setattr(smtp, "_remaining", impatient)
     with Peer(mail_server(OFFER | {"RSET": reply}, heard=heard)) as peer:
         provider = build_provider(mail_settings(peer.port))
         for _ in range(2):
-            assert provider.send(mail(), deadline=deadline).code == "250"
+            assert provider.send(mail(), deadline=600).code == "250"
         assert peer.connections == 2
     assert heard.count(b".\r\n") == 2
 

@@ -34,9 +34,14 @@ def html_to_text(html: str) -> str:
             writer.end(tag[1:])
         else:
             writer.start(tag, source)
-            if source[-1:] == "/" and source[-2:-1] in ("", " ", '"', "'"):
+            if source[-1:] == "/" and _closes_itself(source):
                 writer.end(tag)
     return _EMPTY_LINES.sub("\n\n", "".join(writer.parts)).strip()
+
+
+def _closes_itself(source: str) -> bool:
+    """Whether the slash at the end of these attributes is no part of an unquoted value."""
+    return source[-2:-1] in ("", " ", '"', "'") or "=" not in source.rsplit(None, 1)[-1]
 
 
 def _is_hidden(source: str) -> bool:

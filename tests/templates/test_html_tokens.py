@@ -69,6 +69,8 @@ def test_generated_html(html):
         ('<a href="/1" href="/2">x</a>', "x (/1)"),
         ("<![if !mso]>a<![endif]><![odd]>b", "ab"),
         ("a<div hidden />b<p/>c", "ab\n\nc"),
+        ('a<div\n\tstyle="display:none"\n/>b', "ab"),
+        ("a<svg><path d='x' hidden/></svg>b", "ab"),
         ("a<!-->b<!-- c", "ab"),
         ("a<style>b", "a"),
         ('a<p class="b', "a"),

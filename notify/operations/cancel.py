@@ -110,8 +110,8 @@ def cancel(
     Raises ``NotFound`` for an unknown batch, and ``Unavailable`` without Redis or, for a batch, the
     archive. RabbitMQ is not needed.
 
-    Counting by label, template or schedule reads the whole ledger. Without ``search`` that is left
-    out, and the work depends only on how much is cancelled.
+    Counting by label, template or schedule reads the whole ledger, and the index of schedules is
+    repaired first. Without ``search`` the work depends only on how much is cancelled.
     """
     before = datetime.now(UTC) + timedelta(seconds=request.ahead)
     kept = _seconds_kept(stores.settings)
@@ -131,6 +131,9 @@ def cancel(
     ledger = stores.ledger
     report.earlier = ledger.cancellation(cancellation.selector)
     scheduled: list[Entry] = []
+    if search and request.kind in (LABEL, TEMPLATE):
+        # What an earlier release has just stored may be due after the cancellation has expired.
+        schedules.by_recipient.repair_all()
     if request.kind == SCHEDULE:
         _pause_schedule(schedules, report)
     elif scheduled := _find_scheduled(schedules, report):

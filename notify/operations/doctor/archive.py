@@ -78,6 +78,8 @@ def check(facts: ArchiveFacts) -> Iterator[Finding]:
             f"entries of {', '.join(facts.uncompacted)} are not compacted, because"
             " archive.keep_sent is shorter than their send.retention",
         )
+    else:
+        yield fine("archive-compaction", "archive.keep_sent keeps nothing from being compacted")
     if facts.waiting is None:
         yield note("archive-backlog", "not looked at: RabbitMQ does not answer")
     elif facts.waiting > _MAX_BACKLOG:

@@ -93,7 +93,7 @@ def exporter(command: click.Context, context: Context) -> None:
 
 @click.command()
 # For "notify up" and the demo. No setting or variable adds the viewer, which masks nothing.
-@click.option("--sandbox-viewer", metavar="URL", hidden=True)
+@click.option("--sandbox-viewer", metavar="URL", hidden=True, help="Show what this sandbox gets.")
 @pass_context
 @_service()
 def api(context: Context, sandbox_viewer: str | None) -> None:

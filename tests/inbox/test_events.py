@@ -197,14 +197,15 @@ def test_without_the_subscription_each_heartbeat_asks_for_a_fetch(
                 lines = filter(None, response.iter_lines(None))
                 assert b":" in lines
                 assert sample("notify_inbox_streams") == 1
-                raw.execute_command("ACL SETUSER default -subscribe")
-                raw.client_kill_filter(_type="pubsub")
-                eventually(lambda: not services.inbox_streams.subscribed, "the loss is noticed")
-                assert CHANGED.encode() in lines
-                assert [next(lines).decode() for _ in range(4)] == [CHANGED] * 4
                 # It is timed while it is open: its length would raise the alert for a slow API.
                 route = {"app": "api", "route": "/p/{token}/inbox/events"}
                 assert sample("notify_http_request_seconds_count", route) == 1
+                raw.execute_command("ACL SETUSER default -subscribe")
+                raw.client_kill_filter(_type="pubsub")
+                eventually(lambda: not services.inbox_streams.subscribed, "the loss is noticed")
+            with connect(inbox.url("ada")) as response:
+                lines = filter(None, response.iter_lines(None))
+                assert [next(lines).decode() for _ in range(5)] == [CHANGED] * 5
             eventually(lambda: sample("notify_inbox_streams") == 0, "the stream's end")
         finally:
             raw.execute_command("ACL SETUSER default +subscribe")

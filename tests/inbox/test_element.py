@@ -299,6 +299,23 @@ def test_it_renews_an_expired_url_and_a_stream_that_expires(
     expect_unread(page, 1)
 
 
+def test_a_change_is_not_repeated_for_another_person(
+    site, inbox, person, application, context, visit
+):
+    other = f"other-{person}"
+    fill(site, person, "a", body="Mine")
+    fill(site, other, "a", body="Theirs")
+    context.add_init_script(NO_POLLING)
+    page = visit(tag=FILES["inbox.html"].replace(" url-from", " inline url-from"))
+    expect(page.get_by_text("Mine")).to_be_visible()
+    application.inbox_url = lambda: inbox.url(other)
+    expired = {"status": 403, "headers": {"Access-Control-Allow-Origin": "*"}}
+    context.route("**/inbox/read", lambda route: route.fulfill(**expired), times=1)
+    marking = "element => element.client.markAllRead().catch(error => error.message)"
+    assert page.locator("notify-inbox").evaluate(marking) == "Another person has signed in"
+    assert inbox.unread_count(other) == 1
+
+
 def test_it_polls_without_a_stream(site, person, context, visit):
     context.route("**/events", lambda route: route.abort())
     context.clock.install()

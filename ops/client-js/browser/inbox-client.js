@@ -283,6 +283,7 @@ export class InboxClient {
    * @param {RequestInit} options
    */
   async #request(path, options) {
+    const shown = this.#owner;
     for (let renewed = false; ; renewed = true) {
       const url = (this.#url ??= this.#newUrl());
       const forget = () => this.#url === url && (this.#url = undefined);
@@ -291,6 +292,7 @@ export class InboxClient {
         throw error;
       });
       if (this.#url === url) this.#adopt(ownerOf(address));
+      if (options.method && shown && shown !== ownerOf(address)) throw new InboxError("Another person has signed in");
       const response = await fetch(address + path, { ...options, referrerPolicy: "no-referrer" });
       if (response.status !== 403) return response;
       forget();

@@ -281,6 +281,7 @@ export class NotifyInbox extends Base {
 
   #toggled() {
     this.#bell.ariaExpanded = `${this.open}`;
+    this.#place();
     if (!this.open) this.#failedChange = undefined;
     else if (!this.#panel.contains(this.#root.activeElement)) this.#panel.focus({ preventScroll: true });
   }

@@ -174,8 +174,12 @@ def test_a_formula_error_among_json_variables_is_refused(read):
     assert (row.column, row.problem[:18]) == ("var.line", "is a formula error")
 
 
+# A row is one notification for one recipient, and is rendered and published at once.
+NOT_IN_ROWS = {*TIMING, "template_version", "broadcast"}
+
+
 @pytest.mark.parametrize(
-    "key", sorted({*FIELDS, "var"} - {"channel", "recipient", "body", "template_version", *TIMING})
+    "key", sorted({*FIELDS, "var"} - {"channel", "recipient", "body", *NOT_IN_ROWS})
 )
 def test_null_is_the_same_as_leaving_a_key_out(read, key):
     values = {"channel": "sms", "recipient": PHONE, "body": "x"}
@@ -204,7 +208,7 @@ def test_every_field_of_a_request_is_a_column_or_has_a_reason_not_to_be():
     mappings = {"labels": "label", "variables": "var", "headers": "header"}
     mappings |= {"provider_variables": "provider_variable", "to": "to"}
     assert all(name_of(f"{prefix}.x") for prefix in mappings.values())
-    without = {*TIMING, "template_version", "attachments", "created_at"}
+    without = {*NOT_IN_ROWS, "attachments", "created_at"}
     assert set(FIELDS) - set(COLUMNS) - set(mappings) == without
 
 
